@@ -11,7 +11,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
 use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, TopicDescription};
-use tidelog_toolkit::suggest::near;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -153,14 +152,12 @@ impl Session {
         match self.admin().describe_topic(name).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 let snapshot = self.snapshot().await?;
-                let similar = near(name, snapshot.topics.iter().map(|topic| topic.name.as_str()));
-                let hint = similar
-                    .filter(|similar| *similar != name)
-                    .map(|similar| format!("; did you mean {similar}?"))
-                    .unwrap_or_default();
-                Err(ApiError::not_found(
+                let names = snapshot.topics.iter().map(|topic| topic.name.as_str());
+                Err(ApiError::unknown(
                     ErrorCode::UnknownTopicOrPartition,
-                    format!("there is no topic {name}{hint}"),
+                    "topic",
+                    name,
+                    names,
                 ))
             }
             result => Ok(result?),

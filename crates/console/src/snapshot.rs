@@ -222,11 +222,7 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
             0 => "It has no members: start its program, or delete the group.",
             _ => "Find the slow member on the group's page, or start more members.",
         };
-        let effect = format!(
-            "It is {} behind, and {:.0} more each second.",
-            counted(lag, "record"),
-            group.growth_per_second.max(1.0)
-        );
+        let effect = growth(lag, group.growth_per_second);
         HealthFinding {
             since: Some(since),
             ..HealthFinding::warning(
@@ -241,4 +237,30 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
         group: Some(id.clone()),
         ..finding
     })
+}
+
+fn growth(lag: u64, per_second: f64) -> String {
+    let lag = counted(lag, "record");
+    if per_second < 1.0 {
+        format!("It is {lag} behind, and slowly more.")
+    } else {
+        format!("It is {lag} behind, and {per_second:.0} more each second.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_growth_is_not_rounded_up() {
+        assert_eq!(
+            growth(1_000, 0.03),
+            "It is 1,000 records behind, and slowly more."
+        );
+        assert_eq!(
+            growth(1_000, 120.2),
+            "It is 1,000 records behind, and 120 more each second."
+        );
+    }
 }

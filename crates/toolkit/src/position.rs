@@ -23,7 +23,10 @@ impl FromStr for Position {
             "latest" | "end" => Ok(Self::End),
             _ if looks_like_moment(text) => moment(text).map(Self::Time),
             _ => text.parse().map(Self::Offset).map_err(|_| {
-                format!("{text:?} is neither an offset nor a moment: write beginning, latest, an offset such as 42, {MOMENT_SYNTAX}")
+                format!(
+                    "{text:?} is neither an offset nor a moment: \
+                     write beginning, latest, an offset such as 42, {MOMENT_SYNTAX}"
+                )
             }),
         }
     }

@@ -92,7 +92,10 @@ fn wanted(target: Target, partition: &TopicPartition, known: &PartitionOffsets) 
         Target::Time(_) => known.by_time.unwrap_or(known.end).into(),
         Target::Shift(by) => {
             let committed = known.committed.ok_or_else(|| {
-                format!("nothing is committed for {partition}, so there is nothing to shift: choose another target, or leave the partition out")
+                format!(
+                    "nothing is committed for {partition}, so there is nothing to shift: \
+                     choose another target, or leave the partition out"
+                )
             })?;
             i128::from(committed) + i128::from(by)
         }

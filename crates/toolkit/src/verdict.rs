@@ -124,15 +124,22 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
 }
 
 fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
-    let dead = cluster.brokers.iter().filter(|broker| !broker.alive).map(|broker| {
-        let id = broker.broker_id;
-        let effect = match cluster.offline {
-            0 => "Other brokers lead its partitions now.",
-            _ => "Some partitions may have no other replica that can lead them.",
-        };
-        let action = "Start it again. If it stops at once, the last line of its log says why. If it runs, check its network.";
-        HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action).error(format!("broker {id} is dead")).of_broker(id)
-    });
+    let dead = cluster
+        .brokers
+        .iter()
+        .filter(|broker| !broker.alive)
+        .map(|broker| {
+            let id = broker.broker_id;
+            let effect = match cluster.offline {
+                0 => "Other brokers lead its partitions now.",
+                _ => "Some partitions may have no other replica that can lead them.",
+            };
+            let action = "Start it again. If it stops at once, the last line of its log says why. \
+                      If it runs, check its network.";
+            HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action)
+                .error(format!("broker {id} is dead"))
+                .of_broker(id)
+        });
     dead.chain(cluster.missing_voters.iter().map(|id| {
         let (effect, action) = (
             "It holds no partitions until it does.",

@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use tidelog_client::{Error, ErrorCode, ErrorKind};
+use tidelog_toolkit::suggest::near;
 
 /// A refused or failed request.
 #[derive(Debug, Clone)]
@@ -36,6 +37,21 @@ impl ApiError {
 
     pub(crate) fn not_found(code: ErrorCode, message: String) -> Self {
         Self::new(StatusCode::NOT_FOUND, code, message)
+    }
+
+    /// Reports that there is no such topic or group, and suggests a similar one of `names`.
+    pub(crate) fn unknown<'a>(
+        code: ErrorCode,
+        kind: &str,
+        name: &str,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Self {
+        let similar = near(name, names).filter(|similar| *similar != name);
+        let hint = similar.map(|similar| format!("; did you mean {similar}?"));
+        Self::not_found(
+            code,
+            format!("there is no {kind} {name}{}", hint.unwrap_or_default()),
+        )
     }
 
     pub(crate) fn unavailable(message: impl Into<String>) -> Self {

@@ -8,7 +8,6 @@ use serde::Serialize;
 use serde_json::json;
 use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId, TopicPartition};
 use tidelog_toolkit::lag::{lag, partitions_of, readable};
-use tidelog_toolkit::suggest::near;
 
 use super::input::{PathParts, Query};
 use super::{Answer, ApiError};
@@ -50,9 +49,11 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
             "last_hour": histories.sum(|history| history.groups.get(at)).outline(),
         })
     });
-    Ok(Json(
-        json!({"groups": rows.collect::<Vec<_>>(), "total": total, "brokers_missing": snapshot.brokers_missing}),
-    ))
+    Ok(Json(json!({
+        "groups": rows.collect::<Vec<_>>(),
+        "total": total,
+        "brokers_missing": snapshot.brokers_missing,
+    })))
 }
 
 #[derive(Serialize)]
@@ -73,14 +74,12 @@ pub(super) async fn find(session: &Session, name: &str) -> Result<GroupDescripti
     match session.admin().describe_group(name).await {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
             let snapshot = session.snapshot().await?;
-            let similar = near(name, snapshot.groups.iter().map(|group| group.group_id.as_str()));
-            let hint = similar
-                .filter(|similar| *similar != name)
-                .map(|similar| format!("; did you mean {similar}?"))
-                .unwrap_or_default();
-            Err(ApiError::not_found(
+            let names = snapshot.groups.iter().map(|group| group.group_id.as_str());
+            Err(ApiError::unknown(
                 ErrorCode::GroupIdNotFound,
-                format!("there is no group {name}{hint}"),
+                "group",
+                name,
+                names,
             ))
         }
         result => Ok(result?),

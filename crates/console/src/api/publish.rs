@@ -157,9 +157,11 @@ async fn send(producer: &Producer, records: Vec<Record>, deadline: Instant) -> V
                     .with_status(StatusCode::GATEWAY_TIMEOUT)
                     .with_detail("maybe_written", true)
             })??;
-            Ok(
-                json!({"partition": stored.partition, "offset": stored.offset, "timestamp": stored.timestamp_ms}),
-            )
+            Ok(json!({
+                "partition": stored.partition,
+                "offset": stored.offset,
+                "timestamp": stored.timestamp_ms,
+            }))
         };
         outcomes.push(outcome.await);
     }

@@ -60,9 +60,12 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
             )
         })
         .flatten();
-    Ok(Json(
-        json!({"topics": rows.collect::<Vec<_>>(), "total": total, "similar": similar, "brokers_missing": snapshot.brokers_missing}),
-    ))
+    Ok(Json(json!({
+        "topics": rows.collect::<Vec<_>>(),
+        "total": total,
+        "similar": similar,
+        "brokers_missing": snapshot.brokers_missing,
+    })))
 }
 
 pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
@@ -87,10 +90,23 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
             "size_bytes": partition.size_bytes,
         })
     });
-    let configs = topic.effective_configs.iter().map(|config| json!({"name": config.name, "value": config.value, "default": config.source == ConfigSource::Default}));
+    let configs = topic.effective_configs.iter().map(|config| {
+        json!({
+            "name": config.name,
+            "value": config.value,
+            "default": config.source == ConfigSource::Default,
+        })
+    });
     let mut readers: Vec<_> = snapshot.readers(&name).collect();
     readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
-    let groups = readers.iter().take(MAX_ROWS).map(|(group, lag)| json!({"name": group.group_id, "state": group.state, "members": group.members, "lag": lag}));
+    let groups = readers.iter().take(MAX_ROWS).map(|(group, lag)| {
+        json!({
+            "name": group.group_id,
+            "state": group.state,
+            "members": group.members,
+            "lag": lag,
+        })
+    });
     Ok(Json(json!({
         "name": topic.name,
         "id": topic.topic_id,
@@ -232,7 +248,13 @@ pub(super) async fn deleted(session: Session, query: Query) -> Answer {
     query.allow(&["limit"])?;
     let mut topics = session.admin().list_deleted_topics().await?;
     topics.sort_by_key(|topic| std::cmp::Reverse(topic.deleted_ms));
-    let rows = topics.iter().take(query.limit(100)?).map(|topic| json!({"name": topic.name, "id": topic.topic_id, "restorable_until": topic.restorable_until_ms}));
+    let rows = topics.iter().take(query.limit(100)?).map(|topic| {
+        json!({
+            "name": topic.name,
+            "id": topic.topic_id,
+            "restorable_until": topic.restorable_until_ms,
+        })
+    });
     Ok(Json(
         json!({"topics": rows.collect::<Vec<_>>(), "total": topics.len()}),
     ))
