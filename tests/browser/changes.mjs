@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, request as forward } from 'node:http';
 import { api, audit, consume, finish, open, press, produce, sees, site, tabTo, tidelog, type } from './kit.mjs';
 
 tidelog('topic create orders -p 1');
@@ -141,4 +141,17 @@ await (await tabTo(page.locator('select').last())).press('ArrowDown');
 await press(page, 'button', 'Preview');
 await press(page, 'button', /^Reset 2 partitions/);
 await sees(page, 'The lag is 3 records');
+
+// The page reads and publishes below a path of a reverse proxy.
+const proxy = createServer((request, response) => {
+  if (!request.url.startsWith('/ops/log/')) return response.writeHead(404).end();
+  const { method, headers } = request, relay = (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers));
+  request.pipe(forward(`http://${site.http[0]}${request.url.slice('/ops/log'.length)}`, { method, headers }, relay).on('error', () => response.destroy()));
+}).listen(0, '127.0.0.1');
+await once(proxy, 'listening');
+const proxied = await open(`http://127.0.0.1:${proxy.address().port}/ops/log/#/topics/orders`);
+await sees(proxied, 'awaited');
+await press(proxied, 'button', 'Publish');
+await press(proxied, 'button', 'Publish one record');
+await sees(proxied, 'Published as offset 7');
 await finish();

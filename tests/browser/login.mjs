@@ -50,6 +50,12 @@ const second = (await api('login', { method: 'POST', headers: { authorization: b
 const changed = tidelog('user password ada').trim();
 assert.deepEqual(await statuses(`Bearer ${second}`), [401, 401, 401]);
 
+// The seventeenth login ends the first.
+const tokens = [];
+while (tokens.length < 17) tokens.push((await api('login', { method: 'POST', headers: { authorization: basic(changed) } })).token);
+assert.deepEqual(await statuses(`Bearer ${tokens[0]}`), [401, 401, 401]);
+assert.deepEqual(await statuses(`Bearer ${tokens[1]}`), [200, 200, 200]);
+
 // Brokers would see the console's address, so a rule that names an address must not be judged there.
 tidelog('acl add ada read topic:payroll --host 127.0.0.1');
 assert.match((await api('topics/payroll/records', { headers: { authorization: basic(changed) } })).error.message, /names an address/);

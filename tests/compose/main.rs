@@ -15,6 +15,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_client::{Client, NewTopic, OffsetReset, Record};
 use tidelog_tests::compose::{BOOTSTRAP, Compose, SERVICES};
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::wait;
 
 const TOPIC: &str = "orders";
 /// Timeout for each step. The test checks that a step happens, not how fast.
@@ -44,6 +45,7 @@ async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
     for number in 0..100 {
         producer.send(record(number)).await?;
     }
+    console_shows(100, "http", &[]).await?;
 
     compose.kill("tidelog-2")?;
     for number in 100..200 {
@@ -63,6 +65,23 @@ async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
     let codes = compose.stop(&SERVICES)?;
     ensure!(codes == ["0"; 3], "they ended with {codes:?}");
     compose.down()
+}
+
+/// Waits until the first broker's console returns this many records.
+async fn console_shows(count: usize, scheme: &str, login: &[&str]) -> Result<()> {
+    let address = format!("{scheme}://localhost:17173/api/v1/topics/{TOPIC}/records?limit=1000");
+    wait::until("the console to show the records", TIMEOUT, async || {
+        let mut curl = std::process::Command::new("curl");
+        let output = curl
+            .args(["-sS", "--noproxy", "*", "--max-time", "30", &address])
+            .args(login)
+            .output()?;
+        let page: serde_json::Value =
+            serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
+        ensure!(page["records"].as_array().map(Vec::len) == Some(count), "{page}");
+        Ok(())
+    })
+    .await
 }
 
 fn image() -> Option<OsString> {

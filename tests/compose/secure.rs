@@ -64,6 +64,16 @@ async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
         producer.send(record(number)).await?;
     }
     assert_eq!(read_all(&client, 100).await?, (0..100).collect::<Vec<u32>>());
+    let (ca_file, login) = (
+        certs.path().join("ca.crt"),
+        format!("inventory:{}", password.trim()),
+    );
+    console_shows(
+        100,
+        "https",
+        &["--cacert", &ca_file.to_string_lossy(), "--user", &login],
+    )
+    .await?;
 
     // A second run keeps the CA, and a renewal may replace files that the brokers' user owns.
     compose.run_once("certs", &["--broker=1=tidelog-1"])?;
