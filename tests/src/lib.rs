@@ -16,6 +16,7 @@
 //! - [`links`]: proxies between brokers, which can cut each direction separately
 //! - [`replicas`]: compares the brokers' logs on disk
 //! - [`small_disk`]: small filesystems that fill up quickly
+//! - [`stored`]: whole clusters that released versions wrote
 //! - [`streams`]: standard streams that reject or block writes
 //! - [`scenario`]: loads and readers that several tests share
 //! - [`migration`]: makes an open cluster secure under load
@@ -46,6 +47,7 @@ pub mod replicas;
 pub mod scenario;
 pub mod secure;
 pub mod small_disk;
+pub mod stored;
 pub mod streams;
 #[cfg(feature = "full")]
 pub mod torture;

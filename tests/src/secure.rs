@@ -42,12 +42,18 @@ pub fn configure(cluster: &mut Cluster) -> Result<()> {
 
 /// Makes or renews the certificates of all brokers and of the super user.
 pub fn certify(cluster: &Cluster) -> Result<()> {
-    let brokers = cluster
-        .brokers()
-        .iter()
-        .map(|broker| format!("--broker={}=localhost", broker.id));
-    let holders: Vec<String> = brokers.chain([format!("--user={ADMIN}")]).collect();
-    cert(cluster, &holders.iter().map(String::as_str).collect::<Vec<_>>())
+    certify_with(cluster, &Program::of(cluster))
+}
+
+/// Like [`certify`], by a runner that has an environment of its own.
+pub fn certify_with(cluster: &Cluster, program: &Program) -> Result<()> {
+    let brokers = cluster.brokers().iter();
+    let mut words = vec!["cert".to_owned(), certs(cluster).display().to_string()];
+    words.extend(brokers.map(|broker| format!("--broker={}=localhost", broker.id)));
+    words.push(format!("--user={ADMIN}"));
+    program
+        .ok(&words.iter().map(String::as_str).collect::<Vec<_>>())
+        .map(drop)
 }
 
 /// Runs `tidelog cert` on the cluster's folder of certificates.

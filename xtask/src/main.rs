@@ -16,6 +16,7 @@ mod prerequisites;
 mod progress;
 mod prose;
 mod proving;
+mod releases;
 mod run;
 mod sizes;
 mod testing;
@@ -64,6 +65,8 @@ enum Command {
     Judges(proving::JudgesArgs),
     /// Upgrade three brokers from a program of an earlier feature level under load, back and forth
     Upgrade(proving::UpgradeArgs),
+    /// Store a small cluster of a release in tests/data/releases, for the tests to open
+    Pin(releases::PinArgs),
 }
 
 fn main() -> ExitCode {
@@ -95,5 +98,6 @@ fn run_command() -> Result<()> {
         Command::Measure(args) => run::measure(&args),
         Command::FullYear(args) => run::full_year(&args),
         Command::Upgrade(args) => proving::upgrade(&args),
+        Command::Pin(args) => releases::pin(&args),
     }
 }

@@ -1,0 +1,82 @@
+//! Whole clusters that released versions wrote, kept as archives in `data/releases/`.
+//!
+//! An archive holds three data directories and a [`Manifest`]. `write` makes one with the release's
+//! own program, and `inventory` lists everything that a cluster holds.
+
+mod inventory;
+mod write;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+
+pub use inventory::{Inventory, StoredTopic, topic};
+pub use write::{PASSWORD, READER, write};
+
+use crate::cluster::Cluster;
+
+/// Number of brokers of a stored cluster.
+pub const BROKERS: u32 = 3;
+const MANIFEST: &str = "manifest.json";
+
+/// The contents of a stored cluster, as the release that wrote it served them.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    pub feature_level: u32,
+    /// The time at which the brokers stopped, in seconds since 1970.
+    pub stopped_seconds: u64,
+    pub inventory: Inventory,
+    /// The topic that was deleted and can be restored, from feature level 2 on.
+    pub deleted: Option<StoredTopic>,
+    /// A token of the user [`READER`], from feature level 3 on.
+    pub token: Option<String>,
+}
+
+/// Returns the path of a revision's archive.
+pub fn archive(revision: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("data/releases/{revision}.tar.gz"))
+}
+
+/// Lays out a cluster on the data that a revision stored, without starting it.
+pub fn unpack(revision: &str) -> Result<(Cluster, Manifest)> {
+    let cluster = Cluster::prepare(BROKERS, false, &[])?;
+    let mut unpacking = Command::new("tar");
+    unpacking.args(["--no-same-owner", "-xzf"]).arg(archive(revision));
+    run_in(cluster.folder(), unpacking)?;
+    let manifest = std::fs::read(cluster.folder().join(MANIFEST))?;
+    Ok((cluster, serde_json::from_slice(&manifest)?))
+}
+
+/// Archives the data directories of a stopped cluster. RocksDB's text logs and the ballast are left
+/// out: they hold no data.
+fn pack(cluster: &Cluster, manifest: &Manifest, to: &Path) -> Result<()> {
+    std::fs::write(cluster.folder().join(MANIFEST), serde_json::to_vec(manifest)?)?;
+    let mut packing = Command::new("tar");
+    packing
+        .args([
+            "--sort=name",
+            "--owner=0",
+            "--group=0",
+            "--numeric-owner",
+            "--sparse",
+        ])
+        .args([
+            "--exclude=LOG",
+            "--exclude=LOG.old.*",
+            "--exclude=ballast*",
+            "-czf",
+        ])
+        .arg(to)
+        .arg(MANIFEST)
+        .args((1..=BROKERS).map(|id| format!("broker-{id}")));
+    run_in(cluster.folder(), packing)
+}
+
+fn run_in(folder: &Path, mut tar: Command) -> Result<()> {
+    let output = tar.current_dir(folder).output().context("running tar")?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "tar: {errors}");
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Clusters that released versions stored open whole, and can be raised to the newest feature
+//! level. The brokers' clocks are set, so the result does not depend on today's date.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use tidelog_client::{Client, ErrorCode, Record};
+use tidelog_tests::clocks::WrongClocks;
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::scenario::in_sync;
+use tidelog_tests::secure::{self, ADMIN, Mode};
+use tidelog_tests::stored::{self, BROKERS, Inventory, Manifest, PASSWORD, READER};
+use tidelog_tests::{replicas, wait};
+
+/// A time by which everything that can expire has expired.
+const MUCH_LATER: Duration = Duration::from_hours(20 * 365 * 24);
+
+async fn start_at(cluster: &mut Cluster, clocks: &WrongClocks, time: SystemTime) -> Result<()> {
+    for broker in cluster.brokers() {
+        clocks.set(broker, time)?;
+    }
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await
+}
+
+async fn opens_whole(revision: &str, level: u32) -> Result<()> {
+    let (mut cluster, mut manifest) = stored::unpack(revision)?;
+    assert_eq!(manifest.feature_level, level);
+    // Replication would refill a replica that lost records when it was opened.
+    let dump = |cluster: &Cluster| -> Result<Vec<_>> {
+        let brokers = cluster.brokers().iter();
+        brokers.map(|broker| replicas::dump(broker.data_dir())).collect()
+    };
+    let orders = (manifest.inventory.topics["orders"].id.clone(), 0);
+    let offline = dump(&cluster)?;
+    ensure!(offline.iter().all(|all| all[&orders] == offline[0][&orders]));
+
+    let clocks = WrongClocks::under(&mut cluster)?;
+    let stopped = SystemTime::UNIX_EPOCH + Duration::from_secs(manifest.stopped_seconds);
+    let mut builder = Client::builder(cluster.bootstrap());
+    if level >= 3 {
+        // Certificates must be valid by the brokers' clocks. The client does without TLS.
+        clocks.set(cluster.broker(1), stopped)?;
+        secure::certify_with(&cluster, &clocks.program(&cluster))?;
+        for id in 1..=BROKERS {
+            secure::set_mode(&mut cluster, id, Mode::Secure);
+        }
+        builder = builder.password(ADMIN, PASSWORD);
+    }
+    start_at(&mut cluster, &clocks, stopped + Duration::from_mins(1)).await?;
+    let client = builder.connect().await?;
+    let admin = client.admin();
+    assert_eq!(admin.describe_cluster().await?.feature_level, level);
+    let found = wait::until("every partition and group", READY, async || {
+        Inventory::of(&admin, level).await
+    });
+    assert_eq!(found.await?, manifest.inventory);
+    logins_hold(&cluster, &manifest).await?;
+    if let Some(deleted) = &manifest.deleted {
+        admin.restore_topic("deleted", None).await?;
+        assert_eq!(stored::topic(&admin, "deleted").await?, *deleted);
+    }
+
+    wait::until("the newest level", READY, async || {
+        Ok(admin.update_features().await?)
+    })
+    .await?;
+    // A producer id that was handed out before would make this record a duplicate.
+    let record = Record::to("orders").partition(0).timestamp_ms(1);
+    let appended = client.producer().build().await?.send(record).await?;
+    let orders = manifest.inventory.topics.get_mut("orders").context("orders")?;
+    let first = &mut orders.partitions[0];
+    assert_eq!(appended.offset, first.end);
+    first.records.push(format!("{} 1 null null ", first.end));
+    first.end += 1;
+    in_sync(&client, "orders", BROKERS, READY).await?;
+
+    cluster.kill_all()?;
+    for id in 1..=BROKERS {
+        secure::set_mode(&mut cluster, id, Mode::Open);
+    }
+    start_at(&mut cluster, &clocks, stopped + MUCH_LATER).await?;
+    let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
+    for (name, topic) in manifest
+        .inventory
+        .topics
+        .iter()
+        .filter(|(name, _)| *name != "weekly")
+    {
+        let found = wait::until("a topic", READY, async || stored::topic(&admin, name).await);
+        assert_eq!(found.await?, *topic, "{name}");
+    }
+    cluster.kill_all()?;
+    let mut brokers = cluster.brokers().iter();
+    brokers.try_for_each(|broker| replicas::verify(broker.data_dir()))
+}
+
+/// Checks that a stored password and token log in, with the stored rights.
+async fn logins_hold(cluster: &Cluster, manifest: &Manifest) -> Result<()> {
+    let Some(token) = &manifest.token else {
+        return Ok(());
+    };
+    let builder = || Client::builder(cluster.bootstrap());
+    for login in [builder().password(READER, PASSWORD), builder().token(token)] {
+        let admin = login.connect().await?.admin();
+        admin.describe_topic("orders").await?;
+        let refused = admin.describe_topic("single").await.unwrap_err();
+        assert_eq!(refused.code(), Some(ErrorCode::TopicAuthorizationFailed));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_21252aa_opens_whole() -> Result<()> {
+    opens_whole("21252aa", 1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_2e4b1f9_opens_whole() -> Result<()> {
+    opens_whole("2e4b1f9", 2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_6babdd0_opens_whole() -> Result<()> {
+    opens_whole("6babdd0", 3).await
+}

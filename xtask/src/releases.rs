@@ -1,0 +1,63 @@
+//! The programs of released versions, built from this repository's history.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use crate::prerequisites;
+use crate::run::{Binaries, build_folder, run};
+
+/// The revision of the newest release.
+pub(crate) const NEWEST: &str = "6babdd0";
+
+#[derive(Args)]
+pub(crate) struct PinArgs {
+    /// The release's revision
+    revision: String,
+}
+
+/// `cargo xtask pin`.
+pub(crate) fn pin(args: &PinArgs) -> Result<()> {
+    prerequisites::for_build()?;
+    let program = program(&args.revision)?;
+    let built = Binaries::for_tests()?;
+    let mut pin = built.harness("pin")?;
+    pin.arg(&args.revision).arg(program);
+    run(pin, "storing a cluster")
+}
+
+/// Returns the `tidelog` program of a revision. It is built once, and kept in the build folder.
+pub(crate) fn program(revision: &str) -> Result<PathBuf> {
+    let folder = std::path::absolute(build_folder().join("releases").join(revision))?;
+    let (program, work) = (folder.join("tidelog"), folder.join("work"));
+    if program.exists() {
+        return Ok(program);
+    }
+    eprintln!("building tidelog at {revision}");
+    std::fs::create_dir_all(&work).with_context(|| format!("creating {}", work.display()))?;
+    let mut export = Command::new("git");
+    export
+        .args(["archive", revision, "--output"])
+        .arg(work.join("source.tar"));
+    run(export, "git archive").context("a shallow clone needs `git fetch --unshallow`")?;
+    let mut unpack = Command::new("tar");
+    unpack.args(["-xf", "source.tar"]).current_dir(&work);
+    run(unpack, "tar")?;
+    let mut build = Command::new(env!("CARGO"));
+    build
+        .args([
+            "build",
+            "--locked",
+            "--package",
+            "tidelog",
+            "--target-dir",
+            "target",
+        ])
+        .current_dir(&work);
+    run(build, &format!("building {revision}"))?;
+    std::fs::rename(work.join("target/debug/tidelog"), &program)?;
+    std::fs::remove_dir_all(&work).with_context(|| format!("removing {}", work.display()))?;
+    Ok(program)
+}
