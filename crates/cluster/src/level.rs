@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::{BrokerId, ErrorCode, Refusal};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
 use crate::command::{AlterTopicConfigs, Command};
 use crate::configs::{
@@ -31,6 +31,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
+/// Adds networks in rules, elections of single partitions, and a `retention.ms` that is known to be
+/// the user's choice. Reserves the topic name of the queues' state.
+pub const FOURTH: FeatureLevel = FeatureLevel(4);
+
+/// A topic name that users could take below level 4. [`TopicName::is_internal`] must not list it:
+/// a stored `CreateTopic` would then be decided differently by two versions (M26).
+const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// Names of the topic configs that exist at feature level 1.
 const FIRST_NAMES: [&str; 8] = [
@@ -98,6 +105,30 @@ pub fn uses_log_files(image: &ClusterImage) -> bool {
 /// group's coordinator may run a Tidelog version that does not know that protocol.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, SECOND, "a group of Kafka's classic protocol")
+}
+
+/// Refuses a name for a user's topic that the cluster's level reserves.
+pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result<(), Refusal> {
+    if image.feature_level < FOURTH || name.as_str() != SHARE_GROUP_STATE {
+        return Ok(());
+    }
+    let text = format!("the topic name {name} is reserved for the cluster: choose another name");
+    Err(Refusal::new(ErrorCode::InvalidTopicException, text))
+}
+
+/// Refuses to raise the level to `to` while a user's topic has a name that `to` reserves. A deleted
+/// topic does not count, because it can be restored under another name.
+pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Result<(), Refusal> {
+    let at = image.feature_level;
+    let name = SHARE_GROUP_STATE.parse().expect("the name is valid");
+    if at >= FOURTH || to < FOURTH || image.topic_by_name(&name).is_none() {
+        return Ok(());
+    }
+    let text = format!(
+        "the cluster stays at feature level {at}: level {FOURTH} reserves the name of topic {name}; \
+         delete that topic, and restore it under another name to keep its records"
+    );
+    Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }
 
 /// Refuses a command that needs a higher level than the cluster's.
@@ -217,7 +248,7 @@ fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLev
             }
         }
     }
-    Ok(())
+    check_reserved_names(image, to)
 }
 
 /// Decides when a metadata leader raises the feature level.
@@ -300,19 +331,19 @@ mod tests {
             assert_eq!(rise.next_wake(), Some(now + CHECK_INTERVAL));
             level.is_some()
         };
-        assert!(!rises(&[3, 1], 0));
-        assert!(!rises(&[3], 10));
-        assert!(!rises(&[3, 3], 20) && !rises(&[3, 3], 79));
-        assert!(rises(&[3, 3], 80));
+        assert!(!rises(&[4, 1], 0));
+        assert!(!rises(&[4], 10));
+        assert!(!rises(&[4, 4], 20) && !rises(&[4, 4], 79));
+        assert!(rises(&[4, 4], 80));
         // One broker briefly returns to the old version, which restarts the one-hour trial period.
-        assert!(!rises(&[3, 2], 81) && !rises(&[3, 3], 82));
+        assert!(!rises(&[4, 3], 81) && !rises(&[4, 4], 82));
     }
 
     #[test]
     fn level_rises_immediately_without_user_topics() {
         let rise = |image: &ClusterImage| {
             let mut rise = LevelUpgrade::default();
-            let level = rise.advance(image, &supported(&[3, 3]), Duration::ZERO);
+            let level = rise.advance(image, &supported(&[4, 4]), Duration::ZERO);
             (level, rise.next_wake())
         };
         assert_eq!(rise(&old(false)).0, Some(FeatureLevel::NEWEST));

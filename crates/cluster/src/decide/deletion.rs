@@ -17,6 +17,7 @@ use crate::command::{DeleteTopic, PurgeTopics, RestoreTopic};
 use crate::election::Election;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
+use crate::level;
 use crate::outcome::CommandOutput;
 
 /// Maximum length of the purged list. Beyond this length the oldest entries are dropped. A broker
@@ -91,6 +92,7 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
         let text = format!("{name} is a name of the cluster's own topics: choose another");
         return refuse(ErrorCode::InvalidTopicException, text);
     }
+    level::check_topic_name(image, name)?;
     if image.topic_by_name(name).is_some() {
         let text = format!("there is another topic {name} now: restore the deleted one under another name");
         return refuse(ErrorCode::TopicAlreadyExists, text);

@@ -56,7 +56,10 @@ pub fn decide(image: &ClusterImage, index: MetadataIndex, command: &Command) -> 
 fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command) -> Decision {
     match command {
         Command::InitCluster(init) => Ok(init_cluster(image, *init)),
-        Command::RaiseFeatureLevel(to) => Ok(raise_feature_level(image, *to)),
+        Command::RaiseFeatureLevel(to) => {
+            // A topic may have been created since the metadata leader checked.
+            level::check_reserved_names(image, *to).map(|()| raise_feature_level(image, *to))
+        }
         Command::RegisterBroker(register) => brokers::register(image, index, register),
         Command::FenceBroker(incarnation) => brokers::fence(image, *incarnation),
         Command::UnfenceBroker(incarnation) => brokers::unfence(image, *incarnation),

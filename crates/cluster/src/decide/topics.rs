@@ -14,6 +14,7 @@ use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
 use crate::election::Election;
 use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
+use crate::level;
 use crate::outcome::CommandOutput;
 use crate::placement::place;
 
@@ -62,6 +63,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
             format!("topic {name} was created by this very proposal, and deleted since"),
         );
     }
+    level::check_topic_name(image, name)?;
     let partitions = check_partitions(image, create)?;
     let active = brokers::active(image);
     let replication_factor = check_replication_factor(image, create, active.len() as u32)?;

@@ -16,16 +16,17 @@ mod tests;
 
 use prost::Message;
 use thiserror::Error;
+use tidelog_cluster::level::FOURTH;
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_record::Record;
 use tidelog_types::BrokerId;
 
 /// Format version of most values.
 const VERSION: u32 = 1;
-/// Newest format version that this build can read. Only the feature level record is written with
-/// this version. That makes an older Tidelog version refuse the data, which may also contain other
-/// records that it does not know.
-const NEWEST_VERSION: u32 = 2;
+/// Format versions of the feature level record, at levels 2 and 3 and from level 4 on. They make an
+/// older Tidelog version refuse the data, which may also contain records that it does not know.
+const LEVEL_2_VERSION: u32 = 2;
+const NEWEST_VERSION: u32 = 3;
 
 /// Error for bytes that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -50,8 +51,14 @@ pub(crate) use tidelog_proto::storage::v1::versioned::Value;
 pub(crate) fn encode(value: Value) -> Vec<u8> {
     let version = match &value {
         Value::Record(pb::ClusterRecord {
-            record: Some(Record::FeatureLevel(_)),
-        }) => NEWEST_VERSION,
+            record: Some(Record::FeatureLevel(level)),
+        }) => {
+            if *level < FOURTH.0 {
+                LEVEL_2_VERSION
+            } else {
+                NEWEST_VERSION
+            }
+        }
         _ => VERSION,
     };
     pb::Versioned {

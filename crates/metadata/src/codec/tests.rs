@@ -228,8 +228,8 @@ fn commands_of_version_1_are_read() {
 fn damaged_values_and_later_versions_are_refused() {
     let corrupt = from_hex(include_str!("../../fixtures/value-corrupt.hex").trim());
     assert!(matches!(decode(&corrupt), Err(DecodeError::Damaged(_))));
-    let later = from_hex(include_str!("../../fixtures/value-version-3.hex").trim());
-    assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(3));
+    let later = from_hex(include_str!("../../fixtures/value-version-4.hex").trim());
+    assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(4));
     assert_eq!(decode(&[]).unwrap_err(), DecodeError::Version(0));
     let v1 = from_hex(include_str!("../../fixtures/value-v1.hex").trim());
     assert_eq!(
@@ -250,4 +250,15 @@ fn damaged_values_and_later_versions_are_refused() {
         })
     );
     assert_eq!(encode(decode(&node).unwrap()), node);
+}
+
+#[test]
+fn level_record_has_version_that_only_its_programs_read() {
+    let version = |level| {
+        let record = record::to_message(&tidelog_cluster::Change::FeatureLevel(FeatureLevel(level)));
+        let bytes = encode(Value::Record(record));
+        decode(&bytes).unwrap();
+        pb::Versioned::decode(&bytes[..]).unwrap().version
+    };
+    assert_eq!([2, 3, 4].map(version), [2, 2, 3]);
 }

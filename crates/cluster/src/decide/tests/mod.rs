@@ -3,6 +3,7 @@
 mod add_partitions;
 mod configs;
 mod deletion;
+mod level_4;
 mod random;
 mod security;
 
