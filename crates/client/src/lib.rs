@@ -99,8 +99,9 @@ pub use tidelog_types::{
 pub use admin::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
 pub use admin::read::{Excerpt, ExcerptBatch};
 pub use admin::security_types::{
-    AclNames, AclOperation, AclResource, AclRule, CreatedToken, IssuedSecret, MissingRight, Password,
-    PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
+    AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedToken, InvalidAclHost, IssuedSecret,
+    MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt,
+    TokenListing, UserListing,
 };
 pub use admin::{
     Admin, BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset,

@@ -23,6 +23,7 @@ use crate::configs::{
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
+use crate::security::Edit;
 
 /// Time for which all brokers must run a new Tidelog version before the feature level is raised.
 const TRIAL_PERIOD: Duration = Duration::from_hours(1);
@@ -163,6 +164,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::CreateTopic(create) if !create.internal => return newest_config(&create.configs, &[]),
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
+        }
+        Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {
+            return Some((FOURTH, "a network as the host of a rule".to_owned()));
         }
         Command::AlterSecurity(_) => return Some((THIRD, "changing users, rules or quotas".to_owned())),
         // No wildcard arm, so that a new command is not treated as level 1 by accident.

@@ -14,7 +14,7 @@
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`error_code`]: Kafka's error codes, by name and number
-//! - [`operation`]: the operations in access rules
+//! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
 //! - [`crash`]: points at which tests kill a process
@@ -22,6 +22,7 @@
 
 #![warn(missing_docs)]
 
+mod acl_host;
 pub mod batch;
 pub mod crash;
 pub mod error_code;
@@ -38,6 +39,7 @@ pub mod partition;
 pub mod printable;
 mod topic_id_check;
 
+pub use acl_host::{AclHost, InvalidAclHost};
 pub use batch::{BatchInfo, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
 pub use host_port::{HostPort, InvalidHostPort};

@@ -2,8 +2,6 @@
 //!
 //! An open broker refuses them with SECURITY_DISABLED, as Kafka does without an authorizer.
 
-use std::net::IpAddr;
-
 use tidelog_cluster::security::{
     Edit, MAX_RULES, Operation, PatternType, Permission, ResourceType, Rule, SecurityImage,
 };
@@ -17,7 +15,7 @@ use tidelog_kafka::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
     DescribeAclsResponse,
 };
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_types::{AclHost, ErrorCode, Refusal, UserName};
 
 use super::{Call, text};
 use crate::service::security::{Editor, Scope};
@@ -203,10 +201,9 @@ fn parse_principal(principal: &str) -> Result<Option<UserName>, Refusal> {
     }
 }
 
-fn parse_host(host: &str) -> Result<Option<IpAddr>, Refusal> {
-    let address = (host != WILDCARD).then(|| host.parse::<IpAddr>()).transpose();
-    let address = address.map_err(|_| invalid("the ACL's host is no IP address: give one, or * for all"))?;
-    Ok(address.map(|address| address.to_canonical()))
+fn parse_host(host: &str) -> Result<Option<AclHost>, Refusal> {
+    let parsed = (host != WILDCARD).then(|| host.parse::<AclHost>()).transpose();
+    parsed.map_err(|error| invalid(format!("{error}; * stands for all hosts")))
 }
 
 fn rule(creation: &AclCreation) -> Result<Rule, Refusal> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-pub use tidelog_types::AclOperation;
+pub use tidelog_types::{AclHost, AclOperation, InvalidAclHost};
 
 use crate::error::Error;
 
@@ -224,6 +224,8 @@ pub struct AclRule {
     pub deny: bool,
     /// The client's address, or `None` for every address.
     pub host: Option<IpAddr>,
+    /// If set, the rule covers the network of `host` with a prefix of this many bits.
+    pub prefix_length: Option<u8>,
 }
 
 impl AclRule {
@@ -235,6 +237,7 @@ impl AclRule {
             resource,
             deny: false,
             host: None,
+            prefix_length: None,
         }
     }
 
@@ -249,8 +252,25 @@ impl AclRule {
     /// Limits the rule to clients with this address.
     #[must_use]
     pub fn host(mut self, host: impl Into<Option<IpAddr>>) -> Self {
-        self.host = host.into();
+        (self.host, self.prefix_length) = (host.into(), None);
         self
+    }
+
+    /// Limits the rule to clients in a network, such as `"10.0.0.0/8".parse()?`, or with one
+    /// address. A network needs feature level 4.
+    #[must_use]
+    pub fn network(mut self, network: AclHost) -> Self {
+        (self.host, self.prefix_length) = (Some(network.address()), network.prefix_length());
+        self
+    }
+
+    /// Returns the rule's address or network as text, or `None` if the rule covers every address.
+    pub fn host_text(&self) -> Option<String> {
+        let host = self.host?;
+        Some(
+            self.prefix_length
+                .map_or_else(|| host.to_string(), |length| format!("{host}/{length}")),
+        )
     }
 }
 

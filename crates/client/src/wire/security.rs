@@ -238,6 +238,7 @@ fn operation_from(code: i32) -> Result<AclOperation> {
 }
 
 fn rule_to(rule: AclRule) -> v1::AccessRule {
+    let host = rule.host_text().unwrap_or_default();
     let (resource_type, names) = match rule.resource {
         AclResource::Topic(names) => (v1::ResourceType::Topic, names),
         AclResource::Group(names) => (v1::ResourceType::Group, names),
@@ -256,7 +257,9 @@ fn rule_to(rule: AclRule) -> v1::AccessRule {
         name,
         prefixed,
         deny: rule.deny,
-        host: rule.host.map(|host| host.to_string()).unwrap_or_default(),
+        // A broker that knows no networks refuses this spelling, but would ignore `prefix_length`.
+        host,
+        prefix_length: None,
     }
 }
 
@@ -268,6 +271,7 @@ fn rule_from(rule: v1::AccessRule) -> Result<AclRule> {
         (false, name) => AclNames::Exact(name),
     };
     let host = (!rule.host.is_empty()).then(|| rule.host.parse()).transpose();
+    let prefix_length = rule.prefix_length.map(u8::try_from).transpose();
     Ok(AclRule {
         user: rule.user,
         operation: operation_from(rule.operation)?,
@@ -280,5 +284,6 @@ fn rule_from(rule: v1::AccessRule) -> Result<AclRule> {
         },
         deny: rule.deny,
         host: host.map_err(|_| malformed("a rule's host"))?,
+        prefix_length: prefix_length.map_err(|_| malformed("a rule's prefix length"))?,
     })
 }

@@ -35,6 +35,14 @@ pub enum Edit {
 }
 
 impl Edit {
+    /// True if the edit is about a rule for a network.
+    pub(crate) fn names_network(&self) -> bool {
+        let (Self::AddRule(rule) | Self::RemoveRule(rule)) = self else {
+            return false;
+        };
+        rule.host.is_some_and(|host| host.prefix_length().is_some())
+    }
+
     /// Checks the edit's values against their limits. The result does not depend on the metadata.
     pub fn validate(&self) -> Result<(), Refusal> {
         let invalid = |text: String| Err(Refusal::new(ErrorCode::InvalidRequest, text));
@@ -87,12 +95,7 @@ fn validate_rule(rule: &Rule) -> Result<(), String> {
             Rule::CLUSTER_NAME
         ));
     }
-    match rule.host {
-        Some(host) if host != host.to_canonical() => {
-            Err(format!("write the host {host} as {}", host.to_canonical()))
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Describes the edit for a log. It shows no secret.

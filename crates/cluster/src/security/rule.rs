@@ -1,11 +1,10 @@
 //! One access rule. The model is Kafka's ACL, and so are the numeric codes.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 pub use tidelog_types::AclOperation as Operation;
-use tidelog_types::UserName;
+use tidelog_types::{AclHost, UserName};
 
 /// Declares an enum whose variants have Kafka's code and a name for the command line.
 macro_rules! coded {
@@ -127,8 +126,8 @@ pub struct Rule {
     pub pattern_type: PatternType,
     pub operation: Operation,
     pub permission: Permission,
-    /// The client's address in canonical form. `None` stands for every address.
-    pub host: Option<IpAddr>,
+    /// The client's address or network. `None` stands for every address.
+    pub host: Option<AclHost>,
 }
 
 impl Rule {

@@ -10,8 +10,8 @@ use std::ops::BitOr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use tidelog_types::UserName;
 use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{AclHost, UserName};
 
 use super::rule::{Operation, PatternType, Permission, Resource, ResourceType, Rule};
 
@@ -66,7 +66,12 @@ struct ByName {
 struct ByHost {
     any: Operations,
     exact: Table<IpAddr, Operations>,
+    /// By the length of the prefix, then by the prefix.
+    networks: Table<u8, Table<IpAddr, BySpelling>>,
 }
+
+/// The rules for one network, by the address that they were written with.
+type BySpelling = Table<IpAddr, Operations>;
 
 /// The operations that some rules name, one bit for each code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -125,14 +130,27 @@ impl BitOr for Operations {
 
 impl ByHost {
     fn at(&self, address: Option<IpAddr>) -> Operations {
-        let exact = address.and_then(|address| self.exact.get(&address.to_canonical()));
-        self.any | exact.copied().unwrap_or_default()
+        let Some(address) = address.map(|address| address.to_canonical()) else {
+            return self.any;
+        };
+        let networks = self.networks.iter();
+        let networks = networks.filter_map(|(length, all)| all.get(&AclHost::prefix_of(address, *length)));
+        let matching = networks.flat_map(Table::values).chain(self.exact.get(&address));
+        self.any | combine(matching.copied())
     }
 
     fn set(&mut self, rule: &Rule, present: bool) {
-        match rule.host {
-            None => self.any.set(rule, present),
-            Some(host) => update(&mut self.exact, host, |operations| operations.set(rule, present)),
+        let Some(host) = rule.host else {
+            return self.any.set(rule, present);
+        };
+        let change = |table: &mut Table<IpAddr, Operations>| {
+            update(table, host.address(), |operations| operations.set(rule, present));
+        };
+        match host.prefix_length() {
+            None => change(&mut self.exact),
+            Some(length) => update(&mut self.networks, length, |all| {
+                update(all, AclHost::prefix_of(host.address(), length), change);
+            }),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{Config, TestRunner};
-use tidelog_types::UserName;
+use tidelog_types::{AclHost, UserName};
 
 use super::{Entry, Key, Operation, PatternType, Permission, Resource, ResourceType, Rule, SecurityImage};
 
@@ -15,6 +15,23 @@ const HOSTS: [Option<IpAddr>; 3] = [
     Some(IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1))),
     Some(IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2))),
 ];
+
+/// Networks, each with the positions of the [`HOSTS`] that it contains.
+const NETWORKS: [(&str, &[usize]); 6] = [
+    ("0.0.0.0/0", &[1, 2]),
+    ("::/0", &[]),
+    ("192.0.2.0/24", &[1, 2]),
+    ("192.0.2.77/24", &[1, 2]),
+    ("192.0.2.0/31", &[1]),
+    ("192.0.2.2/32", &[2]),
+];
+
+fn covers(host: AclHost, address: Option<IpAddr>) -> bool {
+    match NETWORKS.iter().find(|(network, _)| *network == host.to_string()) {
+        Some((_, inside)) => inside.iter().any(|at| HOSTS[*at] == address),
+        None => Some(host.address()) == address,
+    }
+}
 
 fn user(name: &str) -> UserName {
     name.parse().unwrap()
@@ -45,7 +62,10 @@ fn rules() -> impl Strategy<Value = Rule> {
         select(PatternType::VARIANTS),
         operations(),
         prop_oneof![3 => Just(Permission::Allow), 1 => Just(Permission::Deny)],
-        select(&HOSTS[..]),
+        prop_oneof![
+            2 => select(&HOSTS[..]).prop_map(|host| host.map(AclHost::from)),
+            1 => select(&NETWORKS[..]).prop_map(|(network, _)| network.parse().ok()),
+        ],
     );
     fields.prop_map(
         |(user, resource_type, name, pattern_type, operation, permission, host)| Rule {
@@ -65,7 +85,7 @@ fn plainly_allows(rules: &BTreeSet<Rule>, host: Option<IpAddr>, wanted: Operatio
     let (mut is_allowed, mut is_denied) = (false, false);
     for rule in rules {
         let applies = rule.user.as_ref().is_none_or(|user| user.as_str() == "ada")
-            && (rule.host.is_none() || rule.host == host)
+            && rule.host.is_none_or(|own| covers(own, host))
             && rule.resource_type == on.resource_type()
             && match rule.pattern_type {
                 PatternType::Literal => ["*", on.name()].contains(&&*rule.name),
@@ -162,7 +182,7 @@ fn mutants_of_verdicts_are_caught() {
 fn ipv4_rule_matches_client_of_ipv6_listener() {
     let (ada, mapped) = (user("ada"), "::ffff:192.0.2.1".parse().ok());
     let rule = Rule {
-        host: HOSTS[1],
+        host: HOSTS[1].map(AclHost::from),
         ..Rule::allow(&ada, Operation::Alter, Resource::Cluster)
     };
     assert!(image_of([&rule]).allows(&ada, mapped, Operation::Describe, Resource::Cluster));

@@ -138,11 +138,20 @@ fn rule_bytes(rule: &Rule) -> Vec<u8> {
         rule.operation.code(),
         rule.permission.code(),
     ];
-    let host = match rule.host {
-        None => vec![0],
-        Some(IpAddr::V4(address)) => [&[4][..], &address.octets()].concat(),
-        Some(IpAddr::V6(address)) => [&[6][..], &address.octets()].concat(),
-    };
+    // A network's kind is one above that of its address, and its prefix length follows the address.
+    let host = rule.host.map_or(vec![0], |host| {
+        let (kind, octets) = match host.address() {
+            IpAddr::V4(address) => (4, address.octets().to_vec()),
+            IpAddr::V6(address) => (6, address.octets().to_vec()),
+        };
+        let length = host.prefix_length();
+        [
+            &[kind + u8::from(length.is_some())],
+            &octets[..],
+            length.as_slice(),
+        ]
+        .concat()
+    });
     let (user, codes) = (user_bytes(rule.user.as_ref()), codes.map(i8::cast_unsigned));
     [user, &[0], &codes, &host, rule.name.as_bytes()].concat()
 }
@@ -152,6 +161,19 @@ mod tests {
     use tidelog_types::PartitionIndex;
 
     use super::*;
+
+    #[test]
+    fn rules_that_differ_only_in_prefix_length_have_different_keys() {
+        use tidelog_cluster::security::{Operation, Resource};
+        let key = |host: &str| {
+            rule_bytes(&Rule {
+                host: host.parse().ok(),
+                ..Rule::allow(&"a".parse().unwrap(), Operation::Read, Resource::Topic("t"))
+            })
+        };
+        assert_eq!(key("10.0.0.0"), b"a\0\x02\x03\x03\x03\x04\x0a\0\0\0t");
+        assert_eq!(key("10.0.0.0/8"), b"a\0\x02\x03\x03\x03\x05\x0a\0\0\0\x08t");
+    }
 
     #[test]
     fn keys_have_fixed_sizes_and_replay_order() {

@@ -1,6 +1,5 @@
 //! Conversions between the Security service's messages and domain types.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use tidelog_cluster::security::{
@@ -8,7 +7,7 @@ use tidelog_cluster::security::{
 };
 use tidelog_proto::v1;
 use tidelog_proto::v1::security_change::Change;
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_types::{AclHost, ErrorCode, Refusal, UserName};
 
 use crate::service::authorizer::RefusedCall;
 use crate::service::credentials::Secret;
@@ -106,10 +105,12 @@ fn revocation(revoked: &v1::RevokedCertificate) -> Result<ChangeRequest, Refusal
 pub(super) fn rule_from(rule: &v1::AccessRule) -> Result<Rule, Refusal> {
     let resource_type = ResourceType::from_code(rule.resource_type);
     let resource_type = resource_type.ok_or_else(|| invalid("a rule needs a known resource_type"))?;
-    let host = (!rule.host.is_empty())
-        .then(|| rule.host.parse::<IpAddr>())
-        .transpose();
-    let host = host.map_err(|_| invalid("a rule's host is no IP address: give one, or leave it empty"))?;
+    let host = match (rule.host.as_str(), rule.prefix_length) {
+        ("", None) => None,
+        (host, None) => Some(host.parse::<AclHost>()),
+        (address, Some(length)) => Some(format!("{address}/{length}").parse()),
+    };
+    let host = host.transpose().map_err(|error| invalid(error.to_string()))?;
     Ok(Rule {
         user: name_or_every(&rule.user)?,
         resource_type,
@@ -129,7 +130,7 @@ pub(super) fn rule_from(rule: &v1::AccessRule) -> Result<Rule, Refusal> {
         } else {
             Permission::Allow
         },
-        host: host.map(|host| host.to_canonical()),
+        host,
     })
 }
 
@@ -144,7 +145,11 @@ pub(super) fn rule_to(rule: &Rule) -> v1::AccessRule {
         },
         prefixed: rule.pattern_type == PatternType::Prefixed,
         deny: rule.permission == Permission::Deny,
-        host: rule.host.map(|host| host.to_string()).unwrap_or_default(),
+        host: rule
+            .host
+            .map(|host| host.address().to_string())
+            .unwrap_or_default(),
+        prefix_length: rule.host.and_then(AclHost::prefix_length).map(u32::from),
     }
 }
 

@@ -1,11 +1,9 @@
 //! `tidelog acl`
 
-use std::net::IpAddr;
-
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::{AclNames, AclOperation, AclResource, AclRule, UnknownOperation};
+use tidelog_client::{AclHost, AclNames, AclOperation, AclResource, AclRule, UnknownOperation};
 use tidelog_types::TopicName;
 
 use super::common::{CommonFlags, user_or_every};
@@ -49,9 +47,9 @@ pub(crate) struct RuleFlags {
     /// The rule denies, which wins over every rule that allows
     #[arg(long)]
     deny: bool,
-    /// The rule holds only for clients with this address
-    #[arg(long, value_name = "IP")]
-    host: Option<IpAddr>,
+    /// The rule holds only for clients with this address, or in a network such as 10.0.0.0/8
+    #[arg(long, value_name = "IP[/BITS]")]
+    host: Option<AclHost>,
     #[command(flatten)]
     common: CommonFlags,
 }
@@ -65,7 +63,7 @@ struct ShownRule {
     permission: &'static str,
     operation: String,
     resource: String,
-    host: Option<IpAddr>,
+    host: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -80,7 +78,7 @@ impl From<&AclRule> for ShownRule {
             permission: if rule.deny { "deny" } else { "allow" },
             operation: rule.operation.to_string(),
             resource: rule.resource.to_string(),
-            host: rule.host,
+            host: rule.host_text(),
         }
     }
 }
@@ -150,14 +148,10 @@ async fn change(flags: &RuleFlags, adds: bool) -> Result<()> {
     let new_rule = if flags.deny { AclRule::deny } else { AclRule::allow };
     let mut rules = Vec::new();
     for resource in &flags.resources {
-        let rule = |operation: &AclOperation| new_rule(flags.user.clone(), *operation, resource.clone());
-        rules.extend(
-            flags
-                .operations
-                .0
-                .iter()
-                .map(|operation| rule(operation).host(flags.host)),
-        );
+        for operation in &flags.operations.0 {
+            let rule = new_rule(flags.user.clone(), *operation, resource.clone());
+            rules.push(flags.host.into_iter().fold(rule, AclRule::network));
+        }
     }
     let shown = ShownRules {
         rules: rules.iter().map(ShownRule::from).collect(),
@@ -180,17 +174,9 @@ async fn list(user: Option<&str>, flags: &CommonFlags) -> Result<()> {
     output::show(flags.format(), &shown, |_| {
         let mut columns = Columns::new(&["USER", "PERMISSION", "OPERATION", "RESOURCE", "HOST"]);
         for rule in &shown {
-            let host = rule.host.map_or_else(|| "*".to_owned(), |host| host.to_string());
-            columns.row(
-                [
-                    &rule.user,
-                    rule.permission,
-                    &rule.operation,
-                    &rule.resource,
-                    &host,
-                ]
-                .map(str::to_owned),
-            );
+            let host = rule.host.as_deref().unwrap_or("*");
+            columns
+                .row([&rule.user, rule.permission, &rule.operation, &rule.resource, host].map(str::to_owned));
         }
         columns
     })

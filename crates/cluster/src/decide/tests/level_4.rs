@@ -1,8 +1,9 @@
 //! Commands that are decided differently from feature level 4 on, and as before below it.
 
 use super::*;
-use crate::command::RestoreTopic;
+use crate::command::{AlterSecurity, RestoreTopic};
 use crate::level::FOURTH;
+use crate::security::{Edit, Operation, Resource, Rule};
 
 fn at_level_3() -> Log {
     let mut log = Log::with_brokers(3);
@@ -45,4 +46,22 @@ fn share_group_state_is_reserved_only_from_level_4() {
         assert_eq!(log.code(command), ErrorCode::InvalidTopicException);
     }
     log.apply(restore(Some("mine"))).unwrap();
+}
+
+#[test]
+fn network_in_a_rule_needs_level_4() {
+    let add = |host: &str| {
+        let rule = Rule {
+            host: host.parse().ok(),
+            ..Rule::allow(&"ada".parse().unwrap(), Operation::Read, Resource::Topic("t"))
+        };
+        let edits = vec![Edit::AddRule(rule)];
+        Command::AlterSecurity(AlterSecurity { edits, now_ms: 0 })
+    };
+    let mut log = at_level_3();
+    log.apply(add("10.0.0.7")).unwrap();
+    assert_eq!(log.code(add("10.0.0.7/32")), ErrorCode::UnsupportedVersion);
+    log.apply(Command::RaiseFeatureLevel(FOURTH)).unwrap();
+    log.apply(add("10.0.0.7/32")).unwrap();
+    assert_eq!(log.image.security.rules(None).count(), 2);
 }

@@ -117,7 +117,7 @@ fn full_command_of_largest_edits_fits_the_log() {
     let mut salted = verifier(long);
     salted.salt = vec![1; *Verifier::SALT_BYTES.end()];
     let rule = Rule {
-        host: Some([0xffff; 8].into()),
+        host: "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff/128".parse().ok(),
         ..Rule::allow(
             &user,
             Operation::Read,
