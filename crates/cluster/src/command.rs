@@ -1,6 +1,6 @@
 //! The commands that the metadata log carries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicId, TopicIdPartition, TopicName,
@@ -50,6 +50,8 @@ pub enum Command {
     /// Moves each partition's leadership back to its preferred leader (the first of `replicas`), if
     /// that replica is in sync and alive.
     ElectPreferredLeaders,
+    /// Like [`Self::ElectPreferredLeaders`], for these partitions only. Unknown ones are skipped.
+    ElectLeadersOf(BTreeSet<TopicIdPartition>),
     /// Changes users, tokens, rules, quotas and revoked certificates.
     AlterSecurity(AlterSecurity),
 }

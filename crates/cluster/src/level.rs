@@ -165,6 +165,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
         }
+        Command::ElectLeadersOf(_) => return Some((FOURTH, "an election of single partitions".to_owned())),
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {
             return Some((FOURTH, "a network as the host of a rule".to_owned()));
         }

@@ -3,7 +3,11 @@
 //! For each [`Command`] there is a function that builds its [`Proposal`]. The metadata leader may
 //! run another version, so [`Proposal::read`] checks the response type instead of trusting it.
 
-use tidelog_types::{BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, TopicId, TopicName};
+use std::collections::BTreeSet;
+
+use tidelog_types::{
+    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, TopicId, TopicIdPartition, TopicName,
+};
 
 use crate::command::{
     AddPartitions, AlterPartition, AlterSecurity, AlterTopicConfigs, Command, CreateTopic, DeleteTopic,
@@ -96,6 +100,9 @@ proposals! {
         CommandOutput::PartitionsAdded { partitions } => partitions;
     /// Proposes [`Command::AlterTopicConfigs`].
     alter_topic_configs(AlterTopicConfigs) -> () = AlterTopicConfigs, CommandOutput::TopicConfigsAltered => ();
+    /// Proposes [`Command::ElectLeadersOf`], which returns the number of leaderships that moved.
+    elect_leaders_of(BTreeSet<TopicIdPartition>) -> u32 = ElectLeadersOf,
+        CommandOutput::PreferredLeadersElected { moved } => moved;
     /// Proposes [`Command::AlterSecurity`].
     alter_security(AlterSecurity) -> () = AlterSecurity, CommandOutput::SecurityAltered => ();
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.

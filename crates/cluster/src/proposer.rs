@@ -39,6 +39,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::AddPartitions(_)
         | Command::RaiseFeatureLevel(_)
         | Command::ElectPreferredLeaders
+        | Command::ElectLeadersOf(_)
         | Command::AlterSecurity(_)
         | Command::AlterTopicConfigs(_) => return Ok(()),
         Command::CreateTopic(_)

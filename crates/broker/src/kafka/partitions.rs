@@ -7,13 +7,14 @@ use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_kafka::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
+use tidelog_kafka::messages::elect_leaders_request::TopicPartitions;
 use tidelog_kafka::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use tidelog_kafka::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, ElectLeadersRequest,
     ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     TopicName as KafkaName,
 };
-use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicName};
+use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicIdPartition, TopicName};
 
 use super::cluster::{self, node_id, nodes};
 use super::{Call, authorized, change_timeout, partition_index, text};
@@ -146,10 +147,10 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
     let before = call.api.topics.image();
     let is_preferred = request.election_type == PREFERRED;
     let elected = if is_preferred {
-        let topics = &call.api.topics;
-        topics
-            .elect_preferred_leaders(&call.caller, change_timeout(request.timeout_ms))
-            .await
+        let named = request.topic_partitions.as_deref();
+        let named = named.map(|named| existing(&call, &before, named));
+        let (topics, within) = (&call.api.topics, change_timeout(request.timeout_ms));
+        topics.elect_preferred_leaders(&call.caller, named, within).await
     } else {
         let allowed = call.caller.authorize_cluster(Operation::Alter);
         allowed.map(|()| Arc::clone(&before))
@@ -202,6 +203,25 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
     });
     let results = results.filter(|topic| !topic.partition_result.is_empty());
     answer.with_replica_election_results(results.collect())
+}
+
+/// Returns those of the named partitions that exist.
+fn existing(call: &Call, image: &ClusterImage, named: &[TopicPartitions]) -> BTreeSet<TopicIdPartition> {
+    let mut found = BTreeSet::new();
+    for one in named {
+        if let Ok(topic) = TopicRef::named(one.topic.as_str()).find_for_operator(image, &call.caller) {
+            let indexes = one
+                .partitions
+                .iter()
+                .filter_map(|index| partition_index(*index).ok());
+            let indexes = indexes.filter(|index| topic.partition(*index).is_some());
+            found.extend(indexes.map(|partition| TopicIdPartition {
+                topic_id: topic.id,
+                partition,
+            }));
+        }
+    }
+    found
 }
 
 fn every_partition(call: &Call, image: &ClusterImage) -> Vec<(String, Vec<i32>)> {

@@ -3,7 +3,7 @@
 
 mod lifetime;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,11 @@ use std::time::Duration;
 use tidelog_cluster::command::{AlterTopicConfigs, CreateTopic};
 use tidelog_cluster::configs::{CLEANUP_POLICY, NEW_TOPIC_RETENTION_MS, RETENTION_MS, TopicConfigs};
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
+use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::proposal::{self, CreatedTopic, Proposal};
 use tidelog_cluster::{FeatureLevel, Outcome};
 use tidelog_metadata::{Metadata, MetadataLeader};
-use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicName};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -200,14 +201,24 @@ impl TopicService {
     }
 
     /// Moves leaderships back to the preferred (first) replicas where possible, as the cluster also
-    /// does periodically. Returns the resulting metadata.
+    /// does periodically. `None` stands for all partitions. Returns the resulting metadata.
     pub async fn elect_preferred_leaders(
         &self,
         caller: &Caller,
+        partitions: Option<BTreeSet<TopicIdPartition>>,
         within: Duration,
     ) -> Result<Arc<ClusterImage>, Refusal> {
         caller.authorize_cluster(Operation::Alter)?;
-        let outcome = self.change(proposal::elect_preferred_leaders(), within).await?;
+        let image = self.metadata.image();
+        // Below level 4 there is only the election of all. It serves if it would move no other.
+        let moves_others = |named: &BTreeSet<_>| {
+            let mut all = image.topics().flat_map(|topic| topic.iter());
+            all.any(|(id, known)| known.leader != known.replicas.first().copied() && !named.contains(&id))
+        };
+        let proposal = partitions
+            .filter(|named| image.feature_level >= FOURTH || moves_others(named))
+            .map_or_else(proposal::elect_preferred_leaders, proposal::elect_leaders_of);
+        let outcome = self.change(proposal, within).await?;
         let moved = outcome.result?;
         tracing::info!(%caller, moved, "leaderships went back to the preferred leaders");
         self.image_at(outcome.index).await

@@ -74,7 +74,8 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::AlterTopicConfigs(alter) => topics::alter_configs(image, alter),
         Command::AlterSecurity(alter) => security::alter(image, alter),
         Command::AlterPartition(alter) => partitions::alter(image, alter),
-        Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image)),
+        Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image, |_| true)),
+        Command::ElectLeadersOf(named) => Ok(partitions::elect_preferred(image, |id| named.contains(id))),
         Command::AllocateProducerIds(incarnation) => allocate_producer_ids(image, *incarnation),
     }
 }

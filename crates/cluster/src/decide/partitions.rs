@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_types::{ErrorCode, PartitionRegistration, Refusal};
+use tidelog_types::{ErrorCode, PartitionRegistration, Refusal, TopicIdPartition};
 
 use super::{Decision, elections, partition_change, partition_change_or_epoch, registered};
 use crate::change::Change;
@@ -138,10 +138,13 @@ fn check_eligible(
     Ok(())
 }
 
-/// Moves leaderships back to the preferred leaders where possible.
-pub(super) fn elect_preferred(image: &ClusterImage) -> (Vec<Change>, CommandOutput) {
+/// Moves the leaderships of the named partitions back to the preferred leaders where possible.
+pub(super) fn elect_preferred(
+    image: &ClusterImage,
+    is_named: impl Fn(&TopicIdPartition) -> bool,
+) -> (Vec<Change>, CommandOutput) {
     let changes: Vec<_> = elections(image)
-        .filter(|(_, _, election)| election.registration.leader.is_some())
+        .filter(|(_, partition, election)| election.registration.leader.is_some() && is_named(partition))
         .filter_map(|(_, partition, mut election)| {
             election.prefer_first = true;
             partition_change(partition, election, image)

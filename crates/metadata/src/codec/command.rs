@@ -1,5 +1,7 @@
 //! Encoding of metadata commands.
 
+use std::collections::BTreeSet;
+
 use prost::Message;
 use tidelog_cluster::command::{
     AddPartitions, AlterPartition, AlterTopicConfigs, CreateTopic, DeleteTopic, InitCluster, MarkBroker,
@@ -95,6 +97,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         }),
         Command::AllocateProducerIds(broker) => Kind::AllocateProducerIds(incarnation_to(*broker)),
         Command::ElectPreferredLeaders => Kind::ElectPreferredLeaders(pb::ElectPreferredLeadersCommand {}),
+        Command::ElectLeadersOf(partitions) => Kind::ElectLeadersOf(elected_to(partitions)),
         Command::AlterSecurity(alter) => Kind::AlterSecurity(security::command_to(alter)),
     };
     pb::ClusterCommand { command: Some(kind) }
@@ -173,6 +176,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::AlterPartition(alter) => Command::AlterPartition(alter_from(alter)?),
         Kind::AllocateProducerIds(broker) => Command::AllocateProducerIds(incarnation_from(broker)?),
         Kind::ElectPreferredLeaders(_) => Command::ElectPreferredLeaders,
+        Kind::ElectLeadersOf(elect) => Command::ElectLeadersOf(elected_from(elect)?),
         Kind::AlterSecurity(alter) => Command::AlterSecurity(security::command_from(alter)?),
     })
 }
@@ -181,6 +185,28 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
 /// which is read as level 1.
 pub(crate) fn level_from(level: u32) -> FeatureLevel {
     FeatureLevel(level).max(FeatureLevel::FIRST)
+}
+
+fn elected_to(partitions: &BTreeSet<TopicIdPartition>) -> pb::ElectLeadersOfCommand {
+    let partitions: Vec<_> = partitions.iter().collect();
+    let topics = partitions.chunk_by(|a, b| a.topic_id == b.topic_id);
+    let topics = topics.map(|of_topic| pb::elect_leaders_of_command::Topic {
+        topic_id: bytes(of_topic[0].topic_id.as_bytes()),
+        partitions: of_topic.iter().map(|id| id.partition.0).collect(),
+    });
+    pb::ElectLeadersOfCommand {
+        topics: topics.collect(),
+    }
+}
+
+fn elected_from(elect: pb::ElectLeadersOfCommand) -> Result<BTreeSet<TopicIdPartition>, DecodeError> {
+    let mut partitions = BTreeSet::new();
+    for topic in elect.topics {
+        let topic_id = uuid!(TopicId, topic.topic_id, "topic id")?;
+        let indexes = topic.partitions.into_iter().map(PartitionIndex);
+        partitions.extend(indexes.map(|partition| TopicIdPartition { topic_id, partition }));
+    }
+    Ok(partitions)
 }
 
 fn restore_from(restore: &pb::RestoreTopicCommand) -> Result<RestoreTopic, DecodeError> {

@@ -125,6 +125,14 @@ fn later_commands() -> Vec<Command> {
             total: 6,
             now_ms: 9,
         }),
+        Command::ElectLeadersOf(
+            [(1, 0), (1, 7), (2, 3)]
+                .map(|(topic, index)| TopicIdPartition {
+                    topic_id: TopicId::from_slice(&[topic; 16]).unwrap(),
+                    partition: PartitionIndex(index),
+                })
+                .into(),
+        ),
     ];
     marks.into_iter().chain(topics).collect()
 }

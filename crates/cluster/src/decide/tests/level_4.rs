@@ -65,3 +65,42 @@ fn network_in_a_rule_needs_level_4() {
     log.apply(add("10.0.0.7/32")).unwrap();
     assert_eq!(log.image.security.rules(None).count(), 2);
 }
+
+#[test]
+fn election_of_one_partition_moves_no_other() {
+    let mut log = at_level_3();
+    log.apply(Command::CreateTopic(topic("t", 6, 3, &[]))).unwrap();
+    let all: Vec<_> = log
+        .image
+        .topic(topic_id(1))
+        .unwrap()
+        .iter()
+        .map(|(id, _)| id)
+        .collect();
+    let leader = |log: &Log, partition| log.image.partition(partition).unwrap().leader.unwrap();
+    let own: Vec<_> = all
+        .into_iter()
+        .filter(|one| leader(&log, *one) == id(1))
+        .collect();
+    log.fence(1);
+    log.start(1, 1);
+    for partition in &own {
+        let old = log.image.partition(*partition).unwrap();
+        let rejoin = AlterPartition {
+            partition: *partition,
+            leader_epoch: old.leader_epoch,
+            partition_epoch: old.partition_epoch,
+            ..log.alter(leader(&log, *partition).get(), &[1, 2, 3])
+        };
+        log.apply(Command::AlterPartition(rejoin)).unwrap();
+    }
+    let elect = Command::ElectLeadersOf([own[0]].into());
+    assert_eq!(log.code(elect.clone()), ErrorCode::UnsupportedVersion);
+    log.apply(Command::RaiseFeatureLevel(FOURTH)).unwrap();
+    assert_eq!(
+        log.apply(elect),
+        Ok(CommandOutput::PreferredLeadersElected { moved: 1 })
+    );
+    assert_eq!(leader(&log, own[0]), id(1));
+    assert_ne!(leader(&log, own[1]), id(1));
+}
