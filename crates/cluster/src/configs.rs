@@ -54,6 +54,8 @@ const COMPACT: &str = "compact";
 const POLICIES: &[&str] = &[DELETE, COMPACT, "compact,delete", "delete,compact"];
 /// First feature level that accepts every config that Kafka's brokers accept.
 const ALL_CONFIGS_LEVEL: FeatureLevel = FeatureLevel(3);
+/// The feature level from which a topic records whether a user set its `retention.ms`.
+const CHOSEN_RETENTION_LEVEL: FeatureLevel = FeatureLevel(4);
 /// Pairs of a config and a cleanup policy. The config takes effect only if `cleanup.policy`
 /// includes that policy.
 const POLICY_CONFIGS: [(&str, &str); 6] = [
@@ -98,6 +100,9 @@ pub fn is_known(key: &str) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TopicConfigs {
     set: BTreeMap<String, String>,
+    /// True if a user set `retention.ms` at feature level 4 or later. Otherwise seven days in `set`
+    /// count as the default of new topics.
+    is_retention_chosen: bool,
 }
 
 /// The effective value of a config for a topic.
@@ -126,7 +131,11 @@ impl TopicConfigs {
         for (key, value) in &set {
             validate(key, value, level >= ALL_CONFIGS_LEVEL)?;
         }
-        let configs = Self { set };
+        let is_retention_chosen = level >= CHOSEN_RETENTION_LEVEL && set.contains_key(RETENTION_MS);
+        let configs = Self {
+            set,
+            is_retention_chosen,
+        };
         if !internal {
             if level < ALL_CONFIGS_LEVEL {
                 configs.check_policy()?;
@@ -188,7 +197,8 @@ impl TopicConfigs {
     /// - Removing an unknown config is refused, unless the topic has that config set. A newer
     ///   Tidelog version may have accepted it.
     /// - If the change adds `delete` to the cleanup policy and `retention.ms` is unset, the topic
-    ///   gets the default retention of a new topic.
+    ///   gets the default retention of a new topic. From feature level 4 on, so does a topic whose
+    ///   `retention.ms` is removed.
     /// - Below feature level 3, changing `cleanup.policy` drops the configs that apply only to the
     ///   old policy.
     pub fn altered(
@@ -208,17 +218,20 @@ impl TopicConfigs {
             }
         }
         changed.extend(set.clone());
-        let mut changed = Self { set: changed };
+        let mut changed = Self::trusted(changed);
         if level < ALL_CONFIGS_LEVEL && changed.cleanup_policy() != self.cleanup_policy() {
             let idle: Vec<_> = changed.without_effect().map(|(key, _)| key).collect();
             changed
                 .set
                 .retain(|key, _| set.contains_key(key) || !idle.contains(&key.as_str()));
         }
-        if !self.expires() && !remove.iter().any(|key| key == RETENTION_MS) {
+        let removes_retention = remove.iter().any(|key| key == RETENTION_MS);
+        let records_choice = level >= CHOSEN_RETENTION_LEVEL;
+        if (removes_retention && records_choice) || (!removes_retention && !self.expires()) {
             changed = changed.with_default_retention();
         }
-        Self::validated(changed.set, false, level)
+        let is_chosen = set.contains_key(RETENTION_MS) || (self.is_retention_chosen && !removes_retention);
+        Ok(Self::validated(changed.set, false, level)?.with_chosen_retention(is_chosen && records_choice))
     }
 
     /// Refuses a `min.insync.replicas` override above the replication factor, which no `acks=all`
@@ -236,7 +249,22 @@ impl TopicConfigs {
     /// Wraps configs without validating them again. Used for configs that are read from disk, or
     /// from a metadata log written by a broker that knows more configs than this one.
     pub const fn trusted(set: BTreeMap<String, String>) -> Self {
-        Self { set }
+        Self {
+            set,
+            is_retention_chosen: false,
+        }
+    }
+
+    /// Records whether a user set `retention.ms`.
+    #[must_use]
+    pub const fn with_chosen_retention(mut self, is_chosen: bool) -> Self {
+        self.is_retention_chosen = is_chosen;
+        self
+    }
+
+    /// True if a user is known to have set `retention.ms`.
+    pub const fn is_retention_chosen(&self) -> bool {
+        self.is_retention_chosen
     }
 
     /// Returns the explicitly set configs, by name.
@@ -360,6 +388,7 @@ impl TopicConfigs {
 
     /// Returns the effective configs as a Kafka broker lists them, including every config that
     /// could be set. Applications check that a config appears in this list before they set it.
+    /// The retention that a new topic was given counts as a default here.
     pub fn effective_for_kafka(&self, replication_factor: u32) -> Vec<EffectiveConfig> {
         let unset = WITHOUT_EFFECT
             .iter()
@@ -369,10 +398,13 @@ impl TopicConfigs {
             value: (*value).to_owned(),
             is_default: true,
         });
-        self.effective(replication_factor)
-            .into_iter()
-            .chain(unset)
-            .collect()
+        let is_given = !self.is_retention_chosen && self.limit(RETENTION_MS) == Some(NEW_TOPIC_RETENTION_MS);
+        let mut configs = self.effective(replication_factor);
+        for config in &mut configs {
+            config.is_default |= is_given && config.name == RETENTION_MS;
+        }
+        configs.extend(unset);
+        configs
     }
 
     fn limit(&self, key: &str) -> Option<i64> {

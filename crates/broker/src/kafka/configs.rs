@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures::stream::{self, StreamExt as _};
-use tidelog_cluster::configs::{EffectiveConfig, NEW_TOPIC_RETENTION_MS, RETENTION_MS, is_known, is_list};
+use tidelog_cluster::configs::{EffectiveConfig, NEW_TOPIC_RETENTION_MS, is_known, is_list};
 use tidelog_cluster::image::TopicImage;
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::alter_configs_request::AlterableConfig as NewConfig;
@@ -41,15 +41,13 @@ const ROOT_LOGGER: &str = "root";
 /// Maximum number of concurrent changes per request.
 const MAX_CONCURRENT: usize = 32;
 
-/// Returns Kafka's config source code: 1 for a topic override, 5 for a default. Tidelog stores the
-/// default retention as an override in each new topic, but reports it to Kafka clients as a
-/// default.
+/// Returns Kafka's config source code: 1 for a topic override, 5 for a default.
 pub(super) fn source(config: &EffectiveConfig) -> i8 {
-    if config.name == ROOT_LOGGER {
-        return FROM_LOGGER;
+    match config.name {
+        ROOT_LOGGER => FROM_LOGGER,
+        _ if config.is_default => 5,
+        _ => 1,
     }
-    let is_default = config.is_default || (config.name == RETENTION_MS && config.value == new_retention());
-    if is_default { 5 } else { 1 }
 }
 
 fn new_retention() -> String {
@@ -376,7 +374,7 @@ async fn alter_one(
 
 #[cfg(test)]
 mod tests {
-    use tidelog_cluster::configs::CLEANUP_POLICY;
+    use tidelog_cluster::configs::{CLEANUP_POLICY, RETENTION_MS};
 
     use super::*;
 

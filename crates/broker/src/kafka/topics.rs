@@ -90,11 +90,12 @@ async fn create_one(
     let topics = &call.api.topics;
     if validate_only {
         let would_be = topics.validate(&call.caller, new)?;
+        let configs = TopicConfigs::validated(configs, false, topics.image().feature_level)?;
         return Ok(CreatedTopicInfo {
             id: uuid::Uuid::nil(),
             partitions: would_be.partitions,
             replication_factor: would_be.replication_factor,
-            configs: TopicConfigs::trusted(configs).with_default_retention(),
+            configs: configs.with_default_retention(),
         });
     }
     let create = |left| topics.create(&call.caller, new.clone(), left);

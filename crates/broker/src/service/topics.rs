@@ -90,8 +90,12 @@ pub struct ConfigChanges {
 impl ConfigChanges {
     /// If the topic's cleanup policy includes `delete`, replaces a removal of `retention.ms` with
     /// setting it to the default for new topics. Actually removing the config would make the topic
-    /// keep its records forever, which is not what a user means by removing an override.
+    /// keep its records forever, which is not what a user means by removing an override. From
+    /// feature level 4 on, the metadata command does this itself.
     fn with_retention(mut self, configs: &TopicConfigs, level: FeatureLevel) -> Self {
+        if level >= FOURTH {
+            return self;
+        }
         let expires = match self.set.get(CLEANUP_POLICY) {
             Some(policy) => policy.contains("delete"),
             None => configs.expires(),

@@ -308,7 +308,7 @@ fn policy_change_drops_old_configs_below_level_3() {
     let both = altered(&week, "compact,delete");
     assert_eq!(both.retention_ms(), Some(604_800_000));
     let back = both.altered(&BTreeMap::new(), &[CLEANUP_POLICY.to_owned()], FeatureLevel(2));
-    assert_eq!(back.unwrap(), week);
+    assert_eq!(back.unwrap().overrides(), week.overrides());
 }
 
 #[test]

@@ -46,6 +46,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             topic_id: bytes(topic_id.as_bytes()),
             name: name.as_str().to_owned(),
             configs: configs.overrides().clone(),
+            retention_chosen: configs.is_retention_chosen(),
             deletion: deletion.map(|deletion| pb::TopicDeletion {
                 deleted_ms: deletion.deleted_ms,
                 purge_ms: deletion.purge_ms,
@@ -125,7 +126,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::Topic(topic) => Change::Topic {
                 topic_id: uuid!(TopicId, topic.topic_id, "topic id")?,
                 name: topic.name.parse().map_err(|_| DecodeError::Field("topic name"))?,
-                configs: TopicConfigs::trusted(topic.configs),
+                configs: TopicConfigs::trusted(topic.configs).with_chosen_retention(topic.retention_chosen),
                 deletion: topic.deletion.map(|deletion| Deletion {
                     deleted_ms: deletion.deleted_ms,
                     purge_ms: deletion.purge_ms,

@@ -1,7 +1,8 @@
 //! Commands that are decided differently from feature level 4 on, and as before below it.
 
 use super::*;
-use crate::command::{AlterSecurity, RestoreTopic};
+use crate::command::{AlterSecurity, AlterTopicConfigs, RestoreTopic};
+use crate::configs::RETENTION_MS;
 use crate::level::FOURTH;
 use crate::security::{Edit, Operation, Resource, Rule};
 
@@ -103,4 +104,45 @@ fn election_of_one_partition_moves_no_other() {
     );
     assert_eq!(leader(&log, own[0]), id(1));
     assert_ne!(leader(&log, own[1]), id(1));
+}
+
+#[test]
+fn seven_days_are_a_default_unless_a_user_set_them() {
+    const WEEK: &str = "604800000";
+    let is_default = |log: &Log| {
+        let configs = log
+            .image
+            .topic(topic_id(1))
+            .unwrap()
+            .configs
+            .effective_for_kafka(3);
+        let retention = configs
+            .into_iter()
+            .find(|config| config.name == RETENTION_MS)
+            .unwrap();
+        assert_eq!(retention.value, WEEK);
+        retention.is_default
+    };
+    let alter = |log: &mut Log, set: &[(&str, &str)], remove: &[&str]| {
+        let alter = AlterTopicConfigs {
+            topic_id: topic_id(1),
+            set: topic("t", 1, 3, set).configs,
+            remove: remove.iter().map(ToString::to_string).collect(),
+        };
+        log.apply(Command::AlterTopicConfigs(alter)).unwrap();
+        is_default(log)
+    };
+    let (week, other) = ([(RETENTION_MS, WEEK)], [("max.message.bytes", "5000")]);
+    for (mut log, configs, expected) in [
+        (Log::with_brokers(3), &week, false),
+        (Log::with_brokers(3), &other, true),
+        (at_level_3(), &week, true),
+    ] {
+        log.topic(configs);
+        assert_eq!(is_default(&log), expected);
+        log.apply(Command::RaiseFeatureLevel(FOURTH)).unwrap();
+        assert_eq!(alter(&mut log, &other, &[]), expected);
+        assert!(!alter(&mut log, &week, &[]) && !alter(&mut log, &other, &[]));
+        assert!(alter(&mut log, &[], &[RETENTION_MS]));
+    }
 }
