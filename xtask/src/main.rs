@@ -50,7 +50,7 @@ enum Command {
     Sim(proving::SimArgs),
     /// Run three real brokers under load and faults for minutes, and check the recorded history
     Torture(proving::TortureArgs),
-    /// Run what is too slow for every change: all mutants, ten minutes of torture, all judges
+    /// Run what is too slow for every change: all mutants, an upgrade, torture, all judges
     Nightly(proving::NightlyArgs),
     /// Build the runtime image tidelog:local, without any registry
     Image(image::ImageArgs),

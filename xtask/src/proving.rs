@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::prerequisites;
 use crate::run::{Binaries, absolute, run};
+use crate::{prerequisites, releases};
 
 /// The seeds that a plain `cargo xtask sim` runs, as CI does.
 const SEEDS: &str = "0..1000";
@@ -51,10 +51,11 @@ pub(crate) struct JudgesArgs {
     rest: Vec<String>,
 }
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct UpgradeArgs {
-    /// The `tidelog` program of feature level 1 or 2, built from an earlier commit
-    #[arg(long, value_name = "PROGRAM", value_parser = absolute, required_unless_present = "secure")]
+    /// The `tidelog` program of an earlier feature level; by default the newest release, which is
+    /// built from this repository's history
+    #[arg(long, value_name = "PROGRAM", value_parser = absolute)]
     from: Option<PathBuf>,
     /// Make an open cluster secure, one broker at a time
     #[arg(long)]
@@ -84,8 +85,8 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
 }
 
 /// `cargo xtask nightly`: the checks that are too slow for every change. Runs each scenario with
-/// its rule broken, searches for every mutant from scratch, tortures real brokers, and runs every
-/// judge.
+/// its rule broken, searches for every mutant from scratch, upgrades from the newest release,
+/// tortures real brokers, and runs every judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
     let mut stories = Command::new(env!("CARGO"));
@@ -101,6 +102,7 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     run(stories, "the stories with broken rules")?;
     simulate(true, &["--known-mutants"])?;
     simulate(true, &["--all-mutants"])?;
+    upgrade(&UpgradeArgs::default())?;
     torture(&TortureArgs {
         minutes: args.minutes.clone(),
         rest: Vec::new(),
@@ -136,6 +138,8 @@ pub(crate) fn upgrade(args: &UpgradeArgs) -> Result<()> {
     let mut upgrade = built.harness("upgrade")?;
     if let Some(program) = &args.from {
         upgrade.arg("--from").arg(program);
+    } else if !args.secure {
+        upgrade.arg("--from").arg(releases::program(releases::NEWEST)?);
     }
     upgrade.args(args.secure.then_some("--secure")).args(&args.rest);
     run(upgrade, "the upgrade")

@@ -1,7 +1,7 @@
 //! Tests a rolling upgrade under load. Three brokers of an earlier feature level are upgraded one
 //! at a time, rolled back, and upgraded again. Once the cluster has moved to the new level, the old
 //! program must refuse to start. In the end every record must be stored exactly once. Run by `cargo
-//! xtask upgrade --from PROGRAM`. With `--secure`, an open cluster is made secure instead.
+//! xtask upgrade`. With `--secure`, an open cluster is made secure instead.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use parking_lot::Mutex;
-use tidelog_client::{ConfigChange, Error, ErrorCode};
+use tidelog_client::{AclOperation, AclRule, Error, ErrorCode, SecurityReceipt};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
@@ -25,14 +25,14 @@ const ROUNDS: usize = 10;
 const BETWEEN: usize = 1000;
 /// Time allowed for reading after all records are sent.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// The old program's error message for a data directory at the new level.
-const TOO_NEW: &str = "has format 2, this program knows 1; run the version that wrote it";
-/// A topic config that only the new level has.
-const NEW_CONFIG: (&str, &str) = ("compression.type", "zstd");
+/// The old programs' error messages for a data directory at the new level. One of them is logged.
+const TOO_NEW: [&str; 2] = ["run the version that wrote it", "start the newer version"];
+/// The feature level from which brokers have log files.
+const LOG_FILES_LEVEL: u32 = 3;
 
 #[derive(Parser)]
 struct Args {
-    /// The `tidelog` program that the brokers ran before, of feature level 1 or 2
+    /// The `tidelog` program that the brokers ran before, of an earlier feature level
     #[arg(long, value_name = "PROGRAM", required_unless_present = "secure")]
     from: Option<PathBuf>,
     /// Make an open cluster secure, one broker at a time
@@ -85,15 +85,16 @@ async fn run() -> Result<()> {
         Arc::clone(&read),
     );
     run.until_acknowledged(1).await?;
+    let before = current_level(&run).await?;
     let retention_before = retention(&run).await?;
 
     println!("one broker is upgraded, and goes back");
     replace(&mut run, 1, new).await?;
-    keeps_level(&run).await?;
+    keeps_level(&run, before).await?;
     replace(&mut run, 1, old).await?;
     println!("all are upgraded");
     replace_all(&mut run, new).await?;
-    let refused = keeps_level(&run).await?;
+    let refused = keeps_level(&run, before).await?;
     ensure!(refused.code() == Some(ErrorCode::UnsupportedVersion), "{refused}");
     println!("all go back");
     replace_all(&mut run, old).await?;
@@ -102,9 +103,13 @@ async fn run() -> Result<()> {
 
     let level = run.client.admin().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
+    use_new_level(&run).await?;
     for broker in run.cluster.brokers() {
         wait::until("log files to be written", READY, async || {
-            let written = std::fs::metadata(broker.data_dir().join("batches/00000001.log"))?.len();
+            let files = std::fs::read_dir(broker.data_dir().join("batches"))?;
+            let written: u64 = files
+                .map(|file| anyhow::Ok(file?.metadata()?.len()))
+                .sum::<Result<_>>()?;
             ensure!(written > 256 * 1024, "broker {}: {written} bytes", broker.id);
             Ok(())
         })
@@ -162,19 +167,25 @@ async fn replace_all(run: &mut Run, program: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a config of the new level is refused without any effect while the cluster is at the
-/// old level. Returns the refusal. An old broker that forwards the refusal may not know its code.
-async fn keeps_level(run: &Run) -> Result<Error> {
-    let admin = run.client.admin();
-    let before = admin.describe_topic(Run::TOPIC).await?.configs;
-    let change = ConfigChange::default().set(NEW_CONFIG.0, NEW_CONFIG.1);
-    let altered = admin.alter_topic_configs(Run::TOPIC, change).await;
-    let refused = altered
-        .err()
-        .with_context(|| format!("{NEW_CONFIG:?} could be set"))?;
-    let configs = admin.describe_topic(Run::TOPIC).await?.configs;
-    ensure!(configs == before, "{configs:?} are set after {refused}");
-    for broker in run.cluster.brokers() {
+/// Returns the cluster's feature level. Programs of the first level report 0.
+async fn current_level(run: &Run) -> Result<u32> {
+    Ok(run.client.admin().describe_cluster().await?.feature_level.max(1))
+}
+
+/// Makes a change that needs the newest feature level.
+async fn use_new_level(run: &Run) -> Result<SecurityReceipt, Error> {
+    let rule = AclRule::deny("*", AclOperation::Delete, "topic:*".parse()?);
+    let network = "192.0.2.0/24".parse().expect("it is a network");
+    run.client.admin().add_acls([rule.network(network)]).await
+}
+
+/// Checks that the cluster is still at `level`, and refuses a change of the new level. Returns the
+/// refusal, whose code depends on the version of the broker that was asked.
+async fn keeps_level(run: &Run, level: u32) -> Result<Error> {
+    let changed = use_new_level(run).await;
+    let refused = changed.err().context("a rule for a network could be added")?;
+    ensure!(current_level(run).await? == level, "the feature level rose");
+    for broker in run.cluster.brokers().iter().filter(|_| level < LOG_FILES_LEVEL) {
         let log_files = broker.data_dir().join("batches");
         ensure!(!log_files.exists(), "broker {} could not go back", broker.id);
     }
@@ -198,7 +209,7 @@ async fn is_refused(broker: &mut Broker, program: Option<&Path>) -> Result<()> {
     let code = broker.wait_ended(READY).await?;
     let log = broker.log_tail();
     ensure!(
-        code != Some(0) && log.contains(TOO_NEW),
+        code != Some(0) && TOO_NEW.iter().any(|advice| log.contains(advice)),
         "it ended with {code:?}: {log}"
     );
     Ok(())
