@@ -1,6 +1,7 @@
 //! A broker's certificate: checked when it is read, replaced while the broker runs, and used for
 //! both ends of its connections.
 
+mod callers;
 mod check;
 
 use std::fmt;
@@ -10,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustls::pki_types::{ServerName, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 use tidelog_types::BrokerId;
@@ -20,12 +21,13 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use self::check::ChainVerifier;
+use self::callers::CallerVerifier;
 use crate::certificate::{Certificate, Holder};
 use crate::client::{dialling_config, handshake};
 use crate::failure::TlsFailure;
 use crate::folder::{CERTIFICATE_FILE, CertsError, Folder, provider};
 use crate::stream::{ReadAhead, Stream};
+use crate::trust::{ServerVerifier, Trust};
 
 /// Longest sleep while waiting for a certificate to expire. The clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -68,7 +70,7 @@ struct Configs {
     for_peers: Arc<ServerConfig>,
     dialling: Arc<ClientConfig>,
     /// Verifies the chain of a user or a broker.
-    verifier: Arc<dyn ClientCertVerifier>,
+    verifier: CallerVerifier,
 }
 
 impl BrokerCerts {
@@ -257,20 +259,17 @@ impl Configs {
             );
             return Err(CertsError::new(path, problem));
         };
-        let roots = folder.roots()?;
-        let verifier = || WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
-        let unusable = |error| CertsError::new(path, error);
-        let required = verifier().build().map_err(unusable)?;
-        let optional = verifier().allow_unauthenticated().build().map_err(unusable)?;
-        let chain = Arc::new(ChainVerifier::new(Arc::clone(&roots)));
+        let trust = Arc::new(Trust::new(path, &folder)?);
+        let required =
+            CallerVerifier::new(Arc::clone(&trust)).map_err(|error| CertsError::new(path, error))?;
         check::key_permissions(path)?;
-        let certificate = check::certificate(&identity.cert, (&chain, &*required), broker, hosts)
+        let certificate = check::certificate(&identity.cert, (&trust, &required), broker, hosts)
             .map_err(|problem| CertsError::new(&path.join(CERTIFICATE_FILE), problem))?;
-        let server = |verifier| {
+        let server = |verifier: CallerVerifier| {
             let mut config = ServerConfig::builder_with_provider(provider())
                 .with_safe_default_protocol_versions()
                 .expect("the provider has cipher suites for the default versions")
-                .with_client_cert_verifier(verifier)
+                .with_client_cert_verifier(Arc::new(verifier))
                 .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity))));
             config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
             config.ignore_client_order = true;
@@ -282,10 +281,16 @@ impl Configs {
         Ok(Self {
             generation,
             certificate,
-            for_clients: server(optional),
-            for_peers: server(Arc::clone(&required)),
+            for_clients: server(required.optional()),
+            for_peers: server(required.clone()),
             verifier: required,
-            dialling: dialling_config(&folder, chain)?,
+            dialling: dialling_config(
+                &folder,
+                ServerVerifier {
+                    trust,
+                    checks_host: false,
+                },
+            )?,
             folder,
         })
     }

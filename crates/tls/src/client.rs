@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::ClientConfig;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use tokio::net::TcpStream;
@@ -15,6 +14,7 @@ use tokio_rustls::TlsConnector;
 use crate::failure::TlsFailure;
 use crate::folder::{CertsError, Folder, Identity, provider};
 use crate::stream::{ReadAhead, Stream};
+use crate::trust::{ServerVerifier, Trust};
 
 /// A client's folder of certificates. It is read again for each new connection, so a renewed
 /// certificate needs no restart.
@@ -75,20 +75,26 @@ impl fmt::Debug for ClientCerts {
 }
 
 fn config(path: &Path, folder: &Folder) -> Result<Arc<ClientConfig>, CertsError> {
-    let verifier = WebPkiServerVerifier::builder_with_provider(folder.roots()?, provider()).build();
-    dialling_config(folder, verifier.map_err(|error| CertsError::new(path, error))?)
+    let trust = Arc::new(Trust::new(path, folder)?);
+    dialling_config(
+        folder,
+        ServerVerifier {
+            trust,
+            checks_host: true,
+        },
+    )
 }
 
 /// Builds the configuration for HTTP/2 connections to a broker.
 pub(crate) fn dialling_config(
     folder: &Folder,
-    verifier: Arc<dyn ServerCertVerifier>,
+    verifier: ServerVerifier,
 ) -> Result<Arc<ClientConfig>, CertsError> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("the provider has cipher suites for the default versions")
         .dangerous()
-        .with_custom_certificate_verifier(verifier);
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match folder.identity()? {
         Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
         None => builder.with_no_client_auth(),

@@ -17,6 +17,11 @@ pub enum TlsFailure {
     Refusal(String),
 }
 
+/// A chain ends at a certificate in `ca.crt` that may not sign others.
+#[derive(Debug, thiserror::Error)]
+#[error("is signed by a certificate in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
+pub(crate) struct SignerIsNoCa;
+
 impl TlsFailure {
     /// Explains the error of a handshake.
     pub(crate) fn of_handshake(error: &io::Error) -> Self {
@@ -51,6 +56,9 @@ fn explain(error: &rustls::Error) -> String {
                  `tidelog cert DIR --broker ID={host}`",
                 host = expected.to_str()
             );
+        }
+        InvalidCertificate(Bad::Other(other)) if other.0.is::<SignerIsNoCa>() => {
+            return format!("the other side's certificate {SignerIsNoCa}; get one from the cluster's CA");
         }
         NoCertificatesPresented => "the other side showed no certificate, and this listener is for brokers",
         AlertReceived(Alert::CertificateExpired) => {

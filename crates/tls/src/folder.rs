@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::cipher_suite;
 use rustls::pki_types::pem::PemObject;
@@ -87,15 +86,9 @@ impl Folder {
         })
     }
 
-    pub(crate) fn roots(&self) -> Result<Arc<RootCertStore>, CertsError> {
-        let file = self.path.join(CA_FILE);
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(&file, &self.ca)? {
-            roots
-                .add(certificate)
-                .map_err(|error| CertsError::new(&file, format!("not a CA certificate: {error}")))?;
-        }
-        Ok(Arc::new(roots))
+    /// Returns the certificates in `ca.crt`.
+    pub(crate) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, CertsError> {
+        certificates(&self.path.join(CA_FILE), &self.ca)
     }
 
     /// Returns the holder's certificate with its key, after checking that they belong together.

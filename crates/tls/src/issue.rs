@@ -14,6 +14,7 @@ use rustls::pki_types::ServerName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::certificate::Holder;
+use crate::der::Fields;
 use crate::folder::{CA_FILE, CERTIFICATE_FILE, CertsError, KEY_FILE, certificates, unreadable};
 
 /// The file with the CA's private key.
@@ -81,6 +82,11 @@ impl Authority {
         });
         let own =
             own.ok_or_else(|| CertsError::new(&key_file, format!("this key does not belong to {CA_FILE}")))?;
+        if !Fields::of(&own).is_some_and(|fields| fields.is_authority()) {
+            let problem = "this is not a CA (it lacks CA:TRUE or keyCertSign), so brokers would refuse what it signs; \
+                           make a new CA in an empty folder";
+            return Err(CertsError::new(&file, problem));
+        }
         Ok(Self {
             path: path.to_owned(),
             issuer: Issuer::from_ca_cert_der(&own, key).map_err(|error| CertsError::new(&file, error))?,

@@ -5,6 +5,7 @@
 //! and `tls.key`, the names in a Kubernetes TLS secret.
 //!
 //! - `folder`: reads such a folder
+//! - `trust`, `der`: the certificates that a `ca.crt` vouches for
 //! - `stream`: a connection, encrypted or not
 //! - `failure`: explains a failed handshake
 //! - `client`: dials a broker as a client
@@ -16,11 +17,13 @@ mod broker;
 #[cfg(feature = "broker")]
 mod certificate;
 mod client;
+mod der;
 mod failure;
 mod folder;
 #[cfg(feature = "issue")]
 mod issue;
 mod stream;
+mod trust;
 
 #[cfg(feature = "broker")]
 pub use broker::{BrokerCerts, ClientAuth, Revocations};

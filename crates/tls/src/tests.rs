@@ -1,5 +1,7 @@
 //! Tests of folders and handshakes, over loopback.
 
+mod foreign;
+
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

@@ -2,19 +2,18 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, Error};
 use tidelog_types::BrokerId;
 
 use crate::certificate::{Certificate, Holder};
-use crate::folder::{CA_FILE, CertsError, KEY_FILE, provider, unreadable};
+use crate::failure::SignerIsNoCa;
+use crate::folder::{CA_FILE, CertsError, KEY_FILE, unreadable};
+use crate::trust::Trust;
 
 /// Refuses a key that other users can read. Its group may read it if root owns it, which is how
 /// Kubernetes mounts a secret.
@@ -36,7 +35,7 @@ pub(super) fn key_permissions(folder: &Path) -> Result<(), CertsError> {
 /// problem and its remedy.
 pub(super) fn certificate(
     chain: &[CertificateDer<'_>],
-    (as_server, as_client): (&ChainVerifier, &dyn ClientCertVerifier),
+    (as_server, as_client): (&Trust, &dyn ClientCertVerifier),
     broker: BrokerId,
     hosts: &[String],
 ) -> Result<Certificate, String> {
@@ -60,7 +59,7 @@ pub(super) fn certificate(
         None => return Err(format!("the certificate lacks the URI {}; {renew}", me.uri())),
     }
     let now = UnixTime::now();
-    let verified = as_server.verify(own, intermediates, now);
+    let verified = as_server.verify_server(own, intermediates, now);
     let verified = verified.and_then(|()| as_client.verify_client_cert(own, intermediates, now));
     verified.map_err(|error| format!("the certificate {}; {renew}", describe(&error)))?;
     let parsed = ParsedCertificate::try_from(own).map_err(|_| malformed())?;
@@ -89,74 +88,7 @@ fn describe(error: &Error) -> String {
         Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. } => {
             "must allow both server and client authentication".to_owned()
         }
+        Bad::Other(other) if other.0.is::<SignerIsNoCa>() => SignerIsNoCa.to_string(),
         other => format!("is refused: {other}"),
-    }
-}
-
-/// Verifies a server's chain, but not its host name. The caller checks the holder instead.
-#[derive(Debug)]
-pub(super) struct ChainVerifier {
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ChainVerifier {
-    pub(super) fn new(roots: Arc<RootCertStore>) -> Self {
-        Self {
-            roots,
-            algorithms: provider().signature_verification_algorithms,
-        }
-    }
-
-    fn verify(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let parsed = ParsedCertificate::try_from(own)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &parsed,
-            &self.roots,
-            intermediates,
-            now,
-            self.algorithms.all,
-        )
-    }
-}
-
-impl ServerCertVerifier for ChainVerifier {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        self.verify(own, intermediates, now)
-            .map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
     }
 }

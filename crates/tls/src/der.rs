@@ -1,0 +1,78 @@
+//! Reads the few fields of a certificate that a client needs too. Clients do not build the
+//! certificate parser. The layout is that of RFC 5280, section 4.1.
+
+use yasna::{ASN1Result, Tag, parse_der};
+
+const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];
+const KEY_USAGE: [u64; 4] = [2, 5, 29, 15];
+/// The bit `keyCertSign` in the first byte of a key usage.
+const KEY_CERT_SIGN: u8 = 0x04;
+
+/// Some fields of a certificate, each in DER.
+pub(crate) struct Fields {
+    /// False for version 1, which has no extensions.
+    has_version: bool,
+    issuer: Vec<u8>,
+    subject: Vec<u8>,
+    extensions: Vec<Vec<u8>>,
+}
+
+impl Fields {
+    /// Returns `None` for a malformed certificate.
+    pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
+        let signed = items(items(certificate).ok()?.first()?).ok()?;
+        let has_version = tagged(signed.first()?, 0).is_ok();
+        let [_serial, _algorithm, issuer, _validity, subject, _key, rest @ ..] =
+            &signed[usize::from(has_version)..]
+        else {
+            return None;
+        };
+        Some(Self {
+            has_version,
+            issuer: issuer.clone(),
+            subject: subject.clone(),
+            extensions: match rest.iter().find_map(|field| tagged(field, 3).ok()) {
+                Some(extensions) => items(&extensions).ok()?,
+                None => Vec::new(),
+            },
+        })
+    }
+
+    /// True if the certificate may sign others: it has `CA:TRUE`, and no key usage forbids it. A
+    /// self-issued certificate of version 1 counts too, because it cannot name a holder or a host.
+    pub(crate) fn is_authority(&self) -> bool {
+        if !self.has_version {
+            return self.issuer == self.subject;
+        }
+        let is_ca = self.extension(BASIC_CONSTRAINTS).is_some_and(|constraints| {
+            let first = items(&constraints).unwrap_or_default().into_iter().next();
+            first.is_some_and(|flag| parse_der(&flag, |flag| flag.read_bool()) == Ok(true))
+        });
+        let may_sign = self.extension(KEY_USAGE).is_none_or(|usage| {
+            parse_der(&usage, |usage| usage.read_bitvec_bytes())
+                .is_ok_and(|(bits, _)| bits.first().is_some_and(|byte| byte & KEY_CERT_SIGN != 0))
+        });
+        is_ca && may_sign
+    }
+
+    fn extension(&self, id: [u64; 4]) -> Option<Vec<u8>> {
+        self.extensions.iter().find_map(|extension| {
+            let parts = items(extension).ok()?;
+            let found = parse_der(parts.first()?, |id| id.read_oid()).ok()?;
+            let value = parse_der(parts.last()?, |value| value.read_bytes()).ok()?;
+            (*found.components() == id).then_some(value)
+        })
+    }
+}
+
+/// Splits a SEQUENCE.
+fn items(der: &[u8]) -> ASN1Result<Vec<Vec<u8>>> {
+    parse_der(der, |all| all.collect_sequence_of(|item| item.read_der()))
+}
+
+/// Returns the value within an explicit tag.
+fn tagged(der: &[u8], tag: u64) -> ASN1Result<Vec<u8>> {
+    parse_der(der, |outer| {
+        outer.read_tagged(Tag::context(tag), |inner| inner.read_der())
+    })
+}

@@ -1,0 +1,130 @@
+//! Decides which certificates a `ca.crt` vouches for.
+//!
+//! rustls lets every trusted certificate sign others. Here only a CA may. Any other certificate in
+//! the file is *pinned*: it vouches for itself alone, so its holder cannot make further holders.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
+
+use crate::der::Fields;
+use crate::failure::SignerIsNoCa;
+use crate::folder::{CA_FILE, CertsError, Folder, provider};
+
+/// The certificates of a `ca.crt`.
+#[derive(Debug)]
+pub(crate) struct Trust {
+    pub(crate) authorities: Arc<RootCertStore>,
+    /// The authorities and the pinned certificates.
+    pub(crate) all: Arc<RootCertStore>,
+    pinned: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    pub(crate) fn new(path: &Path, folder: &Folder) -> Result<Self, CertsError> {
+        let (mut authorities, mut all) = (RootCertStore::empty(), RootCertStore::empty());
+        let mut pinned = Vec::new();
+        let malformed =
+            |error| CertsError::new(&path.join(CA_FILE), format!("not a CA certificate: {error}"));
+        for certificate in folder.trusted()? {
+            all.add(certificate.clone()).map_err(malformed)?;
+            if Fields::of(&certificate).is_some_and(|fields| fields.is_authority()) {
+                authorities.add(certificate).map_err(malformed)?;
+            } else {
+                pinned.push(certificate);
+            }
+        }
+        Ok(Self {
+            authorities: Arc::new(authorities),
+            all: Arc::new(all),
+            pinned,
+            algorithms: provider().signature_verification_algorithms,
+        })
+    }
+
+    /// Verifies the chain of `own`. `check` does so against one of the pair, which stands for
+    /// `authorities` and `all`.
+    pub(crate) fn verify<R, T>(
+        &self,
+        own: &CertificateDer<'_>,
+        (authorities, all): (Option<R>, R),
+        check: impl Fn(R) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if self.pinned.iter().any(|pinned| pinned == own) {
+            return check(all);
+        }
+        match authorities.map_or_else(|| Err(CertificateError::UnknownIssuer.into()), &check) {
+            Err(_) if !self.pinned.is_empty() && check(all).is_ok() => {
+                Err(CertificateError::Other(OtherError(Arc::new(SignerIsNoCa))).into())
+            }
+            verdict => verdict,
+        }
+    }
+
+    /// Verifies a server's chain, but not its host name.
+    pub(crate) fn verify_server(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(own)?;
+        self.verify(own, (Some(&*self.authorities), &*self.all), |roots| {
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)
+        })
+    }
+}
+
+/// Verifies the broker that was dialled.
+#[derive(Debug)]
+pub(crate) struct ServerVerifier {
+    pub(crate) trust: Arc<Trust>,
+    /// False between brokers, which check the holder instead.
+    pub(crate) checks_host: bool,
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.trust.verify_server(own, intermediates, now)?;
+        if self.checks_host {
+            verify_server_name(&ParsedCertificate::try_from(own)?, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.trust.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.trust.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.algorithms.supported_schemes()
+    }
+}
