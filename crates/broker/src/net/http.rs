@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::middleware::from_fn;
 use axum::{BoxError, Router};
 use bytes::Bytes;
 use h2::RecvStream;
@@ -26,6 +27,7 @@ use super::connection::{ConnectionContext, Protocol};
 use super::encryption::Origin;
 use super::http2;
 use super::inbound::inbound;
+use super::only_grpc;
 use super::received::MeteredBody;
 use super::usage::{ResponseBody, Usage};
 
@@ -186,6 +188,7 @@ impl Handler {
 
 /// Creates a gRPC-only server. `keep_alive` is the interval between pings.
 pub(crate) fn grpc(keep_alive: Duration, routes: Router) -> Http {
+    let routes = routes.layer(from_fn(only_grpc::require));
     Http::new(Server::Grpc(Box::new(grpc_server()), keep_alive), routes)
 }
 

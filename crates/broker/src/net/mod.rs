@@ -15,7 +15,7 @@
 //! - A [`Protocol`] serves requests. [`http`] implements HTTP/1 and HTTP/2, with limits on windows,
 //!   frames, headers and resets. [`http2`] and [`inbound`] serve gRPC, and apply backpressure to
 //!   senders that outpace the broker. [`grpc_fallback`] handles gRPC clients that connect to a
-//!   listener for another protocol.
+//!   listener for another protocol. [`only_grpc`] keeps web pages out.
 
 pub(crate) mod admission;
 mod connection;
@@ -29,6 +29,7 @@ mod http2;
 mod inbound;
 mod listener;
 mod log_limiter;
+mod only_grpc;
 mod received;
 pub(crate) mod sniff;
 mod usage;

@@ -103,3 +103,44 @@ async fn reflection_serves_both_versions() {
     assert!(answer.contains("tidelog.v1.Groups"), "{answer}");
     server.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grpc_listeners_refuse_what_a_web_page_can_send() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(config(dir.path(), free_port())).await.unwrap();
+    let addresses = server.addresses();
+    for address in [
+        &addresses.client["default"],
+        &addresses.peer,
+        &addresses.kafka["kafka"],
+    ] {
+        let socket = TcpStream::connect(address).await.unwrap();
+        let (sender, connection) = h2::client::handshake(socket).await.unwrap();
+        tokio::spawn(connection);
+        for (kind, origin, expected) in [
+            (None, None, 415),
+            (Some("text/plain"), None, 415),
+            (Some("text/plain;application/grpc"), None, 415),
+            (Some("application/grpc-web+proto"), None, 415),
+            (Some("application/grpc"), Some("http://other.test"), 403),
+            (Some("application/grpc"), Some("null"), 403),
+            (Some("application/grpc"), None, 200),
+            (Some("application/grpc+proto"), None, 200),
+        ] {
+            let mut request =
+                hyper::Request::post(format!("http://{address}/tidelog.v1.Admin/DescribeCluster"));
+            for (name, value) in [("content-type", kind), ("origin", origin)] {
+                if let Some(value) = value {
+                    request = request.header(name, value);
+                }
+            }
+            let mut sender = sender.clone().ready().await.unwrap();
+            let (response, mut body) = sender.send_request(request.body(()).unwrap(), false).unwrap();
+            // A refusal may end the stream first.
+            let _ = body.send_data(vec![0; 5].into(), true);
+            let status = response.await.unwrap().status();
+            assert_eq!(status, expected, "{address} {kind:?} {origin:?}");
+        }
+    }
+    server.shutdown().await;
+}
