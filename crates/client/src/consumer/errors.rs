@@ -71,14 +71,23 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
         let what = format!("the records below {log_start} were deleted before they were read");
         (options.on_trimmed(), what)
     } else {
+        // Otherwise the group's offset would stay, and hide records once the log has grown past it.
+        slot.must_commit_start = slot.incarnation.is_some() && options.auto_offset_reset != OffsetReset::None;
         (
             options.auto_offset_reset,
             "the log ends before that offset".to_owned(),
         )
     };
-    match reset {
-        OffsetReset::Earliest => slot.begin_at(log_start),
-        OffsetReset::Latest => slot.reset_to(OffsetAt::Latest),
+    let place = match reset {
+        OffsetReset::Earliest => {
+            slot.begin_at(log_start);
+            slot.is_confirmed = true;
+            "start"
+        }
+        OffsetReset::Latest => {
+            slot.reset_to(OffsetAt::Latest);
+            "end"
+        }
         OffsetReset::None => {
             slot.start = Start::Known;
             let message =
@@ -89,8 +98,8 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
             ));
             return;
         }
-    }
-    tracing::warn!(%partition, offset = %position, ?reset, "{what}: reading goes on elsewhere");
+    };
+    tracing::warn!(%partition, offset = %position, "{what}: reading goes on at the {place} of the log");
 }
 
 /// Returns the error for a batch that fails its checksum or does not parse.

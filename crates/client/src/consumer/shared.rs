@@ -282,7 +282,7 @@ impl Shared {
         let state = self.state.lock();
         let slot = state.slots.get(partition)?;
         let end = slot.high_watermark?;
-        (slot.start == Start::Known).then(|| end.distance_from(slot.position))
+        (slot.start == Start::Known && !slot.may_be_beyond(end)).then(|| end.distance_from(slot.position))
     }
 
     pub(super) fn assignment(&self) -> Vec<TopicPartition> {

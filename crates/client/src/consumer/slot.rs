@@ -66,6 +66,9 @@ pub(super) struct Slot {
     pub(super) start: Start,
     /// The next record to deliver has at least this offset.
     pub(super) position: Offset,
+    /// True if a leader has found or accepted the position. A committed or sought offset may lie
+    /// beyond the end of the log.
+    pub(super) is_confirmed: bool,
     /// The offset of the next fetch: the first offset that is not buffered.
     pub(super) fetch_offset: Offset,
     /// The newest leader epoch seen in a response (R6).
@@ -87,9 +90,9 @@ pub(super) struct Slot {
     /// True if the log start offset is being looked up after `OFFSET_OUT_OF_RANGE`, to learn
     /// whether the position is before the start or past the end of the log.
     is_out_of_range: bool,
-    /// True if the log end offset is being looked up because the group has no committed offset. The
-    /// result must be committed, so that any later owner of the partition starts at the same
-    /// offset.
+    /// True if the log end offset is being looked up because the group has no committed offset, or
+    /// if its offset lies beyond the end of the log. The new position must be committed, so that
+    /// any later owner of the partition starts at the same offset.
     pub(super) must_commit_start: bool,
     misses: u8,
     buffer: Buffer,
@@ -107,6 +110,7 @@ impl Slot {
             paused: false,
             start: Start::Needed(Lookup::Committed),
             position: Offset::ZERO,
+            is_confirmed: false,
             fetch_offset: Offset::ZERO,
             seen_epoch: None,
             high_watermark: None,
@@ -143,6 +147,7 @@ impl Slot {
     /// Begins to read at an offset.
     pub(super) fn begin_at(&mut self, offset: Offset) {
         self.start = Start::Known;
+        self.is_confirmed = false;
         (self.position, self.fetch_offset) = (offset, offset);
         if self.was_reset && self.marks.begins_at_most(offset) {
             self.marks.skip_to(offset);
@@ -341,6 +346,11 @@ impl Slot {
 
     fn report_failure(&mut self, now: Instant) -> Option<Result<ConsumedRecord, Error>> {
         self.failure.as_mut()?.report(now).map(Err)
+    }
+
+    /// Returns true if the position is not known to be within the log, and lies beyond `end`.
+    pub(super) fn may_be_beyond(&self, end: Offset) -> bool {
+        !self.is_confirmed && self.position > end
     }
 
     /// Returns true if a batch is partly read.

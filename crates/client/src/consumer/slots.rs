@@ -60,7 +60,7 @@ pub(super) struct Slots {
     pub(super) reserved_bytes: usize,
     /// True if a fetch was postponed because there was no room for its response.
     pub(super) starved: bool,
-    /// True if any offset has been committed.
+    /// True if any offset has been committed, or one beyond the end of a log must be replaced.
     pub(super) commits: bool,
 }
 
@@ -239,6 +239,7 @@ impl Slots {
             slot.in_flight = None;
             slot.see_epoch(fetched.leader_epoch);
             slot.high_watermark = slot.high_watermark.max(Some(fetched.high_watermark));
+            slot.is_confirmed = true;
             slot.succeeded();
             if fetched.batches.is_empty() {
                 slot.missed(true);
@@ -302,6 +303,7 @@ impl Slots {
         epoch: Option<LeaderEpoch>,
     ) {
         let options = self.options.clone();
+        let mut replaces_commit = false;
         self.with(id, |slot| {
             if slot.start != Start::InFlight(lookup) {
                 return;
@@ -310,11 +312,14 @@ impl Slots {
                 slot.see_epoch(epoch);
             }
             if slot.take_out_of_range() {
+                replaces_commit = slot.incarnation.is_some() && slot.fetch_offset >= offset;
                 super::errors::reset_out_of_range(slot, offset, &options);
             } else {
                 slot.begin_at(offset);
+                slot.is_confirmed = lookup != Lookup::Committed;
             }
         });
+        self.commits |= replaces_commit;
     }
 
     /// Returns the offsets to commit for the partitions in `of`, or for all partitions if it is
@@ -349,8 +354,9 @@ impl Slots {
     }
 }
 
+/// A position beyond `end` counts once a fetch has confirmed it. A paused partition is not fetched.
 fn has_reached(slot: &Slot, end: u64) -> bool {
-    slot.start == Start::Known && slot.position.0 >= end
+    slot.start == Start::Known && slot.position.0 >= end && (slot.paused || !slot.may_be_beyond(Offset(end)))
 }
 
 fn is_at_end(slot: &Slot, ends: Option<&Ends>) -> bool {

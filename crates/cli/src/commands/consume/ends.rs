@@ -30,7 +30,8 @@ pub(super) struct Ends {
     timeout: Duration,
     group: Option<String>,
     snapshot: BTreeMap<TopicPartition, u64>,
-    /// The end offsets that are not yet known to have been reached. Empty partitions are left out.
+    /// The end offsets that are not yet known to have been reached. Empty partitions are left out,
+    /// unless the group has committed beyond their ends.
     open: BTreeMap<TopicPartition, u64>,
     last_check: Option<Instant>,
     /// The last time that any partition reached its end offset.
@@ -45,6 +46,10 @@ impl Ends {
             let partitions = query.partitions.iter().cloned();
             partitions.map(move |partition| (partition, at))
         };
+        let commits = match query.group {
+            Some(group) => committed(query.client, group, query.timeout).await?,
+            None => BTreeMap::new(),
+        };
         let starts = admin.list_offsets(at(OffsetAt::Earliest)).await?;
         let ends = admin.list_offsets(at(query.at)).await?;
         let ends: BTreeMap<_, _> = ends
@@ -53,7 +58,10 @@ impl Ends {
             .collect();
         let open = ends
             .iter()
-            .filter(|(partition, end)| starts.get(*partition).is_none_or(|start| start.offset < **end))
+            .filter(|(partition, end)| {
+                starts.get(*partition).is_none_or(|start| start.offset < **end)
+                    || commits.get(*partition).is_some_and(|offset| offset > *end)
+            })
             .map(|(partition, end)| (partition.clone(), *end))
             .collect();
         Ok(Self {
@@ -78,25 +86,50 @@ impl Ends {
     /// another member of the group.
     pub(super) async fn are_reached(&mut self, consumer: &Consumer) -> Result<bool> {
         let before = self.open.len();
-        self.open.retain(|partition, end| {
-            consumer
-                .position(partition)
-                .is_none_or(|position| position < *end)
-        });
+        self.close_reached(|partition| consumer.position(partition))
+            .await?;
         let due = self
             .last_check
             .is_none_or(|last_check| last_check.elapsed() >= COMMITS_INTERVAL);
         if let Some(group) = self.group.clone().filter(|_| due && !self.open.is_empty()) {
             self.last_check = Some(Instant::now());
             let committed = self.committed(&group).await?;
-            self.open
-                .retain(|partition, end| committed.get(partition).is_none_or(|offset| offset < end));
+            self.close_reached(|partition| committed.get(partition).copied())
+                .await?;
             self.report_waiting(consumer, &group, &committed);
         }
         if self.open.len() < before {
             self.quiet_since = Instant::now();
         }
         Ok(self.open.is_empty())
+    }
+
+    /// Removes the partitions whose `offset` has reached the end. An offset beyond the end counts
+    /// only if the log has grown that far. Otherwise its owner is about to reset it.
+    async fn close_reached(&mut self, offset: impl Fn(&TopicPartition) -> Option<u64>) -> Result<()> {
+        let mut beyond = BTreeMap::new();
+        self.open.retain(|partition, end| {
+            let offset = offset(partition);
+            beyond.extend(
+                offset
+                    .filter(|offset| offset > end)
+                    .map(|offset| (partition.clone(), offset)),
+            );
+            offset != Some(*end)
+        });
+        if beyond.is_empty() {
+            return Ok(());
+        }
+        let latest = beyond
+            .keys()
+            .map(|partition| (partition.clone(), OffsetAt::Latest));
+        let admin = self.client.admin().timeout(self.timeout);
+        for (partition, end) in admin.list_offsets(latest.collect::<Vec<_>>()).await? {
+            if beyond.get(&partition).is_some_and(|offset| *offset <= end.offset) {
+                self.open.remove(&partition);
+            }
+        }
+        Ok(())
     }
 
     /// Tells the user that the command is waiting for unfinished partitions that belong to other

@@ -86,3 +86,32 @@ async fn auto_commit_commits_only_marked_records() {
     cluster.event("commit t-0@4").await;
     assert_eq!(consumer.position(&partition("t", 0)), Some(7));
 }
+
+#[tokio::test]
+async fn offset_beyond_the_end_is_not_taken_for_the_end() {
+    for (reset, read, committed) in [(OffsetReset::Earliest, 10, 0), (OffsetReset::Latest, 0, 10)] {
+        let mut cluster = cluster(1).await;
+        cluster.commit(0, 500);
+        let options = |usual: GroupConsumerBuilder| usual.auto_offset_reset(reset);
+        let (mut consumer, session) = cluster.member_with(&[0], options).await;
+        session.keep_alive();
+        let (ends, mut count) = (Ends::from([(partition("t", 0), 10)]), 0);
+        while within(consumer.recv_until(&ends)).await.unwrap().is_some() {
+            count += 1;
+        }
+        assert_eq!((count, consumer.position(&partition("t", 0))), (read, Some(10)));
+        consumer.commit().await.unwrap();
+        assert_eq!(cluster.committed(0), Some(committed), "{reset:?}");
+    }
+}
+
+#[tokio::test]
+async fn offset_beyond_an_earlier_end_has_reached_it() {
+    let mut cluster = cluster(1).await;
+    cluster.commit(0, 10);
+    let (mut consumer, session) = cluster.member(&[0]).await;
+    session.keep_alive();
+    let ends = Ends::from([(partition("t", 0), 7)]);
+    assert!(within(consumer.recv_until(&ends)).await.unwrap().is_none());
+    assert_eq!(consumer.position(&partition("t", 0)), Some(10));
+}
