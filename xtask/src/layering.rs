@@ -110,7 +110,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-client",
         &["types", "producer", "record", "proto", "tls", "ports"],
     ),
-    ("tidelog-toolkit", &["client"]),
+    ("tidelog-toolkit", &["types", "client"]),
     ("tidelog-console", &["types", "client", "toolkit"]),
     (
         "tidelog",

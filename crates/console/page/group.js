@@ -17,6 +17,7 @@ const summary = (data) => {
   return [
     data.lag ? `The lag is ${counted(data.lag, 'record')}${growth}.` : data.partitions.some((one) => one.lag === 0) ? 'The group has no lag.' : 'The lag is not known.',
     ...data.uncommitted.slice(0, 3).map((one) => `This leaves out ${counted(one.partitions, 'partition')} of ${one.topic} without a committed offset.`),
+    ...data.partitions.filter((one) => one.beyond_end).slice(0, 3).map((one) => `The offset in ${one.topic} ${one.partition} lies beyond the end, so all its records count.`),
     data.oldest_unread && `The oldest unread record is ${duration(Date.now() - data.oldest_unread)} old.`,
     slowest ? `${counted(data.members.length, 'member')} ${data.members.length === 1 ? 'reads' : 'read'} ${counted(owned, 'partition')}.` : 'It has no members, so nothing is read.',
     slowest?.lag > 0 && `Furthest behind is ${who(slowest)}, with ${counted(slowest.lag, 'record')}.`,
@@ -93,7 +94,7 @@ export const group = (page, name) => {
     load: () => Promise.all([page.get(['groups', name]), page.get(['history', 'groups', name], span(page))]),
     draw([data, history]) {
       const members = new Map(data.members.map((member) => [member.id, who(member)]));
-      const next = (one) => (one.lag ? link(['topics', one.topic, one.partition, Math.max(one.committed, one.start)], count(one.committed)) : count(one.committed));
+      const next = (one) => (one.lag ? link(['topics', one.topic, one.partition, one.end - one.lag], count(one.committed)) : count(one.committed));
       return [
         h('h1', {}, name),
         h('p', {}, summary(data)),

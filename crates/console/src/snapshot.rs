@@ -205,7 +205,17 @@ async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, O
 
 fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
     let (id, lag) = (&group.group_id, lag_of(group));
-    let finding = if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
+    let finding = if let Some(topic) = group.topics.iter().find(|topic| topic.beyond_end > 0) {
+        HealthFinding::warning(
+            "GroupBeyondEnd",
+            format!("Group {id} has committed beyond the end of {}", topic.topic),
+            format!(
+                "In {}, it will skip the records that are written below its offset.",
+                counted(topic.beyond_end.into(), "partition")
+            ),
+            "Reset its offsets on the group's page. They may stem from another cluster, or records were lost.",
+        )
+    } else if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
         HealthFinding::warning(
             "GroupLostRecords",
             format!("Group {id} has missed records"),

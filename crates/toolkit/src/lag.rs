@@ -1,11 +1,13 @@
-//! The partitions that groups read, and their offset ranges.
+//! The partitions that groups read, their offset ranges, and the lag in them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use futures::StreamExt;
+use serde::Serialize;
 use tidelog_client::{Admin, GroupDescription, OffsetAt, PartitionOffset, TopicPartition};
+use tidelog_types::GroupLag;
 
 /// Timeout for looking up one partition.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,9 +52,43 @@ pub async fn readable(
     found.filter_map(futures::future::ready).collect().await
 }
 
-/// Returns the number of records that a group has yet to read. Deleted records do not count.
-pub fn lag(committed: u64, readable: &Range<u64>) -> u64 {
-    readable.end.saturating_sub(committed.max(readable.start))
+/// A group's progress in one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Progress {
+    #[serde(flatten)]
+    pub partition: TopicPartition,
+    pub committed: Option<u64>,
+    /// The first readable offset. Like `end` and `lag`, it is `None` if no leader answered.
+    pub start: Option<u64>,
+    pub end: Option<u64>,
+    pub lag: Option<u64>,
+    /// True if the committed offset lies beyond the end of the log.
+    pub beyond_end: bool,
+}
+
+/// Returns the progress in each of [`partitions_of`] the group. `readable` must be newer than the
+/// group's description.
+pub fn progress(group: &GroupDescription, readable: &BTreeMap<TopicPartition, Range<u64>>) -> Vec<Progress> {
+    let commits = group
+        .offsets
+        .iter()
+        .map(|commit| (&commit.partition, commit.offset));
+    let commits: BTreeMap<_, _> = commits.collect();
+    let of = |partition: TopicPartition| {
+        let (committed, readable) = (commits.get(&partition).copied(), readable.get(&partition));
+        let behind = committed
+            .and(readable)
+            .map(|readable| GroupLag::of(committed, readable));
+        Progress {
+            partition,
+            committed,
+            start: readable.map(|readable| readable.start),
+            end: readable.map(|readable| readable.end),
+            lag: behind.map(|behind| behind.lag),
+            beyond_end: behind.is_some_and(|behind| behind.beyond_end > 0),
+        }
+    };
+    partitions_of(group).into_iter().map(of).collect()
 }
 
 /// Returns the sorted list of partitions that have a committed offset or are assigned to a member

@@ -15,6 +15,7 @@
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
+//! - [`GroupLag`]: the rule for a consumer group's lag
 //! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
 //! - [`crash`]: points at which tests kill a process
@@ -28,6 +29,7 @@ pub mod crash;
 pub mod error_code;
 pub mod host_port;
 pub mod ids;
+mod lag;
 pub mod limits;
 pub mod log_state;
 mod murmur2;
@@ -47,6 +49,7 @@ pub use ids::{
     BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
     TopicPartition,
 };
+pub use lag::GroupLag;
 pub use log_state::{
     EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState, RememberedBatch,
     UNKNOWN_APPEND_MS,

@@ -11,6 +11,7 @@ use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+pub use tidelog_types::GroupLag;
 use tidelog_types::{GroupId, Offset, TopicName, TopicPartition};
 
 use super::Detail;
@@ -103,9 +104,7 @@ impl GroupStats {
         let mut sums: BTreeMap<&TopicName, GroupLag> = BTreeMap::new();
         for (partition, offset) in &group.offsets {
             if let Some(behind) = self.behind(partition, *offset) {
-                let sum = sums.entry(&partition.topic).or_default();
-                sum.lag += behind.lag;
-                sum.lost += behind.lost;
+                *sums.entry(&partition.topic).or_default() += behind;
             }
         }
         sums
@@ -135,11 +134,17 @@ impl GroupStats {
             "consumergroup_lost_records",
             "Records of a topic that were deleted before a consumer group had read them",
         );
+        let beyond = series(
+            registry,
+            "consumergroup_offsets_beyond_end",
+            "Partitions of a topic in which a consumer group's offset lies beyond the end of the log",
+        );
         for group in &self.groups {
             set(&members, vec![label(&group.group)], group.members as u64);
             for (topic, behind) in self.lags_of(group) {
                 let labels = vec![label(&group.group), ("topic", topic.to_string())];
                 set(&lags, labels.clone(), behind.lag);
+                set(&beyond, labels.clone(), behind.beyond_end.into());
                 set(&lost, labels, behind.lost);
             }
         }
@@ -186,22 +191,11 @@ impl GroupStats {
     /// Computes the lag of a group that committed `offset`. Deleted records do not count as lag.
     fn behind(&self, partition: &TopicPartition, offset: Option<Offset>) -> Option<GroupLag> {
         let readable = self.readable.get(partition)?;
-        let offset = offset.unwrap_or(readable.start);
-        let next = offset.max(readable.start);
-        Some(GroupLag {
-            lag: readable.end.0.saturating_sub(next.0),
-            lost: next.0 - offset.0,
-        })
+        Some(GroupLag::of(
+            offset.map(|offset| offset.0),
+            &(readable.start.0..readable.end.0),
+        ))
     }
-}
-
-/// A consumer group's lag, in records.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct GroupLag {
-    /// Records that the group has yet to read.
-    pub lag: u64,
-    /// Records that were deleted before the group read them.
-    pub lost: u64,
 }
 
 fn series(registry: &mut Registry, name: &str, help: &str) -> Series {
@@ -251,7 +245,7 @@ mod tests {
         });
         stats.readable = BTreeMap::from([
             (partition("orders", 0), Offset(0)..Offset(100)),
-            (partition("orders", 1), Offset(0)..Offset(65)),
+            (partition("orders", 1), Offset(0)..Offset(70)),
         ]);
         stats
     }
@@ -295,6 +289,21 @@ mod tests {
                 );
                 assert!(text.contains(&line), "{line} in {text}");
             }
+        }
+    }
+
+    #[test]
+    fn offset_beyond_the_end_is_counted_and_hides_no_lag() {
+        let mut stats = stats();
+        stats
+            .readable
+            .insert(partition("orders", 1), Offset(5)..Offset(65));
+        let text = stats.expose(Detail::Topics);
+        for (name, value) in [("lag_sum", 120), ("offsets_beyond_end", 1)] {
+            let line = format!(
+                "tidelog_consumergroup_{name}{{consumergroup=\"billing\",topic=\"orders\"}} {value}\n"
+            );
+            assert!(text.contains(&line), "{line} in {text}");
         }
     }
 

@@ -68,6 +68,8 @@ pub struct TopicLag {
     pub lag: u64,
     /// Records that were deleted before the group read them.
     pub lost: u64,
+    /// Partitions whose committed offset lies beyond the log's end. All their records count as lag.
+    pub beyond_end: u32,
 }
 
 /// The series that [`Admin::describe_history`] returns.

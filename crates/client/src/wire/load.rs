@@ -39,7 +39,12 @@ pub(crate) async fn load(channel: Channel, timeout: Duration) -> Result<BrokerLo
 }
 
 fn group(group: v1::GroupLoad) -> GroupLoad {
-    let lag = |v1::TopicLag { topic, lag, lost }| TopicLag { topic, lag, lost };
+    let lag = |one: v1::TopicLag| TopicLag {
+        topic: one.topic,
+        lag: one.lag,
+        lost: one.lost,
+        beyond_end: one.beyond_end,
+    };
     GroupLoad {
         group_id: group.group_id,
         state: group.state,

@@ -6,8 +6,8 @@ use axum::Json;
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::json;
-use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId, TopicPartition};
-use tidelog_toolkit::lag::{lag, partitions_of, readable};
+use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId};
+use tidelog_toolkit::lag::{self, partitions_of, readable};
 
 use super::input::{PathParts, Query};
 use super::{Answer, ApiError};
@@ -59,14 +59,10 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
 #[derive(Serialize)]
 struct Progress<'a> {
     #[serde(flatten)]
-    partition: TopicPartition,
+    offsets: lag::Progress,
     #[serde(skip)]
     topic_id: Option<TopicId>,
     member: Option<&'a str>,
-    committed: Option<u64>,
-    start: Option<u64>,
-    end: Option<u64>,
-    lag: Option<u64>,
 }
 
 /// Describes a group. If it does not exist, the error suggests a similar name.
@@ -102,24 +98,17 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
             .map(|partition| (partition, member.member_id.as_str()))
     });
     let owners: BTreeMap<_, _> = owners.collect();
-    let progress = |partition: TopicPartition| {
-        let (commit, bounds) = (committed.get(&partition), bounds.get(&partition));
-        Progress {
-            topic_id: commit.and_then(|commit| commit.topic_id),
-            member: owners.get(&partition).copied(),
-            committed: commit.map(|commit| commit.offset),
-            start: bounds.map(|bounds| bounds.start),
-            end: bounds.map(|bounds| bounds.end),
-            lag: commit
-                .zip(bounds)
-                .map(|(commit, bounds)| lag(commit.offset, bounds)),
-            partition,
-        }
+    let progress = |offsets: lag::Progress| Progress {
+        topic_id: committed
+            .get(&offsets.partition)
+            .and_then(|commit| commit.topic_id),
+        member: owners.get(&offsets.partition).copied(),
+        offsets,
     };
-    let partitions: Vec<_> = partitions_of(&group).into_iter().map(progress).collect();
+    let partitions: Vec<_> = lag::progress(&group, &bounds).into_iter().map(progress).collect();
     let mut lags: BTreeMap<Option<&str>, u64> = BTreeMap::new();
     for partition in &partitions {
-        *lags.entry(partition.member).or_default() += partition.lag.unwrap_or(0);
+        *lags.entry(partition.member).or_default() += partition.offsets.lag.unwrap_or(0);
     }
     let members = group.members.iter().map(|member| {
         json!({
@@ -132,8 +121,13 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
     });
     let members: Vec<_> = members.collect();
     let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
-    for progress in partitions.iter().filter(|progress| progress.committed.is_some()) {
-        *counts.entry(progress.partition.topic.as_str()).or_default() += 1;
+    for progress in partitions
+        .iter()
+        .filter(|progress| progress.offsets.committed.is_some())
+    {
+        *counts
+            .entry(progress.offsets.partition.topic.as_str())
+            .or_default() += 1;
     }
     let uncommitted = snapshot.topics.iter().filter_map(|topic| {
         let left = topic.partitions.checked_sub(*counts.get(topic.name.as_str())?)?;
@@ -160,15 +154,15 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
 async fn oldest_unread(session: &Session, partitions: &[Progress<'_>]) -> Option<i64> {
     let mut lagging: Vec<_> = partitions
         .iter()
-        .filter(|partition| partition.lag > Some(0))
+        .filter(|partition| partition.offsets.lag > Some(0))
         .collect();
-    lagging.sort_by_key(|partition| std::cmp::Reverse(partition.lag));
+    lagging.sort_by_key(|partition| std::cmp::Reverse(partition.offsets.lag));
     let (admin, mut lookups) = (&session.client.admin().timeout(BROKER_TIMEOUT), Vec::new());
     for progress in lagging.into_iter().take(OLDEST_LOOKUPS) {
         lookups.push(async move {
-            let next = progress.committed.max(progress.start)?;
+            let next = progress.offsets.end? - progress.offsets.lag?;
             let batch = admin
-                .read(&progress.partition, progress.topic_id?, next, 1)
+                .read(&progress.offsets.partition, progress.topic_id?, next, 1)
                 .await
                 .ok()?
                 .next()?

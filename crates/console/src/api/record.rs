@@ -61,7 +61,7 @@ pub(super) async fn groups(
     query: Query,
 ) -> Answer {
     query.allow(&[])?;
-    super::records::partition(&session.topic(&topic).await?, partition)?;
+    let end = super::records::partition(&session.topic(&topic).await?, partition)?.high_watermark;
     let (snapshot, admin, topic) = (session.snapshot().await?, &session.admin(), &topic);
     let mut readers: Vec<_> = snapshot.readers(topic).collect();
     readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
@@ -69,9 +69,15 @@ pub(super) async fn groups(
     for (group, _) in readers.iter().take(MAX_GROUPS) {
         lookups.push(async move {
             let commits = admin.group_offsets(&group.group_id).await.ok()?;
+            // `end` is older than the commits, so it counts only if the coordinator agrees.
+            let is_beyond = group
+                .topics
+                .iter()
+                .any(|read| read.topic == *topic && read.beyond_end > 0);
             let has_read = commits.iter().any(|commit| {
                 (commit.partition.topic.as_str(), commit.partition.partition.0) == (topic, partition)
                     && commit.offset > offset
+                    && !(is_beyond && end.is_some_and(|end| commit.offset > end))
             });
             Some(json!({"name": group.group_id, "has_read": has_read}))
         });

@@ -55,6 +55,7 @@ fn group(load: GroupLoad) -> v1::GroupLoad {
         topic: topic.into(),
         lag: behind.lag,
         lost: behind.lost,
+        beyond_end: behind.beyond_end,
     });
     v1::GroupLoad {
         group_id: load.summary.group.into(),

@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{GroupCoordinator, GroupDescription, TopicPartition};
-use tidelog_toolkit::lag::{lag, partitions_of, readable};
+use tidelog_toolkit::lag::{self, partitions_of, readable};
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
@@ -70,6 +70,8 @@ pub(super) struct ShownOffset {
     pub(super) committed: Option<u64>,
     pub(super) end: Option<u64>,
     pub(super) lag: Option<u64>,
+    /// True if the committed offset lies beyond the end of the log.
+    pub(super) beyond_end: bool,
 }
 
 /// Runs the command.
@@ -86,6 +88,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     // The coordinator lookup fails if the coordinator has just moved. The group is then shown
     // without one.
     let shown = ShownGroup::new(group, coordinator.ok(), &readable);
+    report_beyond_end(&shown.group, &shown.offsets);
     output::show_all(flags.output.output, &shown, |wide| {
         vec![summary(&shown), members(&shown, wide), offsets(&shown)]
     })
@@ -141,25 +144,29 @@ pub(super) fn progress(
     group: &GroupDescription,
     readable: &BTreeMap<TopicPartition, Range<u64>>,
 ) -> Vec<ShownOffset> {
-    let committed: BTreeMap<&TopicPartition, u64> = group
-        .offsets
-        .iter()
-        .map(|offset| (&offset.partition, offset.offset))
-        .collect();
-    let offset = |partition: TopicPartition| {
-        let committed = committed.get(&partition).copied();
-        let readable = readable.get(&partition);
-        ShownOffset {
-            committed,
-            end: readable.map(|readable| readable.end),
-            lag: committed
-                .zip(readable)
-                .map(|(committed, readable)| lag(committed, readable)),
-            topic: partition.topic.to_string(),
-            partition: partition.partition.0,
-        }
+    let offset = |progress: lag::Progress| ShownOffset {
+        topic: progress.partition.topic.to_string(),
+        partition: progress.partition.partition.0,
+        committed: progress.committed,
+        end: progress.end,
+        lag: progress.lag,
+        beyond_end: progress.beyond_end,
     };
-    partitions_of(group).into_iter().map(offset).collect()
+    lag::progress(group, readable).into_iter().map(offset).collect()
+}
+
+/// Prints a notice if the group has committed beyond the end of a log.
+pub(super) fn report_beyond_end(group: &str, offsets: &[ShownOffset]) {
+    let mut beyond = offsets.iter().filter(|offset| offset.beyond_end);
+    if let Some(first) = beyond.next() {
+        crate::report!(
+            "tidelog: group {group} has committed beyond the end of {} partition(s), such as {}-{}, so all their records \
+             count as lag and new ones may be skipped; see `tidelog group reset-offsets`",
+            1 + beyond.count(),
+            first.topic,
+            first.partition
+        );
+    }
 }
 
 fn summary(group: &ShownGroup) -> Columns {
@@ -280,8 +287,8 @@ mod tests {
         assert_eq!(
             shown["offsets"],
             serde_json::json!([
-                { "topic": "flights", "partition": 0, "committed": 5, "end": 8, "lag": 3 },
-                { "topic": "flights", "partition": 1, "committed": null, "end": 3, "lag": null },
+                { "topic": "flights", "partition": 0, "committed": 5, "end": 8, "lag": 3, "beyond_end": false },
+                { "topic": "flights", "partition": 1, "committed": null, "end": 3, "lag": null, "beyond_end": false },
             ])
         );
         assert_eq!(shown["members"][0]["member_id"], "m");

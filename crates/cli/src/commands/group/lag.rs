@@ -9,7 +9,7 @@ use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode, GroupDescription, TopicPartition};
 use tidelog_toolkit::lag::{partitions_of, readable};
 
-use super::describe::{ShownOffset, progress};
+use super::describe::{ShownOffset, progress, report_beyond_end};
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
 use crate::staleness::refuse_stale;
@@ -47,6 +47,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .iter()
         .map(|group| ShownLag::new(group, &readable))
         .collect();
+    for group in &shown {
+        report_beyond_end(&group.group, &group.partitions);
+    }
     output::show(flags.output.output, &shown, |wide| {
         if wide {
             by_partition(&shown)
@@ -144,6 +147,7 @@ mod tests {
             committed: lag.map(|lag| 100 - lag),
             end: Some(100),
             lag,
+            beyond_end: false,
         }
     }
 
