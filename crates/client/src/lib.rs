@@ -97,7 +97,7 @@ pub use tidelog_types::{
 };
 
 pub use admin::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
-pub use admin::read::{Excerpt, ExcerptBatch};
+pub use admin::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use admin::security_types::{
     AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedToken, InvalidAclHost, IssuedSecret,
     MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt,

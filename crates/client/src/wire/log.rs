@@ -115,8 +115,8 @@ pub(crate) struct ReadAt {
 }
 
 impl LeaderOperation for ReadAt {
-    /// The log start offset, and the batches.
-    type Output = (u64, Vec<bytes::Bytes>);
+    /// The readable offsets, and the batches.
+    type Output = (std::ops::Range<u64>, Vec<bytes::Bytes>);
 
     async fn request(
         channel: Channel,
@@ -140,7 +140,8 @@ impl LeaderOperation for ReadAt {
         let item = |item: v1::PartitionFetched| {
             Ok(PartitionResult {
                 partition: topic_partition(&item.topic, item.partition)?,
-                outcome: refused(item.error).map(|()| (item.log_start_offset, item.batches)),
+                outcome: refused(item.error)
+                    .map(|()| (item.log_start_offset..item.high_watermark, item.batches)),
             })
         };
         response.partitions.into_iter().map(item).collect()
