@@ -1,5 +1,7 @@
 //! Runs brokers as real processes, which tests can start, kill, pause and restart.
 
+pub mod api;
+
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read, Write};

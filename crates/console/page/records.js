@@ -19,6 +19,15 @@ const filters = (find = '') => {
   return found;
 };
 
+// Names the records that a listing lacks.
+const gaps = ({ answer, deleted }) => [
+  answer?.partitions_missing && `The records of partition ${answer.partitions_missing.join(', ')} are missing: no leader answers.`,
+  answer?.partitions_delayed && `Further records of partition ${answer.partitions_delayed.join(', ')} are held back, as under a fetch quota.`,
+  deleted > 0 && `Up to ${counted(deleted, 'record')} had been deleted before they could be shown.`,
+].filter(Boolean).join(' ');
+
+const deletedIn = (answer) => (answer.offsets_deleted ?? []).reduce((sum, { start, end }) => sum + end - start, 0);
+
 export const records = (page, topic) => {
   const path = ['topics', topic, 'records'], { query } = page;
   let start = /^\d+$/.test(query.from) ? 'offset' : query.from?.[0] === '@' ? 'time' : query.from ?? '';
@@ -36,6 +45,7 @@ export const records = (page, topic) => {
         if (mine !== list || mine.run !== run) return;
         mine.rows.push(...answer.records);
         mine.searched += answer.searched?.records ?? 0;
+        mine.deleted += deletedIn(answer);
         mine.newest ??= answer.after;
         Object.assign(mine, { answer, next: query.from ? answer.after : answer.before });
         // A link to a search that has found nothing yet continues it.
@@ -49,7 +59,7 @@ export const records = (page, topic) => {
   };
   const begin = (change) => {
     if (change) page.remember({ before: null, ...change });
-    [list, open] = [{ rows: [], searched: 0, skipped: 0, next: !query.from && query.before }, null];
+    [list, open] = [{ rows: [], searched: 0, deleted: 0, skipped: 0, next: !query.from && query.before }, null];
     load();
     page.redraw();
   };
@@ -60,6 +70,7 @@ export const records = (page, topic) => {
       try {
         const answer = await page.get(path, { ...wish(), after: mine.newest, order: 'newest', limit: STEP });
         const rows = [...answer.records, ...(answer.more ? [] : mine.rows)];
+        mine.deleted += deletedIn(answer);
         mine.isCut ||= answer.more || rows.length > STEP;
         Object.assign(mine, { rows: rows.slice(0, STEP), newest: answer.after, skipped: answer.remaining, error: null });
       } catch (error) {
@@ -153,7 +164,7 @@ export const records = (page, topic) => {
     watch(data),
     controls(data),
     h('p', { class: 'full', role: 'status' }, progress(data)),
-    h('p', { class: 'warn' }, list.answer?.partitions_missing && `The records of partition ${list.answer.partitions_missing.join(', ')} are missing: no leader answers.`),
+    h('p', { class: 'warn' }, gaps(list)),
     h('div', { class: 'scroll' }, list.rows.length > 0 && h('table', { class: 'records' },
       h('caption', { class: 'unseen' }, `Records, ${query.from ? 'oldest' : 'newest'} first`),
       h('thead', {}, h('tr', {}, [['Time'], ['Partition', 'wide n'], ['Offset', 'wide n'], ['Key'], ['Value']].map(([name, kind]) => h('th', { scope: 'col', class: kind }, name)))),

@@ -15,6 +15,8 @@ use tidelog_tests::secure;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
+mod cursors;
+
 /// Timeout for one script, on a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(8);
 

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 use tidelog_client::{Error, ErrorCode, ErrorKind};
 use tidelog_toolkit::suggest::near;
 
+use crate::records::ReadError;
+
 /// A refused or failed request.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiError {
@@ -117,6 +119,19 @@ impl From<Error> for ApiError {
         Self {
             detail: error.maybe_written().then(|| ("maybe_written", true.into())),
             ..Self::new(status, code, error.message())
+        }
+    }
+}
+
+impl From<ReadError> for ApiError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Withheld => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                ErrorCode::RequestTimedOut,
+                "the leader holds the record back for now, as under a fetch quota; try again",
+            ),
+            ReadError::Cluster(error) => error.into(),
         }
     }
 }

@@ -10,13 +10,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_client::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use tidelog_toolkit::position::Position;
-use tidelog_toolkit::reset::{Target, look_up, plan};
+use tidelog_toolkit::reset::{PartitionOffsets, Target, look_up, plan};
 use tidelog_toolkit::verdict::counted;
 
 use super::input::{Object, PathParts};
+use super::records::TopicSource;
 use super::{Answer, ApiError, Console, groups};
 use crate::guard;
-use crate::records::cursor::{self, Cursor};
+use crate::records::cursor;
 use crate::sessions::Session;
 
 #[derive(Deserialize)]
@@ -88,7 +89,7 @@ pub(super) async fn set(
         .collect();
     let (partitions, cursor) = match &change.topic {
         Some(topic) => partitions_of(&session, topic, change.after.as_deref()).await?,
-        None => (committed.keys().cloned().collect(), Cursor::new()),
+        None => (committed.keys().cloned().collect(), BTreeMap::new()),
     };
     if partitions.is_empty() {
         return Err(ApiError::invalid(format!(
@@ -104,10 +105,15 @@ pub(super) async fn set(
     .await?;
     let mut new = BTreeMap::new();
     for (partition, offsets) in &known {
-        let target = target.unwrap_or_else(|| Target::Offset(cursor[&partition.partition.0]));
-        new.extend(
-            plan(target, &BTreeMap::from([(partition.clone(), *offsets)])).map_err(ApiError::invalid)?,
-        );
+        let (target, offsets) = match target {
+            Some(target) => (target, *offsets),
+            // A cursor below the log's start stays there, so that the next read reports the loss.
+            None => (
+                Target::Offset(cursor[&partition.partition.0]),
+                PartitionOffsets { start: 0, ..*offsets },
+            ),
+        };
+        new.extend(plan(target, &BTreeMap::from([(partition.clone(), offsets)])).map_err(ApiError::invalid)?);
     }
     if !change.preview {
         let offsets: Vec<_> = new
@@ -125,7 +131,8 @@ pub(super) async fn set(
             "before": known.committed,
             "committed": new.offset,
             "end": known.end,
-            "lag": known.end.saturating_sub(new.offset),
+            "lag": known.end.saturating_sub(new.offset.max(known.start)),
+            "note": new.note,
         })
     });
     let members: Vec<_> = members.iter().map(|member| &member.member_id).collect();
@@ -134,12 +141,12 @@ pub(super) async fn set(
     ))
 }
 
-/// Returns a topic's partitions, or those that a cursor names.
+/// Returns a topic's partitions, or those that a cursor names with their offsets.
 async fn partitions_of(
     session: &Session,
     topic: &TopicName,
     after: Option<&str>,
-) -> Result<(Vec<TopicPartition>, Cursor), ApiError> {
+) -> Result<(Vec<TopicPartition>, BTreeMap<u32, u64>), ApiError> {
     let described = session.topic(topic.as_str()).await?;
     let cursor = after
         .map(|text| cursor::decode(described.topic_id, text))
@@ -153,5 +160,6 @@ async fn partitions_of(
             partition: PartitionIndex(number),
         })
         .collect();
-    Ok((partitions, cursor.unwrap_or_default()))
+    let source = TopicSource::new(session, &described, None)?;
+    Ok((partitions, source.offsets(cursor.unwrap_or_default()).await?))
 }

@@ -9,24 +9,24 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::json;
-use tidelog_client::{
-    Admin, ConsumedRecord, ErrorCode, ExcerptBatch, OffsetAt, PartitionDescription, PartitionIndex,
-    TopicDescription, TopicId, TopicName, TopicPartition,
-};
+use tidelog_client::ConsumedRecord;
 use tidelog_toolkit::position::Position;
 use tidelog_toolkit::record_output::ShownRecord;
 use tokio::time::Instant;
 
+use self::scan::Scan;
+pub(super) use self::scan::partition;
+pub(super) use self::source::TopicSource;
 use self::wish::{Start, Wish};
 use super::input::{PathParts, Query};
 use super::{ApiError, Console};
-use crate::records::cursor::{self, Cursor};
+use crate::records::cursor;
 use crate::records::lane::Lane;
 use crate::records::merge::{Budget, Page, merge};
-use crate::records::pace::Pace;
-use crate::records::{Order, Source};
 use crate::sessions::Session;
 
+mod scan;
+mod source;
 mod wish;
 
 /// The work of one request. A search is a series of requests, so it ends when its caller stops.
@@ -34,97 +34,12 @@ const BUDGET: Budget = Budget {
     time: Duration::from_secs(1),
     bytes: 64 * 1024 * 1024,
 };
-/// Maximum number of partitions that are read together.
-const MAX_PARTITIONS: usize = 1_000;
+/// Time after which a request is answered although the leaders hold all its records back.
+const MAX_DELAY: Duration = Duration::from_secs(10);
 /// Interval at which a waiting request looks for new records.
 const POLL: Duration = Duration::from_millis(200);
 /// Number of bytes of a key or value in a preview.
 const PREVIEW_BYTES: usize = 300;
-
-/// A topic in the cluster.
-pub(super) struct TopicSource<'a> {
-    admin: Admin,
-    name: TopicName,
-    id: TopicId,
-    /// Only searches are paced.
-    pace: Option<&'a Pace>,
-}
-
-impl<'a> TopicSource<'a> {
-    pub(super) fn new(
-        session: &Session,
-        topic: &TopicDescription,
-        pace: Option<&'a Pace>,
-    ) -> Result<Self, ApiError> {
-        let name = topic.name.parse().map_err(tidelog_client::Error::from)?;
-        Ok(Self {
-            admin: session.admin(),
-            name,
-            id: topic.topic_id,
-            pace,
-        })
-    }
-
-    fn partition(&self, number: u32) -> TopicPartition {
-        TopicPartition {
-            topic: self.name.clone(),
-            partition: PartitionIndex(number),
-        }
-    }
-
-    /// Returns the first offset at or after a time, in each of these partitions.
-    async fn offsets_at(&self, ms: i64, partitions: &[Readable]) -> Result<Cursor, ApiError> {
-        let queries: Vec<_> = partitions
-            .iter()
-            .map(|readable| (self.partition(readable.partition), OffsetAt::Timestamp(ms)))
-            .collect();
-        let found = self.admin.list_offsets(queries).await?;
-        Ok(found
-            .into_iter()
-            .map(|(partition, found)| (partition.partition.0, found.offset))
-            .collect())
-    }
-}
-
-impl Source for TopicSource<'_> {
-    async fn read(
-        &self,
-        partition: u32,
-        offset: u64,
-        max_bytes: u32,
-    ) -> tidelog_client::Result<impl Iterator<Item = tidelog_client::Result<ExcerptBatch>> + Send> {
-        if let Some(pace) = self.pace {
-            pace.wait().await;
-        }
-        let excerpt = self
-            .admin
-            .read(&self.partition(partition), self.id, offset, max_bytes)
-            .await?;
-        Ok(excerpt.inspect(|batch| {
-            if let (Some(pace), Ok(batch)) = (self.pace, batch) {
-                pace.charge(batch.size_bytes);
-            }
-        }))
-    }
-}
-
-/// A partition whose leader answers.
-struct Readable {
-    partition: u32,
-    offsets: Range<u64>,
-    bytes_per_offset: u64,
-}
-
-pub(super) fn partition(topic: &TopicDescription, number: u32) -> Result<&PartitionDescription, ApiError> {
-    topic.partitions.get(number as usize).ok_or_else(|| {
-        let text = format!(
-            "topic {} has the partitions 0 to {}, and no partition {number}",
-            topic.name,
-            topic.partitions.len().saturating_sub(1)
-        );
-        ApiError::not_found(ErrorCode::UnknownTopicOrPartition, text)
-    })
-}
 
 pub(super) async fn list(
     State(console): State<Arc<Console>>,
@@ -135,6 +50,7 @@ pub(super) async fn list(
     let mut wish = Wish::read(&query)?;
     let (deadline, is_search) = (Instant::now() + wish.wait, !wish.wanted.filter.is_empty());
     let (mut searched_records, mut searched_bytes) = (0, 0);
+    let (mut is_delayed, delayed_until) = (false, Instant::now() + MAX_DELAY);
     loop {
         let turns = if is_search {
             &console.pace.searches
@@ -145,6 +61,9 @@ pub(super) async fn list(
         let topic = session.topic(&name).await?;
         let source = TopicSource::new(&session, &topic, is_search.then_some(&console.pace))?;
         let mut scan = Scan::plan(&source, &topic, &wish).await?;
+        if is_delayed {
+            scan.lanes.iter_mut().for_each(Lane::shorten);
+        }
         let page = merge(&source, &mut scan.lanes, &wish.wanted, BUDGET).await?;
         drop(turn);
         let (before, after) = scan.cursors(wish.wanted.order);
@@ -155,7 +74,14 @@ pub(super) async fn list(
         let remaining = count(scan.lanes.iter().map(|lane| lane.rest(wish.wanted.order)));
         searched_records += count(scan.planned.iter().cloned()) - remaining;
         searched_bytes += page.read_bytes;
-        if page.records.is_empty() && remaining == 0 && Instant::now() + POLL < deadline {
+        let delayed = scan.lanes.iter().filter(|lane| lane.is_delayed);
+        let delayed: Vec<_> = delayed.map(|lane| lane.partition).collect();
+        is_delayed = !delayed.is_empty();
+        if is_delayed && searched_records == 0 && Instant::now() < delayed_until {
+            continue;
+        }
+        let is_idle = page.records.is_empty() && remaining == 0 && !scan.gaps.is_passing();
+        if is_idle && Instant::now() + POLL < deadline {
             // A time that no record has reached yet is not a place in the log.
             if searched_records > 0 || !matches!(wish.start, Start::At(Position::Time(_))) {
                 wish.start = Start::After(after);
@@ -163,14 +89,15 @@ pub(super) async fn list(
             tokio::time::sleep(POLL).await;
             continue;
         }
-        let mut rest =
-            json!({"before": before, "after": after, "more": remaining > 0, "remaining": remaining});
+        let mut rest = json!(scan.gaps);
+        (rest["before"], rest["after"]) = (before.into(), after.into());
+        (rest["more"], rest["remaining"]) = ((remaining > 0).into(), remaining.into());
         if is_search {
             rest["searched"] =
                 json!({"records": searched_records, "bytes": searched_bytes, "reached": page.reached_ms});
         }
-        if !scan.missing.is_empty() {
-            rest["partitions_missing"] = json!(scan.missing);
+        if is_delayed {
+            rest["partitions_delayed"] = json!(delayed);
         }
         return Ok(respond(&page, &rest.to_string()));
     }
@@ -190,128 +117,6 @@ fn respond(page: &Page, rest: &str) -> Response {
     ]
     .concat();
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
-}
-
-/// The offsets that one request may read.
-struct Scan {
-    lanes: Vec<Lane>,
-    /// The offsets of each lane before it is read.
-    planned: Vec<Range<u64>>,
-    /// Partitions without a leader that answers.
-    missing: Vec<u32>,
-    /// The request's cursor, which still holds for the partitions that are not read.
-    unmoved: Cursor,
-}
-
-impl Scan {
-    async fn plan(source: &TopicSource<'_>, topic: &TopicDescription, wish: &Wish) -> Result<Self, ApiError> {
-        let chosen = match wish.partition {
-            Some(number) => std::slice::from_ref(partition(topic, number)?),
-            None => &topic.partitions,
-        };
-        if chosen.len() > MAX_PARTITIONS {
-            return Err(ApiError::invalid(format!(
-                "topic {} has more than {MAX_PARTITIONS} partitions: choose one",
-                topic.name
-            )));
-        }
-        let (mut readable, mut missing) = (Vec::new(), Vec::new());
-        for partition in chosen {
-            match partition.log_start.zip(partition.high_watermark) {
-                Some((start, end)) => readable.push(Readable {
-                    partition: partition.partition,
-                    offsets: start.min(end)..end,
-                    bytes_per_offset: partition.size_bytes.unwrap_or(0) / end.saturating_sub(start).max(1),
-                }),
-                None => missing.push(partition.partition),
-            }
-        }
-        if readable.is_empty() {
-            return Err(ApiError::unavailable(format!(
-                "no leader of topic {} answers",
-                topic.name
-            )));
-        }
-        let decode = |text: &String| cursor::decode(source.id, text).map_err(ApiError::invalid);
-        let everywhere = |offset| {
-            chosen
-                .iter()
-                .map(|partition| (partition.partition, offset))
-                .collect()
-        };
-        let lower: Cursor = match &wish.start {
-            Start::At(Position::Beginning) => Cursor::new(),
-            Start::At(Position::End) => readable
-                .iter()
-                .map(|one| (one.partition, one.offsets.end))
-                .collect(),
-            Start::At(Position::Offset(offset)) => everywhere(*offset),
-            Start::At(Position::Time(ms)) => source.offsets_at(*ms, &readable).await?,
-            Start::After(text) => decode(text)?,
-            Start::Group(group) => {
-                let commits = source
-                    .admin
-                    .group_offsets(group)
-                    .await?
-                    .into_iter()
-                    .filter(|commit| commit.partition.topic == source.name);
-                commits
-                    .map(|commit| (commit.partition.partition.0, commit.offset))
-                    .collect()
-            }
-        };
-        let before = wish.before.as_ref().map(decode).transpose()?;
-        let until = match wish.until_ms {
-            Some(ms) => source.offsets_at(ms, &readable).await?,
-            None => Cursor::new(),
-        };
-        let span = (wish.wanted.limit / readable.len() + 2) as u64;
-        let range = |Readable {
-                         partition, offsets, ..
-                     }: &Readable| {
-            // A partition that is newer than the cursor has nothing before it.
-            let ends = [
-                before.as_ref().map(|before| *before.get(partition).unwrap_or(&0)),
-                until.get(partition).copied(),
-            ];
-            let end = ends.into_iter().flatten().fold(offsets.end, u64::min);
-            // A start beyond the end stays, so that a cursor never moves back.
-            let start = lower.get(partition).copied().unwrap_or(0).max(offsets.start);
-            start..end.max(start)
-        };
-        let mut unmoved = if wish.wanted.order == Order::NewestFirst {
-            before.clone().unwrap_or_else(|| lower.clone())
-        } else {
-            lower.clone()
-        };
-        if matches!(wish.start, Start::Group(_)) {
-            // A group may have committed in more partitions than a cursor can hold.
-            unmoved.retain(|partition, _| missing.contains(partition));
-        }
-        Ok(Self {
-            lanes: readable
-                .iter()
-                .map(|one| Lane::new(one.partition, range(one), span, one.bytes_per_offset))
-                .collect(),
-            planned: readable.iter().map(range).collect(),
-            missing,
-            unmoved,
-        })
-    }
-
-    /// Returns the places before and after the offsets that were looked at.
-    fn cursors(&self, order: Order) -> (Cursor, Cursor) {
-        let (mut before, mut after) = (self.unmoved.clone(), self.unmoved.clone());
-        for (lane, planned) in self.lanes.iter().zip(&self.planned) {
-            let seen = match order {
-                Order::OldestFirst => planned.start..lane.rest(order).start,
-                Order::NewestFirst => lane.rest(order).end..planned.end,
-            };
-            before.insert(lane.partition, seen.start);
-            after.insert(lane.partition, seen.end);
-        }
-        (before, after)
-    }
 }
 
 fn whole(record: &ConsumedRecord) -> Vec<u8> {

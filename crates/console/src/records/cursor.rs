@@ -1,7 +1,7 @@
 //! A place in each partition of a topic, as text for an address.
 //!
 //! The bytes are the start of the topic's id, and then varints: for each partition its distance
-//! from the previous one, and its offset.
+//! from the previous one, and its place.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,45 @@ use tidelog_client::TopicId;
 /// Number of bytes of the topic's id. They tell a topic from an earlier one of the same name.
 const ID_BYTES: usize = 3;
 
-/// An offset for each partition. The record at that offset lies after the cursor.
-pub(crate) type Cursor = BTreeMap<u32, u64>;
+/// The bit that marks a time. No offset has it.
+const TIME_BIT: u64 = 1 << 63;
+
+/// A place for each partition. The record at that place lies after the cursor.
+pub(crate) type Cursor = BTreeMap<u32, Place>;
+
+/// A place in one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    Offset(u64),
+    /// The first record at or after this time, in milliseconds since 1970. It stands in for an
+    /// offset while the partition has no leader.
+    Time(i64),
+}
+
+impl Place {
+    /// A place after every record.
+    pub(crate) const END: Self = Self::Offset(!TIME_BIT);
+
+    fn number(self) -> u64 {
+        match self {
+            Self::Offset(offset) => offset.min(!TIME_BIT),
+            Self::Time(ms) => ms.max(0) as u64 | TIME_BIT,
+        }
+    }
+
+    const fn of_number(number: u64) -> Self {
+        match number & TIME_BIT {
+            0 => Self::Offset(number),
+            _ => Self::Time((number & !TIME_BIT) as i64),
+        }
+    }
+}
 
 pub(crate) fn encode(topic: TopicId, cursor: &Cursor) -> String {
     let mut bytes = topic.as_bytes()[..ID_BYTES].to_vec();
     let mut previous = 0;
-    for (partition, offset) in cursor {
-        for mut number in [u64::from(partition - previous), *offset] {
+    for (partition, place) in cursor {
+        for mut number in [u64::from(partition - previous), place.number()] {
             while number >= 0x80 {
                 bytes.push(number as u8 | 0x80);
                 number >>= 7;
@@ -46,7 +77,7 @@ pub(crate) fn decode(topic: TopicId, text: &str) -> Result<Cursor, &'static str>
         partition = distance
             .and_then(|distance| partition.checked_add(distance))
             .ok_or(MALFORMED)?;
-        cursor.insert(partition, varint(&mut rest).ok_or(MALFORMED)?);
+        cursor.insert(partition, Place::of_number(varint(&mut rest).ok_or(MALFORMED)?));
     }
     Ok(cursor)
 }

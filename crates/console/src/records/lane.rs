@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use tidelog_client::{ConsumedRecord, ExcerptBatch, Result};
+use tidelog_client::{ConsumedRecord, ExcerptBatch};
 
-use super::{Order, Selection, Source};
+use super::{Order, ReadError, Result, Selection, Source};
 
 /// The sizes of one fetch, in bytes. Steps grow until they reach the larger one.
 const FETCH_BYTES: Range<u64> = 16 * 1024..2 * 1024 * 1024;
@@ -26,6 +26,8 @@ pub(crate) struct Lane {
     pub(super) found: VecDeque<Match>,
     /// The timestamp up to which the partition has been read.
     pub(super) reached_ms: Option<i64>,
+    /// True if the leader has held records back, so that this request reads no further here.
+    pub(crate) is_delayed: bool,
     /// Number of offsets in the next step.
     span: u64,
     /// An estimate, from the last step.
@@ -48,6 +50,7 @@ impl Lane {
             unread: unread.start.min(unread.end)..unread.end,
             found: VecDeque::new(),
             reached_ms: None,
+            is_delayed: false,
             span: span.max(1),
             bytes_per_offset: bytes_per_offset.max(1),
         }
@@ -62,17 +65,24 @@ impl Lane {
         }
     }
 
+    /// Makes the next step a single fetch, so that a reader under a quota gets on.
+    pub(crate) fn shorten(&mut self) {
+        self.span = 1;
+    }
+
     /// True if the lane has no match at hand, but may have more.
     pub(super) fn needs_step(&self) -> bool {
-        self.found.is_empty() && !self.unread.is_empty()
+        self.found.is_empty() && !self.unread.is_empty() && !self.is_delayed
     }
 
     /// Reads on, and returns the number of bytes that it took.
     pub(super) async fn step(&mut self, source: &impl Source, wanted: &Selection) -> Result<u64> {
-        match wanted.order {
+        let stepped = match wanted.order {
             Order::OldestFirst => self.forwards(source, wanted).await,
             Order::NewestFirst => self.backwards(source, wanted).await,
-        }
+        };
+        self.is_delayed = matches!(stepped, Err(ReadError::Withheld));
+        if self.is_delayed { Ok(0) } else { stepped }
     }
 
     async fn forwards(&mut self, source: &impl Source, wanted: &Selection) -> Result<u64> {
@@ -102,10 +112,6 @@ impl Lane {
                 break;
             }
         }
-        if self.unread.start == from {
-            // The log has no batch here: compaction has emptied its end.
-            self.unread.start = self.unread.end;
-        }
         self.grow(self.unread.start - from, bytes);
         Ok(bytes)
     }
@@ -116,7 +122,6 @@ impl Lane {
         let (mut at, mut lowest, mut bytes) = (from, from, 0);
         let (mut kept, mut oldest_ms, mut has_dropped) = (VecDeque::new(), None, false);
         while at < end {
-            let before = at;
             for batch in source
                 .read(self.partition, at, self.fetch_bytes(end - at))
                 .await?
@@ -145,9 +150,6 @@ impl Lane {
                 if at >= end {
                     break;
                 }
-            }
-            if at == before {
-                break;
             }
         }
         (self.unread.end, self.reached_ms) = match kept.front() {

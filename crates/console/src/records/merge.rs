@@ -6,15 +6,17 @@
 //! 3. Otherwise the lane that is furthest behind takes a step.
 //! 4. That ends at the limit, or when the budget is spent. Each request moves at least one lane, so
 //!    a series of requests reaches the end.
+//!
+//! A lane whose leader holds records back is left behind. Under a quota, waiting for the first
+//! steps of all lanes could outlast every request.
 
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use tidelog_client::Result;
 use tokio::time::Instant;
 
 use super::lane::{Lane, record_at};
-use super::{Order, Selection, Source};
+use super::{Order, ReadError, Result, Selection, Source};
 
 /// Number of lanes that take their first step at once.
 const CONCURRENT_LANES: usize = 8;
@@ -59,6 +61,12 @@ pub(crate) async fn merge(
         }
         page.read_bytes += try_join_all(steps).await?.into_iter().sum::<u64>();
         shed(lanes);
+        if lanes.iter().any(|lane| lane.is_delayed) {
+            for later in lanes.iter_mut().skip(at + CONCURRENT_LANES) {
+                later.is_delayed = later.needs_step();
+            }
+            break;
+        }
     }
     let (deadline, mut has_stepped) = (Instant::now() + budget.time, false);
     // The greater rank comes first, and a lane that has shown no timestamp yet could have any.
@@ -83,10 +91,14 @@ pub(crate) async fn merge(
             page.reached_ms = Some(next.timestamp_ms);
             let json = match next.json {
                 Some(json) => Some(json),
-                None => record_at(source, lane.partition, next.offset)
-                    .await?
-                    .as_ref()
-                    .map(wanted.render),
+                None => match record_at(source, lane.partition, next.offset).await {
+                    Err(ReadError::Withheld) => {
+                        lane.found.push_front(next);
+                        lane.is_delayed = true;
+                        break;
+                    }
+                    found => found?.as_ref().map(wanted.render),
+                },
             };
             response_bytes += json.as_ref().map_or(0, Vec::len);
             page.records.extend(json);
@@ -98,6 +110,9 @@ pub(crate) async fn merge(
         }
         let unread = lane.unread.clone();
         page.read_bytes += lane.step(source, wanted).await?;
+        if lane.is_delayed && !page.records.is_empty() {
+            break;
+        }
         has_stepped |= lane.unread != unread;
         shed(lanes);
     }

@@ -12,7 +12,7 @@ pub(crate) mod pace;
 #[cfg(test)]
 mod tests;
 
-use tidelog_client::{ConsumedRecord, ExcerptBatch, Result};
+use tidelog_client::{ConsumedRecord, Error, ExcerptBatch};
 use tidelog_toolkit::filter::Filter;
 
 /// The order in which records are returned.
@@ -22,16 +22,32 @@ pub(crate) enum Order {
     NewestFirst,
 }
 
+/// The reason why a read returned nothing.
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    /// The leader holds the records back for now, as under a fetch quota.
+    Withheld,
+    Cluster(Error),
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+type Result<T, E = ReadError> = std::result::Result<T, E>;
+
 /// The partitions of one topic.
 pub(crate) trait Source: Sync {
-    /// Returns about `max_bytes` of batches, and at least one if there is any. The first holds
+    /// Returns about `max_bytes` of batches, and at least one. The first holds
     /// `offset`, or is the next after a gap.
     fn read(
         &self,
         partition: u32,
         offset: u64,
         max_bytes: u32,
-    ) -> impl Future<Output = Result<impl Iterator<Item = Result<ExcerptBatch>> + Send>> + Send;
+    ) -> impl Future<Output = Result<impl Iterator<Item = Result<ExcerptBatch, Error>> + Send>> + Send;
 }
 
 /// The records that a request wants, and their form.

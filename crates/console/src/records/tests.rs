@@ -1,5 +1,6 @@
 //! Pages through logs in memory, and compares the result with a plain sort.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tidelog_client::{Headers, TopicId};
 
+use super::cursor::Place;
 use super::lane::Lane;
 use super::merge::{Budget, merge};
 use super::*;
@@ -26,6 +28,9 @@ fn topic_id(byte: u8) -> TopicId {
 struct Logs {
     partitions: Vec<Vec<ExcerptBatch>>,
     read_bytes: AtomicU64,
+    /// The number of reads that each request gets before its records are held back.
+    quota: Option<u64>,
+    reads: AtomicU64,
 }
 
 impl Logs {
@@ -77,6 +82,10 @@ impl Logs {
                 .zip(&rests)
                 .map(|(partition, rest)| Lane::new(partition, rest.clone(), 2, 100))
                 .collect();
+            self.reads.store(0, Ordering::Relaxed);
+            if self.quota.is_some() {
+                lanes.iter_mut().for_each(Lane::shorten);
+            }
             let page = runtime.block_on(merge(self, &mut lanes, &wanted, NONE)).unwrap();
             assert!(page.records.len() <= limit);
             all.extend(
@@ -98,7 +107,13 @@ impl Source for Logs {
         partition: u32,
         offset: u64,
         max_bytes: u32,
-    ) -> Result<impl Iterator<Item = Result<ExcerptBatch>> + Send> {
+    ) -> Result<impl Iterator<Item = Result<ExcerptBatch, Error>> + Send> {
+        if self
+            .quota
+            .is_some_and(|quota| self.reads.fetch_add(1, Ordering::Relaxed) >= quota)
+        {
+            return Err(ReadError::Withheld);
+        }
         let mut bytes = 0;
         let later = self.partitions[partition as usize]
             .iter()
@@ -135,7 +150,9 @@ proptest! {
     }
 
     #[test]
-    fn cursor_round_trips_and_no_text_panics(places: cursor::Cursor, text in "AQEB[A-Za-z0-9_-]{0,40}") {
+    fn cursor_round_trips_and_no_text_panics(numbers: BTreeMap<u32, i64>, text in "AQEB[A-Za-z0-9_-]{0,40}") {
+        let place = |number: i64| u64::try_from(number).map_or(Place::Time(!number), Place::Offset);
+        let places = numbers.into_iter().map(|(partition, number)| (partition, place(number))).collect();
         let encoded = cursor::encode(topic_id(1), &places);
         prop_assert_eq!(cursor::decode(topic_id(1), &encoded), Ok(places));
         prop_assert!(cursor::decode(topic_id(2), &encoded).is_err());
@@ -148,6 +165,22 @@ fn offsets_keep_their_order_when_timestamps_do_not() {
     let mut logs = Logs::default();
     logs.append(0, 0, 100, &[(9, "a"), (1, "a"), (i64::MIN, "a"), (5, "a")]);
     assert_eq!(logs.page_through(Order::NewestFirst, "", 2), [5, i64::MIN, 1, 9]);
+}
+
+#[test]
+fn reader_under_a_quota_gets_every_record_once() {
+    let mut logs = Logs {
+        quota: Some(1),
+        ..Logs::default()
+    };
+    for number in 0..60 {
+        logs.append(number % 20, 0, 100_000, &[(number as i64, "a")]);
+    }
+    for order in [Order::OldestFirst, Order::NewestFirst] {
+        let mut all = logs.page_through(order, "", 50);
+        all.sort_unstable();
+        assert_eq!(all, Vec::from_iter(0..60), "{order:?}");
+    }
 }
 
 #[tokio::test]
