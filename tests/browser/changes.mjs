@@ -38,6 +38,23 @@ const expected = [original, original, { key: null, value: '', headers: [] }, { k
   { key: ' ü ', value: ' {"a": 1}\n', headers: [{ key: 'type', value: 'Order: placed' }] }];
 assert.deepEqual(stored(), expected);
 
+// Publishing again changes only what was edited. The key `ada` belongs to another partition here.
+tidelog('topic create dead -p 6');
+const headers = [{ key: 'origin', value_base64: 'AAAAAAAAAMg=' }, { key: 'cause', value: null }, { key: 'ce:id', value: '1' }, { key: 'trace', value: 'x\n\tat: y' }];
+const home = ((await api('topics/dead/records', { body: { key: 'ada' } })).partition + 1) % 6;
+produce('dead', [{ partition: home, key: 'ada', value_base64: 'AAAAAAAAAMg=', headers: [...headers, { key: 'attempts', value: '3' }] }]);
+const letter = await open(`#/topics/dead/${home}/0`);
+await sees(letter, 'as a 64-bit number: 200');
+await press(letter, 'button', 'Publish again');
+await letter.getByLabel('Headers').fill((await letter.getByLabel('Headers').inputValue()).replace('\nattempts: 3', ''));
+await press(letter, 'checkbox', 'Null instead of a value');
+await press(letter, 'button', 'Publish one record');
+await sees(letter, `Published as offset 1 of partition ${home}`);
+const tombstone = await api(`topics/dead/records/${home}/1`);
+assert.deepEqual([tombstone.key, tombstone.value, JSON.parse(tombstone.text).headers], ['ada', null, headers]);
+await letter.close();
+tidelog('topic delete dead --now --yes');
+
 await press(page, 'link', 'Configs');
 await press(page, 'button', 'Change retention.ms');
 await type(page, 'Value, or empty', 'soon\n');

@@ -14,11 +14,29 @@ const describe = (text) => {
   }
 };
 
-const parseHeaders = (text) => text.split('\n').filter((line) => line.trim()).map((line) => {
-  const [, key, value] = line.match(/^([^:]+): ?(.*)$/) ?? [];
+// A header that `name: value` cannot hold exactly is written as JSON, as the API takes it.
+const headerLine = (header) => {
+  const isPlain = /^[^\s:{][^:]*$/.test(header.key ?? '') && typeof header.value === 'string';
+  const line = `${header.key}: ${header.value}`;
+  return isPlain && !/[\0-\x1f]/.test(line) ? line : JSON.stringify(header);
+};
+
+const parseHeader = (line) => {
+  if (line.startsWith('{')) {
+    try {
+      return JSON.parse(line);
+    } catch {
+      throw { message: `the header “${line}” begins like JSON, but is not valid` };
+    }
+  }
+  const [, key, value] = line.match(/^([^:]+): ?(.*)$/s) ?? [];
   if (key === undefined) throw { message: `the header “${line}” needs a name, a colon and a value` };
   return { key, value };
-});
+};
+
+// A text field turns CR LF into LF. A value that had only CR LF gets it back.
+const withLineEnds = (text, original) =>
+  (original?.includes('\r\n') && !/(?<!\r)\n/.test(original) ? text.replaceAll('\n', '\r\n') : text);
 
 // A field of `original` that is not edited is sent as it was stored, even if it is no text.
 export const publish = (page, topic, original = {}) => {
@@ -28,8 +46,8 @@ export const publish = (page, topic, original = {}) => {
     const kept = (name) => ({ [name]: original[name], [`${name}_base64`]: original[`${name}_base64`] });
     const body = {
       ...(isKept('key') ? kept('key') : { key: fields.key.value || null }),
-      ...(fields.isNull.checked ? { value: null } : isKept('value') && original.value !== null ? kept('value') : { value: fields.value.value }),
-      headers: isKept('headers') ? original.headers : parseHeaders(fields.headers.value),
+      ...(fields.isNull.checked ? { value: null } : isKept('value') && original.value !== null ? kept('value') : { value: withLineEnds(fields.value.value, original.value) }),
+      headers: fields.headers.value.split('\n').filter((line) => line.trim()).map(parseHeader),
       partition: fields.partition.value ? Number(fields.partition.value) : undefined,
     };
     const { partition, offset } = await call('POST', ['topics', topic, 'records'], { body });
@@ -42,14 +60,20 @@ export const publish = (page, topic, original = {}) => {
     const isBinary = original.value_base64 && !fields.value.value;
     hint.textContent = fields.isNull.checked ? 'Null deletes the key in a compacted topic.' : isBinary ? 'The stored bytes, unless you type a value.' : describe(fields.value.value);
   };
+  // Clients place keys differently, so a key that is not edited stays in its partition.
+  const home = 'offset' in original && original.key !== null ? String(original.partition) : '';
+  let isPartitionChosen = false;
+  const followKey = () => {
+    if (!isPartitionChosen) fields.partition.value = fields.key.value === before.key ? home : '';
+  };
   const fields = dialog(`Publish to ${topic}`, 'Publish one record', submit,
-    field('Key, or empty for none', { name: 'key' }),
+    field('Key, or empty for none', { name: 'key', oninput: followKey, placeholder: original.key_base64 && 'the stored bytes, unless you type a key' }),
     field('Value, sent as it stands here', { name: 'value', oninput: update }, 'textarea'),
     hint,
     h('label', { class: 'tick' }, h('input', { type: 'checkbox', name: 'isNull', checked: original.value === null, onchange: update }), 'Null instead of a value'),
     field('Headers, name: value on each line', { name: 'headers', class: 'short' }, 'textarea'),
-    field('Partition, or empty to choose by the key', { name: 'partition', type: 'number', min: 0 })).querySelector('form').elements;
-  const texts = { key: original.key, value: original.value, headers: original.headers?.map(({ key, value }) => `${key}: ${value ?? ''}`).join('\n') };
+    field('Partition, or empty to choose by the key', { name: 'partition', type: 'number', min: 0, oninput: () => (isPartitionChosen = true) })).querySelector('form').elements;
+  const texts = { key: original.key, value: original.value, headers: original.headers?.map(headerLine).join('\n'), partition: home };
   for (const name in texts) {
     fields[name].value = texts[name] ?? '';
     before[name] = fields[name].value;

@@ -19,12 +19,21 @@ export const part = (holder, name, length) => {
   return text ? text.slice(0, length) + (text.length > length ? ' …' : '') : quiet(text === null ? 'null' : 'empty');
 };
 
+// Returns what bytes that begin with a zero may mean. It is a guess, so all bytes are shown too.
+const guess = (raw) => {
+  const number = (bytes) => [...bytes].reduce((sum, byte) => 256n * sum + BigInt(byte.charCodeAt(0)), 0n);
+  if (raw.length === 8) return `as a 64-bit number: ${number(raw)}`;
+  // A schema registry's framing is a zero byte and the schema's id, which counts from 1.
+  const id = number(raw.slice(1, 5));
+  return id > 0 && `perhaps with schema ${id}`;
+};
+
 const value = (record) => {
-  const text = record.value, start = text?.slice(0, 5) ?? atob(record.value_base64?.slice(0, 8) ?? '');
-  if (start.length >= 5 && start[0] === '\0') {
-    // A schema registry's framing: a zero byte, and the schema's id.
-    const raw = text ? String.fromCharCode(...new TextEncoder().encode(text.slice(0, 2048))) : atob(record.value_base64.slice(0, 8196));
-    return [quiet(`schema ${[...raw.slice(1, 5)].reduce((id, byte) => 256 * id + byte.charCodeAt(0), 0)}, bytes `), hex(btoa(raw.slice(5)))];
+  const text = record.value;
+  const raw = text ? String.fromCharCode(...new TextEncoder().encode(text.slice(0, 6200))) : atob(record.value_base64?.slice(0, 8196) ?? '');
+  if (raw.length >= 5 && raw[0] === '\0') {
+    const meaning = guess(raw);
+    return [quiet('bytes '), hex(btoa(raw)), meaning && quiet(`\n${meaning}`)];
   }
   if (text?.length > MAX_SHOWN) return quiet(`This value has more than ${bytes(MAX_SHOWN)}. Download it.`);
   return (text?.length <= MAX_INDENTED && json(text)) || part(record, 'value', MAX_SHOWN);
