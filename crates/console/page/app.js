@@ -46,8 +46,8 @@ const header = (section) => h('header', {},
 
 // Returns the headline and the explanation of a failure to load.
 const trouble = ({ status, message: text }) => {
-  const [, step] = text.match(/^this broker is starting: (.*)/) ?? [];
-  if (step) return [`${who()} is starting: ${step}.`, 'This page continues by itself.'];
+  const [starting, step = ''] = text.match(/^this broker is starting(: .*)?$/) ?? [];
+  if (starting) return [`${who()} is starting${step}.`, 'This page continues by itself.'];
   if (status === 403) return ['You lack a right for this.', sentence(text)];
   if (status >= 400 && status < 500) return [sentence(text), ''];
   const last = answeredAt ? `Last answer: ${duration(Date.now() - answeredAt)} ago. ` : '';

@@ -213,7 +213,7 @@ impl AdminApi {
             name: topic.name.to_string(),
             topic_id: topic.id.as_bytes().to_vec().into(),
             internal: topic.name.is_internal(),
-            answered_by: Some(self.broker_health()),
+            answered_by: Some(self.broker_health(caller)),
             partitions,
             next_token: if more { end.to_string() } else { String::new() },
             ..Default::default()
@@ -225,8 +225,8 @@ impl AdminApi {
         Ok(response)
     }
 
-    fn broker_health(&self) -> v1::BrokerStanding {
-        encode::broker_health(self.service.about().current_health())
+    fn broker_health(&self, caller: &Caller) -> v1::BrokerStanding {
+        encode::broker_health(self.service.about().current_health().shown_to(caller))
     }
 
     fn brokers(&self, caller: &Caller, image: &ClusterImage) -> Vec<v1::BrokerDescription> {
@@ -355,7 +355,7 @@ impl Admin for AdminApi {
         Ok(Response::new(v1::ListTopicsResponse {
             topics: topics.iter().map(|topic| encode::summary(topic)).collect(),
             next_token,
-            answered_by: Some(self.broker_health()),
+            answered_by: Some(self.broker_health(&caller)),
         }))
     }
 
@@ -378,7 +378,7 @@ impl Admin for AdminApi {
             under_replicated: counts.under_replicated,
             under_min_isr: counts.under_min_isr,
             offline: counts.offline,
-            answered_by: Some(self.broker_health()),
+            answered_by: Some(self.broker_health(&caller)),
             missing_voters: missing.into_iter().map(BrokerId::get).collect(),
             feature_level: image.feature_level.0,
         }))

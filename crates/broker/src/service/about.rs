@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tidelog_cluster::sessions::is_stale;
 use tidelog_types::BrokerId;
 
+use super::Caller;
 use crate::health::Health;
 
 /// Space on the data directory's filesystem, in bytes.
@@ -49,6 +50,18 @@ pub struct BrokerHealth {
     pub unready_reasons: Vec<String>,
 }
 
+impl BrokerHealth {
+    /// Hides the reasons from a caller that may not describe the cluster, as `/readyz` does. They
+    /// name brokers, addresses and paths.
+    #[must_use]
+    pub fn shown_to(mut self, caller: &Caller) -> Self {
+        if !self.unready_reasons.is_empty() && !caller.may_describe_cluster() {
+            self.unready_reasons = vec!["not ready; the reasons need describe on the cluster".to_owned()];
+        }
+        self
+    }
+}
+
 impl AboutBroker {
     /// Returns the broker's current health.
     pub fn current_health(&self) -> BrokerHealth {
@@ -65,6 +78,9 @@ impl AboutBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{SecurityMode, SecuritySettings};
+    use crate::service::authorizer::Authorizer;
+    use crate::service::{Listener, Principal};
 
     struct Broker(Option<Duration>);
 
@@ -93,6 +109,25 @@ mod tests {
             }),
         };
         about.current_health()
+    }
+
+    #[test]
+    fn reasons_need_the_right_to_describe_the_cluster() {
+        let settings = SecuritySettings {
+            mode: SecurityMode::Secure,
+            super_users: ["admin".parse().unwrap()].into(),
+            ..SecuritySettings::default()
+        };
+        let (_, images) = tokio::sync::watch::channel(Arc::default());
+        let authorizer = Authorizer::new(settings, images, Arc::default());
+        let reasons = |user: &str| {
+            let mut caller = Caller::test();
+            caller.listener = Listener::for_clients("default", &authorizer);
+            caller.principal = Principal::User(user.parse().unwrap());
+            current_health(None).shown_to(&caller).unready_reasons.concat()
+        };
+        assert!(reasons("admin").contains("not registered"));
+        assert!(reasons("ada").starts_with("not ready;"));
     }
 
     #[test]
