@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tower_service::Service;
 
 use crate::api::{self, ApiError, Console};
-use crate::sessions::Sessions;
+use crate::sessions::{LoginEnd, Sessions};
 use crate::{Settings, files, guard};
 
 /// The thread's niceness.
@@ -41,10 +41,12 @@ pub fn routes(settings: Settings) -> Router {
 /// Drops the path parameters of the router that mounts the console, which handlers would mistake
 /// for their own.
 fn as_if_unrouted(mut request: Request) -> Request {
-    let user = request.extensions_mut().remove::<UserName>();
-    request.extensions_mut().clear();
-    if let Some(user) = user {
+    let mut given = std::mem::take(request.extensions_mut());
+    if let Some(user) = given.remove::<UserName>() {
         request.extensions_mut().insert(user);
+    }
+    if let Some(end) = given.remove::<LoginEnd>() {
+        request.extensions_mut().insert(end);
     }
     request
 }

@@ -9,10 +9,12 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, TopicDescription};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{ApiError, Console, Publisher};
 use crate::snapshot::{Snapshot, Snapshots};
@@ -29,6 +31,9 @@ const MAX_AGE: Duration = Duration::from_hours(1);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// A request's extension that completes when its login ends. The embedding broker adds it.
+pub(crate) type LoginEnd = Shared<BoxFuture<'static, ()>>;
+
 /// The clients of one console, by `Authorization` header.
 #[derive(Default)]
 pub(crate) struct Sessions(Mutex<HashMap<Option<HeaderValue>, Entry>>);
@@ -37,6 +42,8 @@ struct Entry {
     state: Arc<OnceCell<Session>>,
     created: Instant,
     used: Instant,
+    /// Closes the client when its login ends. It would otherwise go on trying that login.
+    _closer: Option<AbortOnDropHandle<()>>,
 }
 
 /// The client of one login. Cheap to clone.
@@ -48,11 +55,8 @@ pub(crate) struct Session {
 }
 
 impl Sessions {
-    async fn get(
-        &self,
-        settings: &Settings,
-        authorization: Option<&HeaderValue>,
-    ) -> Result<Session, ApiError> {
+    async fn get(self: &Arc<Self>, settings: &Settings, head: &Parts) -> Result<Session, ApiError> {
+        let authorization = head.headers.get(header::AUTHORIZATION);
         let (authorization, builder) = match (&settings.logins, authorization) {
             (Logins::PerRequest { ca }, Some(value)) => (
                 Some(value.clone()),
@@ -60,7 +64,7 @@ impl Sessions {
             ),
             _ => (None, settings.client.clone()),
         };
-        let state = self.entry(authorization);
+        let state = self.entry(authorization, head.extensions.get());
         let connect = || async {
             Ok::<_, ApiError>(Session {
                 client: builder.connect_timeout(READ_TIMEOUT).connect().await?,
@@ -71,19 +75,30 @@ impl Sessions {
         state.get_or_try_init(connect).await.cloned()
     }
 
-    fn entry(&self, key: Option<HeaderValue>) -> Arc<OnceCell<Session>> {
+    fn entry(self: &Arc<Self>, key: Option<HeaderValue>, end: Option<&LoginEnd>) -> Arc<OnceCell<Session>> {
         let (mut all, now) = (self.0.lock(), Instant::now());
         if all.len() >= MAX_SESSIONS && !all.contains_key(&key) {
             let oldest = all.values().map(|entry| entry.used).min();
             all.retain(|_, entry| Some(entry.used) != oldest);
         }
-        let entry = all.entry(key).or_insert_with(|| Entry {
+        let entry = all.entry(key).or_insert_with_key(|key| Entry {
             state: Arc::default(),
             created: now,
             used: now,
+            _closer: end.map(|end| self.close_at(end.clone(), key.clone())),
         });
         entry.used = now;
         Arc::clone(&entry.state)
+    }
+
+    fn close_at(self: &Arc<Self>, end: LoginEnd, key: Option<HeaderValue>) -> AbortOnDropHandle<()> {
+        let sessions = Arc::downgrade(self);
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            end.await;
+            if let Some(sessions) = sessions.upgrade() {
+                sessions.0.lock().remove(&key);
+            }
+        }))
     }
 
     /// Frees what has not been used for a while. Never returns.
@@ -119,10 +134,7 @@ impl FromRequestParts<Arc<Console>> for Session {
     type Rejection = ApiError;
 
     async fn from_request_parts(head: &mut Parts, console: &Arc<Console>) -> Result<Self, ApiError> {
-        console
-            .sessions
-            .get(&console.settings, head.headers.get(header::AUTHORIZATION))
-            .await
+        console.sessions.get(&console.settings, head).await
     }
 }
 

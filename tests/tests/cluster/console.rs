@@ -16,6 +16,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
 mod cursors;
+mod logins;
 
 /// Timeout for one script, on a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(8);

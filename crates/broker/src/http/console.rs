@@ -13,6 +13,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any_service, get};
 use axum::{Json, Router};
+use futures::FutureExt;
 use serde_json::json;
 use tidelog_types::{ErrorCode, Refusal};
 use tokio::net::TcpListener;
@@ -21,13 +22,14 @@ use super::access::HttpRefusal;
 use super::guard::{self, API};
 use super::{Hosts, StartProgress};
 use crate::config::SecurityMode;
-use crate::service::login::Login;
+use crate::service::login::{Login, Logins};
 
 const LOGIN: &str = "/api/v1/login";
 const LOGOUT: &str = "/api/v1/logout";
 
 /// Makes the routes below `/ui` and `/api`, given the address of a client listener. A request that
-/// reaches them has its user's `UserName` as an extension, if it has a user.
+/// reaches them with a user has two extensions: the `UserName`, and a
+/// `Shared<BoxFuture<'static, ()>>` that completes when the login ends.
 pub type ConsoleFactory = Box<dyn FnOnce(&str) -> Router + Send>;
 
 pub(super) fn mount(routes: Router, console: Router, progress: Arc<StartProgress>) -> Router {
@@ -72,7 +74,11 @@ async fn admit(State(progress): State<Arc<StartProgress>>, request: Request, nex
 /// Checks a request to the API. Returns the response if it is a login or a logout.
 async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<Response>, ApiRefusal> {
     let Some((logins, security)) = progress.access.services() else {
-        let text = format!("this broker is starting: {}", progress.step.lock());
+        let text = if progress.access.shows_reasons(head).await {
+            format!("this broker is starting: {}", progress.step.lock())
+        } else {
+            "this broker is starting".to_owned()
+        };
         return Err(ApiRefusal(
             StatusCode::SERVICE_UNAVAILABLE,
             Refusal::new(ErrorCode::LeaderNotAvailable, text),
@@ -119,20 +125,23 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
             Ok(Some(Json(json!({})).into_response()))
         }
         _ => {
-            pass_on(head, login)?;
+            pass_on(head, logins, login)?;
             Ok(None)
         }
     }
 }
 
-fn pass_on(head: &mut Parts, login: Login) -> Result<(), ApiRefusal> {
+fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), ApiRefusal> {
     if !head.headers.contains_key(header::AUTHORIZATION) {
         let text = format!(
             "a certificate cannot be passed on to other brokers: POST {LOGIN}, and send its token as Bearer"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
     }
-    head.extensions.insert(login.user);
+    head.extensions.insert(login.user.clone());
+    let logins = Arc::clone(logins);
+    let end = async move { logins.invalidated(&login).await };
+    head.extensions.insert(end.boxed().shared());
     Ok(())
 }
 

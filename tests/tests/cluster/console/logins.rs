@@ -1,0 +1,50 @@
+//! A console login ends with what gave it, and leaves nothing behind.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use tidelog_tests::cluster::api::Api;
+use tidelog_tests::cluster::{Cluster, READY, http_get_with};
+use tidelog_tests::{secure, wait};
+
+/// `ada:correct-horse-7` in base64.
+const BASIC: &str = "Basic YWRhOmNvcnJlY3QtaG9yc2UtNw==";
+
+async fn cluster_with_ada() -> Result<Cluster> {
+    let cluster = secure::start(1, &[]).await?;
+    let admin = secure::admin(&cluster);
+    let created = admin.run_with_input(&["user", "create", "ada", "--password-stdin"], "correct-horse-7")?;
+    ensure!(created.status.success(), "{created:?}");
+    admin.ok(&["acl", "add", "ada", "all", "cluster"])?;
+    Ok(cluster)
+}
+
+fn log_in(api: &Api) -> Result<String> {
+    let issued = api.with("Authorization", BASIC).post("login", &json!({}))?;
+    Ok(issued["token"].as_str().context("a token")?.to_owned())
+}
+
+#[tokio::test]
+async fn logout_closes_the_consoles_client() -> Result<()> {
+    let cluster = cluster_with_ada().await?;
+    let broker = &cluster.brokers()[0];
+    let clients = || {
+        let (_, metrics) = http_get_with(
+            &broker.http_address(),
+            "/metrics",
+            &format!("Authorization: {BASIC}\r\n"),
+        )?;
+        let count = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(r#"tidelog_connections{listener="default"} "#));
+        anyhow::Ok(count.context(metrics.clone())?.parse::<u32>()?)
+    };
+    let api = Api::of(broker).with_token(&log_in(&Api::of(broker))?);
+    api.get("topics")?;
+    assert!(clients()? > 0);
+    api.post("logout", &json!({}))?;
+    wait::until("the console's client to close", READY, async || {
+        ensure!(clients()? == 0);
+        Ok(())
+    })
+    .await
+}
