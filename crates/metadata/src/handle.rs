@@ -78,6 +78,7 @@ struct Inner {
     peers: PeerPool,
     images: watch::Receiver<Arc<ClusterImage>>,
     applied: watch::Receiver<MetadataIndex>,
+    security_changed: watch::Receiver<MetadataIndex>,
     leader: watch::Receiver<Option<MetadataLeader>>,
     formation: watch::Receiver<Formation>,
     contact: Arc<LastContact>,
@@ -373,6 +374,11 @@ impl Metadata {
         }
     }
 
+    /// Returns an applied index after which the security metadata has not changed.
+    pub(crate) fn security_changed_at(&self) -> MetadataIndex {
+        *self.inner.security_changed.borrow()
+    }
+
     pub(crate) fn raft(&self) -> &Raft {
         &self.inner.raft
     }
@@ -419,6 +425,7 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
     let inner = Inner {
         images: published.images.subscribe(),
         applied: published.applied.subscribe(),
+        security_changed: published.security_changed.subscribe(),
         leader: leader.subscribe(),
         formation: formation.subscribe(),
         contact: Arc::clone(&contact),

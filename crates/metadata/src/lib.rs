@@ -71,7 +71,7 @@ pub use config::{MetadataConfig, RaftConfig};
 pub use forming::{FormError, Formation};
 pub use handle::{Metadata, StartError};
 pub use node_id::RaftNodeId;
-pub use propose::ProposeError;
+pub use propose::{Authorize, ProposeError};
 pub use sleep::since_boot;
 pub use store::{DbError, read_image};
 pub use tidelog_cluster::voting::MetadataLeader;

@@ -1,4 +1,8 @@
 //! Proposing commands: to the local Raft if this broker leads, else forwarded to the leader.
+//!
+//! A client's command is authorized by the broker that received it, whose metadata may be old. The
+//! proposal therefore names the index at which it was authorized. If users or rules have changed
+//! since, the leader does not append it, and the broker catches up and authorizes it again.
 
 use std::time::Duration;
 
@@ -30,6 +34,11 @@ pub const MAX_COMMAND_BYTES: usize = 256 * 1024;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Timeout of each attempt when several possible leaders are tried in turn.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum wait for this broker to apply a security change, and for the leader to apply its log.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Checks a client's login and rights against this broker's current metadata.
+pub type Authorize<'a> = &'a (dyn Fn() -> Result<(), Refusal> + Sync);
 
 /// Error for a proposal without an outcome. Retrying is always safe, because every command is a
 /// compare-and-set.
@@ -57,6 +66,8 @@ impl ProposeError {
 pub(crate) enum LocalProposal {
     Applied(Outcome),
     NotLeader,
+    /// The command was authorized before the security change at this index, and was not appended.
+    SecurityChanged(MetadataIndex),
     Indeterminate(String),
     Stopped(String),
 }
@@ -71,8 +82,19 @@ impl Metadata {
         proposal: impl Into<Proposal<A>>,
         timeout: Duration,
     ) -> Result<Outcome<A>, ProposeError> {
-        let proposal = proposal.into();
-        let outcome = self.decided(proposal.command(), timeout).await?;
+        self.propose_authorized(proposal.into(), None, timeout).await
+    }
+
+    /// Like [`Self::propose`], for a client's command. It is appended only if `authorize` passes on
+    /// metadata that has every security change of the leader's log. Otherwise its outcome is the
+    /// refusal of `authorize`, or NOT_CONTROLLER if this broker does not catch up.
+    pub async fn propose_authorized<A>(
+        &self,
+        proposal: Proposal<A>,
+        authorize: Option<Authorize<'_>>,
+        timeout: Duration,
+    ) -> Result<Outcome<A>, ProposeError> {
+        let outcome = self.decided(proposal.command(), authorize, timeout).await?;
         proposal.read(outcome).ok_or_else(|| {
             let why = "the metadata leader answered with something else; the brokers differ in version";
             ProposeError::Indeterminate(why.to_owned())
@@ -107,7 +129,7 @@ impl Metadata {
         let deadline = Instant::now() + timeout;
         loop {
             for voter in self.voters().into_iter().filter(|voter| *voter != self.broker()) {
-                let answer = self.forward(voter, command, ATTEMPT_TIMEOUT).await;
+                let answer = self.forward(voter, command, None, ATTEMPT_TIMEOUT).await;
                 if let LocalProposal::Applied(outcome) = answer {
                     return Ok(outcome);
                 }
@@ -119,7 +141,12 @@ impl Metadata {
         }
     }
 
-    async fn decided(&self, command: &Command, timeout: Duration) -> Result<Outcome, ProposeError> {
+    async fn decided(
+        &self,
+        command: &Command,
+        authorize: Option<Authorize<'_>>,
+        timeout: Duration,
+    ) -> Result<Outcome, ProposeError> {
         let timeout = timeout.min(MAX_PROPOSE_TIMEOUT);
         let deadline = Instant::now() + timeout;
         if let Some(refused) = self.refuse_too_large(command::to_bytes(command).len()) {
@@ -132,20 +159,66 @@ impl Metadata {
                 return Err(ProposeError::NoLeader(timeout));
             }
             let leader = leaders.borrow_and_update().map(|leader| leader.broker);
+            let authorized_at = authorize.map(|_| self.applied_index());
+            if let Some(Err(refusal)) = authorize.map(|authorize| authorize()) {
+                return Ok(self.refused(refusal));
+            }
             let tried = match leader {
-                Some(broker) if broker == self.broker() => self.propose_here(command, rest).await,
-                Some(broker) => self.forward(broker, command, rest).await,
+                Some(broker) if broker == self.broker() => {
+                    self.propose_here(command, authorized_at, rest).await
+                }
+                Some(broker) => self.forward(broker, command, authorized_at, rest).await,
                 None => LocalProposal::NotLeader,
             };
             match tried {
                 LocalProposal::Applied(outcome) => return Ok(outcome),
                 LocalProposal::Indeterminate(why) => return Err(ProposeError::Indeterminate(why)),
                 LocalProposal::Stopped(why) => return Err(ProposeError::Stopped(why)),
+                LocalProposal::SecurityChanged(index) => {
+                    if !self
+                        .catches_up(index, deadline.saturating_duration_since(Instant::now()))
+                        .await
+                    {
+                        let text = "this broker is behind with the metadata, so nothing was changed: try again, or ask another";
+                        return Ok(self.refused(Refusal::new(ErrorCode::NotController, text)));
+                    }
+                }
                 LocalProposal::NotLeader => {
                     let pause = RETRY_PAUSE.min(deadline.saturating_duration_since(Instant::now()));
                     let _ = tokio::time::timeout(pause, leaders.changed()).await;
                 }
             }
+        }
+    }
+
+    /// Returns the outcome of a command that was refused without being appended.
+    fn refused(&self, refusal: Refusal) -> Outcome {
+        Outcome {
+            index: self.applied_index(),
+            result: Err(refusal),
+        }
+    }
+
+    /// Waits briefly for this broker to apply `index`, and returns whether it did.
+    async fn catches_up(&self, index: MetadataIndex, timeout: Duration) -> bool {
+        let applied = tokio::time::timeout(timeout.min(CATCH_UP_TIMEOUT), self.wait_for_index(index));
+        applied.await == Ok(true)
+    }
+
+    /// Checks, at the leader, that the security metadata has not changed after `authorized_at`.
+    async fn check_authorization(
+        &self,
+        authorized_at: MetadataIndex,
+        timeout: Duration,
+    ) -> Result<(), LocalProposal> {
+        // A new leader may not yet have applied what its predecessor acknowledged.
+        let last = self.raft().metrics().borrow().last_log_index.unwrap_or_default();
+        if !self.catches_up(MetadataIndex(last), timeout).await {
+            return Err(LocalProposal::NotLeader);
+        }
+        match self.security_changed_at() {
+            changed if changed > authorized_at => Err(LocalProposal::SecurityChanged(changed)),
+            _ => Ok(()),
         }
     }
 
@@ -190,10 +263,7 @@ impl Metadata {
     /// Returns a refusal if not every broker understands `command`.
     fn refuse_level(&self, command: &Command) -> Option<Outcome> {
         let checked = level::check_proposal(&self.image(), &self.supported_levels(), command);
-        checked.err().map(|refusal| Outcome {
-            index: self.applied_index(),
-            result: Err(refusal),
-        })
+        checked.err().map(|refusal| self.refused(refusal))
     }
 
     /// Returns the refusal for a command that the metadata leader could not decode.
@@ -202,14 +272,16 @@ impl Metadata {
             "broker {leader} leads the metadata and runs an older version, which does not know \
              what was asked for; upgrade it, and ask again"
         );
-        Outcome {
-            index: self.applied_index(),
-            result: Err(Refusal::new(ErrorCode::UnsupportedVersion, text)),
-        }
+        self.refused(Refusal::new(ErrorCode::UnsupportedVersion, text))
     }
 
     /// Proposes to the local Raft, if this broker leads.
-    pub(crate) async fn propose_here(&self, command: &Command, timeout: Duration) -> LocalProposal {
+    pub(crate) async fn propose_here(
+        &self,
+        command: &Command,
+        authorized_at: Option<MetadataIndex>,
+        timeout: Duration,
+    ) -> LocalProposal {
         let bytes = EncodedCommand(command::to_bytes(command));
         // Check the size here too, because a forwarded command may not have been checked by its
         // sender.
@@ -222,10 +294,16 @@ impl Metadata {
         if self.leadership().is_resigning() || !self.is_leader() {
             return LocalProposal::NotLeader;
         }
+        let deadline = Instant::now() + timeout;
+        if let Some(authorized_at) = authorized_at
+            && let Err(stale) = self.check_authorization(authorized_at, timeout).await
+        {
+            return stale;
+        }
         if let Some(refused) = self.refuse_level(command) {
             return LocalProposal::Applied(refused);
         }
-        match tokio::time::timeout(timeout, self.raft().client_write(bytes)).await {
+        match tokio::time::timeout_at(deadline, self.raft().client_write(bytes)).await {
             Err(_) => LocalProposal::Indeterminate(format!("it was not applied within {timeout:?}")),
             Ok(Ok(written)) => match outcome::from_bytes(&written.data.0) {
                 Ok(outcome) => LocalProposal::Applied(outcome),
@@ -236,7 +314,13 @@ impl Metadata {
         }
     }
 
-    async fn forward(&self, to: BrokerId, command: &Command, timeout: Duration) -> LocalProposal {
+    async fn forward(
+        &self,
+        to: BrokerId,
+        command: &Command,
+        authorized_at: Option<MetadataIndex>,
+        timeout: Duration,
+    ) -> LocalProposal {
         let channel = match self.peers().channel(to, Lane::Control) {
             Ok(channel) => channel,
             Err(error) => {
@@ -246,6 +330,7 @@ impl Metadata {
         };
         let request = pb::ProposeRequest {
             command: Some(command::to_message(command)),
+            authorized_at: authorized_at.map(|index| index.0),
             timeout_ms: timeout.as_millis() as u32,
         };
         let mut client = MetadataClient::new(channel);
@@ -275,6 +360,7 @@ impl Metadata {
                 Ok(outcome) => LocalProposal::Applied(outcome),
                 Err(error) => LocalProposal::Indeterminate(error.to_string()),
             },
+            Some(Proposed::SecurityChangedAt(index)) => LocalProposal::SecurityChanged(MetadataIndex(index)),
             Some(Proposed::NotLeader(_)) => LocalProposal::NotLeader,
             Some(Proposed::Indeterminate(why)) => LocalProposal::Indeterminate(why.message),
             None => LocalProposal::Indeterminate(format!("broker {to} gave an empty answer")),

@@ -395,8 +395,10 @@ impl metadata_server::Metadata for ProposeCalls {
             .ok_or_else(|| undecodable(DecodeError::Field("command")))?;
         let command = command::from_message(command).map_err(undecodable)?;
         proposer::check(&command, from).map_err(|refused| Status::permission_denied(refused.to_string()))?;
-        let result = match self.metadata.propose_here(&command, timeout).await {
+        let authorized_at = message.authorized_at.map(tidelog_cluster::MetadataIndex);
+        let result = match self.metadata.propose_here(&command, authorized_at, timeout).await {
             LocalProposal::Applied(applied) => Proposed::Outcome(outcome::to_message(applied)),
+            LocalProposal::SecurityChanged(index) => Proposed::SecurityChangedAt(index.0),
             LocalProposal::NotLeader => Proposed::NotLeader(NotLeader {}),
             LocalProposal::Indeterminate(message) => Proposed::Indeterminate(Indeterminate { message }),
             LocalProposal::Stopped(why) => return Err(stopped(&why)),

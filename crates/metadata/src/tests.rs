@@ -451,7 +451,7 @@ async fn oversized_command_is_refused_before_append() {
     }
     let forwarded = group
         .node(1)
-        .propose_here(&topic(MAX_COMMAND_BYTES), PROPOSE)
+        .propose_here(&topic(MAX_COMMAND_BYTES), None, PROPOSE)
         .await;
     assert!(matches!(forwarded, LocalProposal::Applied(outcome) if outcome.result.is_err()));
     assert_eq!(last(1), before);

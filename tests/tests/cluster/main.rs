@@ -25,6 +25,7 @@ mod produce_consume;
 mod python;
 mod releases;
 mod retention;
+mod revoked;
 mod rights;
 mod secure_clients;
 mod securing;

@@ -43,6 +43,7 @@ impl Impostor {
             command: Some(command),
         };
         let request = self.call(internal::ProposeRequest {
+            authorized_at: None,
             command: Some(command),
             timeout_ms: 1_000,
         })?;

@@ -37,6 +37,7 @@ impl Callers {
         Caller {
             listener: self.listener.clone(),
             principal: request.extensions().get().unwrap_or(&self.principal).clone(),
+            login: request.extensions().get().cloned(),
             sees_internal_topics: true,
             client_id: client_id(named.unwrap_or_default()),
             address: request.remote_addr().map(|address| address.ip()),

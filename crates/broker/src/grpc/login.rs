@@ -47,6 +47,7 @@ pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request,
     };
     head.extensions
         .insert(Principal::User(session.login.user.clone()));
+    head.extensions.insert(logins.checker(session.login.clone()));
     let request = Request::from_parts(head, SessionBody::wrap(body, &session, Direction::Request));
     // The call is left to finish, because a change may be under way. Its response is withheld.
     let response = next.run(request).await;

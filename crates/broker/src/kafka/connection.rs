@@ -204,13 +204,7 @@ impl Protocol for Kafka {
             message_timeout,
             shutdown,
         } = context;
-        let caller = Arc::new(Caller {
-            listener: self.api.listener.clone(),
-            principal: Principal::Anonymous,
-            sees_internal_topics: false,
-            client_id: "".into(),
-            address: Some(origin.address.ip()),
-        });
+        let address = origin.address.ip();
         let (reads, writes) = tokio::io::split(io);
         let (queue, waiting) = mpsc::channel(MAX_IN_FLIGHT);
         let sasl = Sasl::new(
@@ -219,6 +213,14 @@ impl Protocol for Kafka {
             Arc::clone(&usage),
             self.api.settings.max_session,
         );
+        let caller = Arc::new(Caller {
+            listener: self.api.listener.clone(),
+            principal: Principal::Anonymous,
+            login: Some(sasl.checker()),
+            sees_internal_topics: false,
+            client_id: "".into(),
+            address: Some(address),
+        });
         let invalidated = sasl.invalidated();
         let frames = Frames::new(reads, usage, message_timeout);
         let connection = Arc::<Connection>::default();

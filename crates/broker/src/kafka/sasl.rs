@@ -21,9 +21,9 @@ use super::response::Response;
 use super::{Call, text};
 use crate::config::SecurityMode;
 use crate::net::{Origin, Usage};
-use crate::service::Principal;
 use crate::service::login::scram::Exchange;
 use crate::service::login::{Attempt, Login, LoginError, Logins};
+use crate::service::{LoginCheck, Principal};
 
 /// Delay before a failed login is answered, which slows down guessing and tight retry loops.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
@@ -171,6 +171,12 @@ impl Sasl {
             }
             Some(login) => Ok(Principal::User(login.user.clone())),
         }
+    }
+
+    /// Returns the check of whichever login the connection has at the time.
+    pub(super) fn checker(&self) -> LoginCheck {
+        let (logins, login) = (Arc::clone(&self.logins), self.login.subscribe());
+        LoginCheck::new(move || login.borrow().as_ref().is_none_or(|login| logins.is_valid(login)))
     }
 
     /// Begins an exchange by the mechanism that the client chose.

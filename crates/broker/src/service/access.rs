@@ -63,16 +63,16 @@ impl Caller {
         self.require(Right::Cluster(operation))
     }
 
-    /// Refuses a change to users, tokens, rules or quotas without this right on the cluster. A
+    /// Refuses a change to users, tokens, rules or quotas without these rights on the cluster. A
     /// migrating broker refuses it too, because the change would outlast the migration.
-    pub(super) fn authorize_security_change(&self, operation: Operation) -> Result<(), Refusal> {
-        let right = Right::Cluster(operation);
-        self.require(right)?;
-        if self.has(right) {
-            Ok(())
-        } else {
-            Err(right.refusal(self.user()))
+    pub(super) fn authorize_security_change(&self, operations: &[Operation]) -> Result<(), Refusal> {
+        for right in operations.iter().copied().map(Right::Cluster) {
+            self.require(right)?;
+            if !self.has(right) {
+                return Err(right.refusal(self.user()));
+            }
         }
+        Ok(())
     }
 
     /// Refuses a caller that is no user, with CLUSTER_AUTHORIZATION_FAILED. This is the check for

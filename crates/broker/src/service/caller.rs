@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_types::{BrokerId, UserName};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
 
 use super::authorizer::Authorizer;
 
@@ -21,6 +21,8 @@ pub struct Caller {
     pub listener: Listener,
     /// The identity that the listener assigns to the caller.
     pub principal: Principal,
+    /// Checks whether the login behind `principal` still holds. `None` if there is no login.
+    pub login: Option<LoginCheck>,
     /// True if the caller may see internal topics. False for Kafka clients, because these topics
     /// use Tidelog's own record format, which Kafka's tools would misread.
     pub sees_internal_topics: bool,
@@ -47,6 +49,23 @@ pub enum Principal {
     Broker,
 }
 
+/// Checks whether a login is valid by this broker's current metadata.
+#[derive(Clone)]
+pub struct LoginCheck(Arc<dyn Fn() -> bool + Send + Sync>);
+
+impl LoginCheck {
+    /// Wraps a function that returns false once the login has ended.
+    pub fn new(is_valid: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(is_valid))
+    }
+}
+
+impl fmt::Debug for LoginCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoginCheck").finish_non_exhaustive()
+    }
+}
+
 /// A client listener, identified by its name.
 #[derive(Debug, Clone)]
 pub struct Listener {
@@ -56,6 +75,16 @@ pub struct Listener {
 }
 
 impl Caller {
+    /// Refuses a caller whose login has ended since its request arrived.
+    pub(super) fn check_login(&self) -> Result<(), Refusal> {
+        if self.login.as_ref().is_none_or(|LoginCheck(is_valid)| is_valid()) {
+            return Ok(());
+        }
+        let text = "the login has ended, so nothing was changed: its user, password, token or certificate \
+                    was removed, or has expired";
+        Err(Refusal::new(ErrorCode::SaslAuthenticationFailed, text))
+    }
+
     /// Returns the caller's host, or an empty string if it is unknown.
     pub fn host(&self) -> String {
         self.address
@@ -114,6 +143,7 @@ impl Caller {
         Self {
             listener: Listener::for_clients("default", &Authorizer::open()),
             principal: Principal::Anonymous,
+            login: None,
             sees_internal_topics: true,
             client_id: "test".into(),
             address: None,

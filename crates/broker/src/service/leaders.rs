@@ -195,6 +195,7 @@ impl Leaders {
         let this_broker = Caller {
             listener: Listener::for_brokers(),
             principal: Principal::Broker,
+            login: None,
             sees_internal_topics: true,
             client_id: "".into(),
             address: None,

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use self::passwords::Passwords;
 use self::scram::{ClientFirst, Exchange};
 use super::authorizer::Authorizer;
+use super::caller::LoginCheck;
 use super::credentials::digest;
 use crate::clock::{WallClock, machine_ms};
 use crate::config::SecurityMode;
@@ -214,6 +215,12 @@ impl Logins {
         mutant::is_on(Mutant::KeepRevokedLogin) || self.check(login).is_ok()
     }
 
+    /// Returns the check of a login that its requests carry.
+    pub(crate) fn checker(self: &Arc<Self>, login: Login) -> LoginCheck {
+        let logins = Arc::clone(self);
+        LoginCheck::new(move || logins.is_valid(&login))
+    }
+
     /// True if a rule that applies to the user names an address.
     pub(crate) fn depends_on_address(&self, user: &UserName) -> bool {
         let security = self.security();
@@ -267,7 +274,8 @@ impl Logins {
         }
         let user = security.user(&login.user);
         match &login.credential {
-            // An administrator can look at a broker that cannot catch up.
+            // An administrator can look at a broker that cannot catch up. A change is authorized
+            // again before it is appended.
             Credential::Certificate if self.authorizer.settings.super_users.contains(&login.user) => Ok(()),
             Credential::Certificate if mutant::is_on(Mutant::EmptyMeansOpen) && !security.has_users() => {
                 Ok(())

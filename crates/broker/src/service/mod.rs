@@ -51,7 +51,7 @@ pub mod topics;
 use tidelog_metadata::ProposeError;
 use tidelog_types::{ErrorCode, Refusal};
 
-pub use caller::{Caller, Listener, Principal, client_id};
+pub use caller::{Caller, Listener, LoginCheck, Principal, client_id};
 pub use topic_ref::TopicRef;
 
 /// One decoded entry of a request. If decoding failed, the error is returned to the client as the

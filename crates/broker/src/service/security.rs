@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tidelog_cluster::command::AlterSecurity;
 use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Operation, SecurityImage, Token, User};
 use tidelog_cluster::{MetadataIndex, proposal};
-use tidelog_metadata::{Metadata, ProposeError};
+use tidelog_metadata::{Authorize, Metadata, ProposeError};
 use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -59,6 +59,8 @@ pub enum Scope {
 pub struct Editor<'a> {
     service: &'a SecurityService,
     caller: &'a Caller,
+    /// The rights on the cluster that the changes need.
+    needs: &'static [Operation],
 }
 
 /// A committed change.
@@ -107,15 +109,16 @@ impl SecurityService {
 
     /// Returns an editor, if the caller may change all of these scopes. No scope means access.
     pub fn editor<'a>(&'a self, caller: &'a Caller, scopes: &[Scope]) -> Result<Editor<'a>, Refusal> {
-        if scopes.is_empty() || scopes.contains(&Scope::Access) {
-            caller.authorize_security_change(Operation::Alter)?;
-        }
-        if scopes.contains(&Scope::Quotas) {
-            caller.authorize_security_change(Operation::AlterConfigs)?;
-        }
+        let needs: &[_] = match (scopes.contains(&Scope::Access), scopes.contains(&Scope::Quotas)) {
+            (_, false) => &[Operation::Alter],
+            (false, true) => &[Operation::AlterConfigs],
+            (true, true) => &[Operation::Alter, Operation::AlterConfigs],
+        };
+        caller.authorize_security_change(needs)?;
         Ok(Editor {
             service: self,
             caller,
+            needs,
         })
     }
 
@@ -139,6 +142,7 @@ impl SecurityService {
         let editor = Editor {
             service: self,
             caller,
+            needs: &[],
         };
         let current = editor.current();
         let end_of = |digest: &Digest| {
@@ -175,6 +179,7 @@ impl SecurityService {
         let editor = Editor {
             service: self,
             caller,
+            needs: &[],
         };
         let Some(digest) = login
             .token()
@@ -327,11 +332,18 @@ impl Editor<'_> {
     /// avoid the log lines by disconnecting.
     async fn commit(&self, edits: Vec<Edit>, deadline: Instant) -> Result<MetadataIndex, Refusal> {
         edits.iter().try_for_each(Edit::validate)?;
-        let (metadata, caller) = (self.service.metadata.clone(), self.caller.to_string());
+        let (metadata, caller) = (self.service.metadata.clone(), self.caller.clone());
+        let (needs, is_open) = (self.needs, self.service.is_open());
         let proposal = proposal::alter_security(self.service.command(edits.clone()));
         let committing = tokio::spawn(async move {
             let within = deadline.saturating_duration_since(Instant::now());
-            let outcome = metadata.propose(proposal, within).await;
+            let again: Authorize<'_> = &|| {
+                caller.check_login()?;
+                caller.authorize_security_change(needs)
+            };
+            let outcome = metadata
+                .propose_authorized(proposal, (!is_open).then_some(again), within)
+                .await;
             let verdict = match &outcome {
                 Ok(outcome) if outcome.result.is_ok() => Some("security changed"),
                 Ok(_) | Err(ProposeError::NoLeader(_)) => None,

@@ -14,7 +14,7 @@ use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::proposal::{self, CreatedTopic, Proposal};
 use tidelog_cluster::{FeatureLevel, Outcome};
-use tidelog_metadata::{Metadata, MetadataLeader};
+use tidelog_metadata::{Authorize, Metadata, MetadataLeader};
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -134,7 +134,10 @@ impl TopicService {
         let wait = topic.wait.unwrap_or(MAX_CREATE_WAIT);
         let command = self.creation(caller, topic)?;
         let name = command.name.clone();
-        let outcome = self.change(proposal::create_topic(command), within).await?;
+        let authorize = || caller.authorize(Operation::Create, &name);
+        let outcome = self
+            .change(caller, authorize, proposal::create_topic(command), within)
+            .await?;
         let created = outcome.result?;
         tracing::info!(%caller, topic = %name, id = %created.topic_id, partitions = created.partitions, "topic created");
         let until = (began + within.min(MAX_CREATE_WAIT)).min(Instant::now() + wait);
@@ -171,7 +174,8 @@ impl TopicService {
         within: Duration,
     ) -> Result<MetadataIndex, Refusal> {
         let (found, proposal) = self.alteration(caller, topic, changes)?;
-        let outcome = self.change(proposal, within).await?;
+        let authorize = || topic.authorize_again(&found, caller, Operation::AlterConfigs);
+        let outcome = self.change(caller, authorize, proposal, within).await?;
         outcome.result?;
         tracing::info!(%caller, topic = %found.name, "topic configs altered");
         Ok(outcome.index)
@@ -196,9 +200,12 @@ impl TopicService {
         caller: &Caller,
         within: Duration,
     ) -> Result<(FeatureLevel, MetadataIndex), Refusal> {
-        caller.authorize_cluster(Operation::Alter)?;
+        let authorize = || caller.authorize_cluster(Operation::Alter);
+        authorize()?;
         let level = FeatureLevel::NEWEST;
-        let outcome = self.change(proposal::raise_feature_level(level), within).await?;
+        let outcome = self
+            .change(caller, authorize, proposal::raise_feature_level(level), within)
+            .await?;
         outcome.result?;
         tracing::info!(%caller, %level, "the cluster was raised to a feature level");
         Ok((level, outcome.index))
@@ -212,7 +219,8 @@ impl TopicService {
         partitions: Option<BTreeSet<TopicIdPartition>>,
         within: Duration,
     ) -> Result<Arc<ClusterImage>, Refusal> {
-        caller.authorize_cluster(Operation::Alter)?;
+        let authorize = || caller.authorize_cluster(Operation::Alter);
+        authorize()?;
         let image = self.metadata.image();
         // Below level 4 there is only the election of all. It serves if it would move no other.
         let moves_others = |named: &BTreeSet<_>| {
@@ -222,7 +230,7 @@ impl TopicService {
         let proposal = partitions
             .filter(|named| image.feature_level >= FOURTH || moves_others(named))
             .map_or_else(proposal::elect_preferred_leaders, proposal::elect_leaders_of);
-        let outcome = self.change(proposal, within).await?;
+        let outcome = self.change(caller, authorize, proposal, within).await?;
         let moved = outcome.result?;
         tracing::info!(%caller, moved, "leaderships went back to the preferred leaders");
         self.image_at(outcome.index).await
@@ -370,8 +378,21 @@ impl TopicService {
         Ok((found, proposal::alter_topic_configs(command)))
     }
 
-    async fn change<A>(&self, proposal: Proposal<A>, within: Duration) -> Result<Outcome<A>, Refusal> {
-        let changed = self.metadata.propose(proposal, within.min(MAX_CHANGE_WAIT));
+    /// Proposes a caller's change. `authorize` repeats the checks of its rights, because they may
+    /// have passed on old metadata.
+    async fn change<A>(
+        &self,
+        caller: &Caller,
+        authorize: impl Fn() -> Result<(), Refusal> + Sync,
+        proposal: Proposal<A>,
+        within: Duration,
+    ) -> Result<Outcome<A>, Refusal> {
+        let again: Authorize<'_> = &|| caller.check_login().and_then(|()| authorize());
+        let (again, within) = (
+            caller.is_restricted().then_some(again),
+            within.min(MAX_CHANGE_WAIT),
+        );
+        let changed = self.metadata.propose_authorized(proposal, again, within);
         changed.await.map_err(refused_proposal)
     }
 

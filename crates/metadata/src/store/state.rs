@@ -33,6 +33,8 @@ pub(crate) struct StateWatch {
     pub(crate) images: watch::Sender<Arc<ClusterImage>>,
     /// The last log index that was applied, whether or not it changed the image.
     pub(crate) applied: watch::Sender<MetadataIndex>,
+    /// An index after which the security metadata has not changed.
+    pub(crate) security_changed: watch::Sender<MetadataIndex>,
 }
 
 /// The state machine. Owned by Raft.
@@ -49,6 +51,7 @@ impl StateMachine {
         let published = StateWatch {
             images: watch::Sender::new(Arc::clone(&state.image)),
             applied: watch::Sender::new(applied_index(&state)),
+            security_changed: watch::Sender::new(applied_index(&state)),
         };
         Ok(Self {
             db,
@@ -114,6 +117,14 @@ impl StateMachine {
     }
 
     fn publish(&self) {
+        if !Arc::ptr_eq(
+            &self.published.images.borrow().security,
+            &self.state.image.security,
+        ) {
+            self.published
+                .security_changed
+                .send_replace(applied_index(&self.state));
+        }
         // Publish the image first, so that a caller that waits for an index sees its changes.
         self.published.images.send_if_modified(|image| {
             let changed = !Arc::ptr_eq(image, &self.state.image);

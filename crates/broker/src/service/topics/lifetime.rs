@@ -68,7 +68,10 @@ impl TopicService {
             now_ms: self.settings.clock.stamp_ms(),
             at_once,
         };
-        let outcome = self.change(proposal::delete_topic(command), within).await?;
+        let authorize = || topic.authorize_again(&found, caller, Operation::Delete);
+        let outcome = self
+            .change(caller, authorize, proposal::delete_topic(command), within)
+            .await?;
         let restorable_until_ms = outcome.result?;
         let can_be_restored = restorable_until_ms.is_some();
         tracing::info!(%caller, topic = %found.name, id = %found.id, can_be_restored, "topic deleted");
@@ -94,18 +97,21 @@ impl TopicService {
             caller.authorize(Operation::Create, name)?;
         }
         let found = topic.find_deleted(&self.metadata.image(), caller, Operation::Create)?;
+        let new_name = name.as_ref().filter(|name| **name != found.name);
         // Under a new name, the records come under that name's rules.
-        if name.as_ref().is_some_and(|name| *name != found.name) {
-            caller.authorize_by_id(Operation::Read, &found)?;
-        }
-        let (topic_id, restore) = (
-            found.id,
-            RestoreTopic {
-                topic_id: found.id,
-                name,
-            },
-        );
-        let outcome = self.change(proposal::restore_topic(restore), within).await?;
+        let may_rename = || new_name.map_or(Ok(()), |_| caller.authorize_by_id(Operation::Read, &found));
+        may_rename()?;
+        let authorize = || {
+            new_name.map_or(Ok(()), |name| caller.authorize(Operation::Create, name))?;
+            topic.authorize_again(&found, caller, Operation::Create)?;
+            may_rename()
+        };
+        let topic_id = found.id;
+        let restore = proposal::restore_topic(RestoreTopic {
+            topic_id,
+            name: name.clone(),
+        });
+        let outcome = self.change(caller, authorize, restore, within).await?;
         let name = outcome.result?;
         tracing::info!(%caller, topic = %name, id = %topic_id, "topic restored");
         self.until_served(topic_id, outcome.index, began + within).await?;
@@ -123,7 +129,8 @@ impl TopicService {
     ) -> Result<(u32, MetadataIndex), Refusal> {
         let began = Instant::now();
         let (found, proposal) = self.growth(caller, topic, new)?;
-        let outcome = self.change(proposal, within).await?;
+        let authorize = || topic.authorize_again(&found, caller, Operation::Alter);
+        let outcome = self.change(caller, authorize, proposal, within).await?;
         let partitions = outcome.result?;
         tracing::info!(%caller, topic = %found.name, partitions, "partitions added");
         self.until_served(found.id, outcome.index, began + within).await?;
