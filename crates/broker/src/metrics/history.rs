@@ -2,10 +2,10 @@
 //!
 //! Samples are numbered by the wall clock, so that the series of different brokers can be added.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::{GroupId, TopicId};
+use tidelog_types::{GroupId, TopicId, TopicName};
 
 /// Time between two samples.
 pub const STEP: Duration = Duration::from_secs(30);
@@ -13,15 +13,15 @@ const STEP_MS: i64 = STEP.as_millis() as i64;
 /// Number of values in a series.
 const POINTS: i64 = 120;
 /// Maximum number of series, each of about 1 KiB. A series that is all zeros is not kept.
-const MAX_SERIES: usize = 4096;
+const MAX_SERIES: usize = 8192;
 
 /// The subject of a series.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// Records per second in the partitions that this broker leads.
     Topic(TopicId),
-    /// The lag of a group that this broker coordinates.
-    Group(GroupId),
+    /// The lag in one topic of a group that this broker coordinates.
+    Lag(GroupId, TopicName),
     /// Bytes per second from clients.
     Produced,
     /// Bytes per second to clients.
@@ -52,7 +52,7 @@ pub struct History {
     /// The numbers of the first and of the newest sample.
     samples: Option<(i64, i64)>,
     /// A ring for each span, with the sum of the samples in each point.
-    series: HashMap<Subject, Box<[[f32; POINTS as usize]; 2]>>,
+    series: BTreeMap<Subject, Box<[[f32; POINTS as usize]; 2]>>,
 }
 
 impl History {
@@ -118,10 +118,27 @@ impl History {
             .collect()
     }
 
+    /// Like [`Self::values`], for the sum of a group's lag in the topics that `is_shown` accepts.
+    pub fn lag(&self, group: &GroupId, span: Span, is_shown: impl Fn(&TopicName) -> bool) -> Vec<f32> {
+        let lowest = "-".parse().expect("it is the valid name that sorts first");
+        let mut sums = Vec::new();
+        for (subject, _) in self.series.range(Subject::Lag(group.clone(), lowest)..) {
+            match subject {
+                Subject::Lag(of, topic) if of == group && !is_shown(topic) => {}
+                Subject::Lag(of, _) if of == group => {
+                    let values = self.values(subject, span);
+                    sums.resize(values.len(), 0.0);
+                    sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
+                }
+                _ => break,
+            }
+        }
+        sums
+    }
+
     /// If a figure has risen with each of the last two or more samples and has not fallen since,
-    /// returns the time at which that began, and the mean rise per second.
-    pub fn growth(&self, subject: &Subject, current: f32) -> Option<(i64, f64)> {
-        let values = self.values(subject, Span::Hour);
+    /// returns the time at which that began, and the mean rise per second. `values` span an hour.
+    pub fn growth(&self, values: &[f32], current: f32) -> Option<(i64, f64)> {
         let steps = values
             .windows(2)
             .rev()
@@ -153,6 +170,29 @@ mod tests {
         history
     }
 
+    fn lag_of(group: &str, topic: &str) -> Subject {
+        Subject::Lag(group.parse().unwrap(), topic.parse().unwrap())
+    }
+
+    #[test]
+    fn lag_sums_only_the_shown_topics_of_its_group() {
+        let mut history = History::default();
+        let lags = [
+            ("g", "-", 1.0),
+            ("g", "secret", 20.0),
+            ("g", "t", 300.0),
+            ("f", "t", 7.0),
+            ("g2", "t", 7.0),
+        ];
+        history.add(0, lags.map(|(group, topic, lag)| (lag_of(group, topic), lag)));
+        let lag = |hidden| {
+            history.lag(&"g".parse().unwrap(), Span::Hour, |topic| {
+                topic.as_str() != hidden
+            })
+        };
+        assert_eq!([lag("none"), lag("secret")], [[321.0], [301.0]]);
+    }
+
     #[test]
     fn missed_samples_are_zero_and_a_day_has_means() {
         let history = with([(22, 4.0), (23, 2.0), (25, 6.0)]);
@@ -178,7 +218,7 @@ mod tests {
         let mut history = History::default();
         history.add(
             0,
-            (0..5_000).map(|number| (Subject::Group(format!("g{number}").parse().unwrap()), 1.0)),
+            (0..9_000).map(|number| (lag_of(&format!("g{number}"), "t"), 1.0)),
         );
         assert_eq!(history.series.len(), MAX_SERIES);
     }
@@ -191,12 +231,12 @@ mod tests {
 
     #[test]
     fn growth_needs_two_rises_and_no_fall() {
+        let growth = |history: &History, current| {
+            history.growth(&history.values(&Subject::Produced, Span::Hour), current)
+        };
         let history = with([(0, 90.0), (1, 30.0), (2, 60.0), (3, 150.0)]);
-        assert_eq!(
-            history.growth(&Subject::Produced, 150.0),
-            Some(((START + 1) * STEP_MS, 2.0))
-        );
-        assert_eq!(history.growth(&Subject::Produced, 149.0), None);
-        assert_eq!(with([(0, 1.0), (1, 2.0)]).growth(&Subject::Produced, 3.0), None);
+        assert_eq!(growth(&history, 150.0), Some(((START + 1) * STEP_MS, 2.0)));
+        assert_eq!(growth(&history, 149.0), None);
+        assert_eq!(growth(&with([(0, 1.0), (1, 2.0)]), 3.0), None);
     }
 }

@@ -91,7 +91,8 @@ pub struct Load {
     pub down_since_ms: BTreeMap<BrokerId, i64>,
 }
 
-/// The series that one caller asked for. Those that it may not see are empty.
+/// The series that one caller asked for. Those that it may not see are empty, and a group's lag
+/// leaves out the topics that it may not see.
 pub struct Histories {
     pub axis: Axis,
     pub topics: Vec<Vec<f32>>,
@@ -141,14 +142,14 @@ impl LoadService {
         let past = self.past.lock();
         let group = |summary: GroupSummary| {
             let all = lags.remove(&summary.group).unwrap_or_default();
-            let total: u64 = all.values().map(|topic| topic.lag).sum();
             let visible = all.iter().filter(|(topic, _)| caller.may_know(topic));
             let topics: Vec<_> = visible.map(|(topic, lag)| ((*topic).clone(), *lag)).collect();
-            let growth = past
+            let total: u64 = topics.iter().map(|(_, topic)| topic.lag).sum();
+            let earlier = past
                 .history
-                .growth(&Subject::Group(summary.group.clone()), total as f32);
+                .lag(&summary.group, Span::Hour, |topic| caller.may_know(topic));
             GroupLoad {
-                growth: growth.filter(|_| topics.len() == all.len()),
+                growth: past.history.growth(&earlier, total as f32),
                 summary,
                 topics,
             }
@@ -189,16 +190,17 @@ impl LoadService {
             Some(Subject::Topic(image.topic_by_name(&name)?.id))
         };
         let group = |id: &String| {
-            id.parse::<GroupId>()
-                .ok()
-                .filter(|id| caller.may_on_group(Operation::Describe, id))
-                .map(Subject::Group)
+            let id = id.parse::<GroupId>().ok();
+            let id = id.filter(|id| caller.may_on_group(Operation::Describe, id));
+            id.map_or_else(Vec::new, |id| {
+                past.history.lag(&id, span, |topic| caller.may_know(topic))
+            })
         };
         let traffic = |subject| values(caller.may_describe_cluster().then_some(subject));
         Ok(Histories {
             axis: past.history.axis(span),
             topics: topics.iter().map(topic).map(values).collect(),
-            groups: groups.iter().map(group).map(values).collect(),
+            groups: groups.iter().map(group).collect(),
             produced: traffic(Subject::Produced),
             fetched: traffic(Subject::Fetched),
         })
@@ -286,11 +288,9 @@ impl LoadService {
                 (sample.fetched_bytes - previous.fetched_bytes) as f32 / seconds,
             ),
         ];
-        let lags = stats.lags().map(|(group, topics)| {
-            (
-                Subject::Group(group.clone()),
-                topics.values().map(|topic| topic.lag as f32).sum(),
-            )
+        let lags = stats.lags().flat_map(|(group, topics)| {
+            let topics = topics.into_iter();
+            topics.map(|(name, topic)| (Subject::Lag(group.clone(), name.clone()), topic.lag as f32))
         });
         let rates = topics
             .into_iter()

@@ -3,6 +3,7 @@
 //! A [`Login`] remembers the credential that opened it. It stays valid only while the metadata on
 //! this broker still has that credential.
 
+mod decoy;
 pub(crate) mod derived;
 mod passwords;
 pub(crate) mod scram;
@@ -153,12 +154,8 @@ impl Logins {
         let found = [Mechanism::ScramSha256, Mechanism::ScramSha512]
             .into_iter()
             .find_map(|mechanism| Some((mechanism, self.verifier(name, mechanism)?)));
-        let (mechanism, verifier) = found.unwrap_or_else(|| {
-            (
-                Mechanism::ScramSha256,
-                self.passwords.decoy(name, Mechanism::ScramSha256),
-            )
-        });
+        let (mechanism, verifier) =
+            found.unwrap_or_else(|| (Mechanism::ScramSha256, self.decoy(name, Mechanism::ScramSha256)));
         let checking = self
             .passwords
             .check(mechanism, &verifier, password, attempt.address.ip());
@@ -184,7 +181,7 @@ impl Logins {
             Err(error) => return self.record("scram", "", attempt, Err(error.into())),
         };
         let verifier = self.verifier(&first.user, mechanism);
-        let verifier = verifier.unwrap_or_else(|| self.passwords.decoy(&first.user, mechanism));
+        let verifier = verifier.unwrap_or_else(|| self.decoy(&first.user, mechanism));
         Ok(Exchange::new(mechanism, first, verifier, &scram::nonce()))
     }
 
@@ -346,6 +343,10 @@ impl Logins {
             .user(&name.parse().ok()?)?
             .verifier(mechanism)
             .cloned()
+    }
+
+    fn decoy(&self, name: &str, mechanism: Mechanism) -> Verifier {
+        decoy::verifier(&self.authorizer.images.borrow(), name, mechanism)
     }
 
     /// Refuses while the metadata may be stale. Clients would not retry after "wrong password".

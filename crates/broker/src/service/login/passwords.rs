@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 
 use super::scram::is_equal;
 use crate::net::admission::Network;
-use crate::service::credentials::{ITERATIONS, SALT_BYTES, derive_verifier, random};
+use crate::service::credentials::{derive_verifier, random};
 
 /// Maximum number of checks that run at once, and of those that run or wait.
 const MAX_RUNNING: usize = 2;
@@ -109,21 +109,6 @@ impl Passwords {
         Some(matches)
     }
 
-    /// Returns a verifier for an unknown user, which no password matches. Its salt looks like a
-    /// real one, and stays the same for a name while the broker runs.
-    pub(super) fn decoy(&self, name: &str, mechanism: Mechanism) -> Verifier {
-        let (purpose, key_bytes) = match mechanism {
-            Mechanism::ScramSha256 => (b"decoy-256", 32),
-            Mechanism::ScramSha512 => (b"decoy-512", 64),
-        };
-        Verifier {
-            salt: self.tag(purpose, &[name.as_bytes()])[..SALT_BYTES].to_vec(),
-            iterations: ITERATIONS,
-            stored_key: vec![0; key_bytes],
-            server_key: vec![0; key_bytes],
-        }
-    }
-
     fn admit(&self, network: Network) -> Option<Place> {
         let mut admitted = self.admitted.lock();
         let own = admitted.get(&network).copied().unwrap_or_default();
@@ -194,12 +179,5 @@ mod tests {
         let [old, new] = [b"old", b"new"].map(|password| derive_verifier(SHA_256, password, b"salt", 1));
         assert_eq!(passwords.check(SHA_256, &old, b"old", host(1)).await, Some(true));
         assert_eq!(passwords.check(SHA_256, &new, b"old", host(1)).await, Some(false));
-    }
-
-    #[test]
-    fn decoy_is_stable_and_differs_by_name() {
-        let passwords = Passwords::new();
-        assert_eq!(passwords.decoy("ada", SHA_256), passwords.decoy("ada", SHA_256));
-        assert_ne!(passwords.decoy("ada", SHA_256), passwords.decoy("bob", SHA_256));
     }
 }
