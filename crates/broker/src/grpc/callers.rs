@@ -38,6 +38,7 @@ impl Callers {
             listener: self.listener.clone(),
             principal: request.extensions().get().unwrap_or(&self.principal).clone(),
             login: request.extensions().get().cloned(),
+            cluster_right: None,
             sees_internal_topics: true,
             client_id: client_id(named.unwrap_or_default()),
             address: request.remote_addr().map(|address| address.ip()),

@@ -91,6 +91,7 @@ impl Access {
                 .as_ref()
                 .map_or(Principal::Anonymous, |login| Principal::User(login.user.clone())),
             login: login.clone().map(|login| logins.checker(login)),
+            cluster_right: None,
             sees_internal_topics: true,
             client_id: client_id(agent.unwrap_or_default()),
             address: Some(connection.origin.address.ip()),

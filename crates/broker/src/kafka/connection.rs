@@ -217,6 +217,7 @@ impl Protocol for Kafka {
             listener: self.api.listener.clone(),
             principal: Principal::Anonymous,
             login: Some(sasl.checker()),
+            cluster_right: None,
             sees_internal_topics: false,
             client_id: "".into(),
             address: Some(address),

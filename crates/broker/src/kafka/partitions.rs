@@ -225,7 +225,8 @@ fn existing(call: &Call, image: &ClusterImage, named: &[TopicPartitions]) -> BTr
 }
 
 fn every_partition(call: &Call, image: &ClusterImage) -> Vec<(String, Vec<i32>)> {
-    let topics = call.caller.topics(image, None);
+    let caller = call.caller.by_cluster_right(Operation::Alter);
+    let topics = caller.topics(image, None);
     let numbered = topics.map(|topic| {
         let numbers = (0..).take(topic.partitions.len());
         (topic.name.to_string(), numbers.collect())

@@ -86,7 +86,8 @@ pub(super) async fn list_with_configs(
     };
     let mut found = Vec::new();
     if is_wanted(TOPIC) {
-        let topics = call.caller.topics(&image, None);
+        let caller = call.caller.by_cluster_right(Operation::DescribeConfigs);
+        let topics = caller.topics(&image, None);
         found.extend(topics.map(|topic| resource(TOPIC, topic.name.as_str())));
     }
     if is_wanted(BROKER) {

@@ -170,7 +170,7 @@ pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTo
         let name = topic.name.unwrap_or_default();
         let found = topic_ref(&name, topic.topic_id);
         let image = call.api.topics.image();
-        let known = found.find_visible(&image, &call.caller);
+        let known = found.find_visible(&image, &call.caller.by_cluster_right(Operation::Delete));
         let deleted = call.api.topics.delete(&call.caller, &found, None, within).await;
         let mut answer = DeletableTopicResult::default().with_topic_id(topic.topic_id);
         if let Err(refused) = deleted {

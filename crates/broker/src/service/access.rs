@@ -24,6 +24,16 @@ use super::{Caller, Principal};
 use crate::config::SecurityMode;
 
 impl Caller {
+    /// Returns this caller for a call in which, as in Kafka, an operation on the cluster stands for
+    /// the rights on every topic and group. A rule that denies such a right still wins.
+    #[must_use]
+    pub fn by_cluster_right(&self, operation: Operation) -> Self {
+        Self {
+            cluster_right: Some(operation),
+            ..self.clone()
+        }
+    }
+
     /// Refuses an operation that the caller may not perform on `topic`, with
     /// TOPIC_AUTHORIZATION_FAILED. For an internal topic, the error may be INVALID_TOPIC_EXCEPTION.
     pub fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
@@ -154,6 +164,9 @@ impl Caller {
             || self.listener.authorizer.as_ref().is_some_and(|authorizer| {
                 authorizer.settings.mode == SecurityMode::Open
                     || authorizer.grants(self.user(), self.address, right)
+                    || self.cluster_right.is_some_and(|operation| {
+                        authorizer.grants_by_cluster(self.user(), self.address, operation, right)
+                    })
             })
     }
 

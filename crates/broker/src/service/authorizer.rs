@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::security::Operation;
 use tidelog_types::UserName;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::printable::Printable;
@@ -83,6 +84,18 @@ impl Authorizer {
         let security = &self.images.borrow().security;
         // A rule for all users does not cover a user that was deleted.
         security.user(user).is_some() && right.is_granted(security, user, address)
+    }
+
+    /// True if `user` has the operation on the cluster, and no rule denies it `right`.
+    pub(super) fn grants_by_cluster(
+        &self,
+        user: Option<&UserName>,
+        address: Option<IpAddr>,
+        operation: Operation,
+        right: Right<&str>,
+    ) -> bool {
+        self.grants(user, address, Right::Cluster(operation))
+            && user.is_some_and(|user| right.is_undenied(&self.images.borrow().security, user, address))
     }
 
     /// Counts, lists and logs a call that lacks a right.

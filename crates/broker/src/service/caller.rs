@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
+use tidelog_types::{AclOperation, BrokerId, ErrorCode, Refusal, UserName};
 
 use super::authorizer::Authorizer;
 
@@ -23,6 +23,8 @@ pub struct Caller {
     pub principal: Principal,
     /// Checks whether the login behind `principal` still holds. `None` if there is no login.
     pub login: Option<LoginCheck>,
+    /// Set by [`Caller::by_cluster_right`].
+    pub cluster_right: Option<AclOperation>,
     /// True if the caller may see internal topics. False for Kafka clients, because these topics
     /// use Tidelog's own record format, which Kafka's tools would misread.
     pub sees_internal_topics: bool,
@@ -144,6 +146,7 @@ impl Caller {
             listener: Listener::for_clients("default", &Authorizer::open()),
             principal: Principal::Anonymous,
             login: None,
+            cluster_right: None,
             sees_internal_topics: true,
             client_id: "test".into(),
             address: None,

@@ -430,6 +430,7 @@ impl<L: StateLog> GroupService<L> {
     ) -> Result<(Vec<GroupSummary>, bool), Refusal> {
         tracing::trace!(%caller, "lists groups");
         caller.authorize_any_user()?;
+        let caller = caller.by_cluster_right(Operation::Describe);
         let max = MAX_PAGE_SIZE as usize;
         let size = size.map_or(max, |size| size.min(max));
         // A restricted caller may see few of the groups, so read many at a time.

@@ -196,6 +196,7 @@ impl Leaders {
             listener: Listener::for_brokers(),
             principal: Principal::Broker,
             login: None,
+            cluster_right: None,
             sees_internal_topics: true,
             client_id: "".into(),
             address: None,

@@ -58,6 +58,7 @@ impl LogService {
     /// caller may not describe are left out.
     pub fn sizes_here(&self, caller: &Caller) -> Result<BTreeMap<TopicPartition, u64>, Refusal> {
         caller.authorize_cluster(Operation::Describe)?;
+        let caller = caller.by_cluster_right(Operation::Describe);
         let image = self.shared.metadata.image();
         let partitions = self.shared.replicas.partitions().into_iter();
         let sizes = partitions.filter_map(|partition| {

@@ -78,6 +78,17 @@ impl SecurityImage {
         self.rules.allow(user, address, operation, resource)
     }
 
+    /// True if a rule denies the operation, whatever other rules allow.
+    pub fn denies(
+        &self,
+        user: &UserName,
+        address: Option<IpAddr>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.rules.deny(user, address, operation, resource)
+    }
+
     /// True if some rule allows the operation on topics, and no single deny covers all of them.
     /// This is Kafka's `authorizeByResourceType`. It may visit each of the user's rules.
     pub fn allows_any_topic(&self, user: &UserName, address: Option<IpAddr>, operation: Operation) -> bool {

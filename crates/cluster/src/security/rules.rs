@@ -256,8 +256,22 @@ impl Rules {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
+        self.on(user, address, resource).allow(operation)
+    }
+
+    pub(super) fn deny(
+        &self,
+        user: &UserName,
+        address: Option<IpAddr>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.on(user, address, resource).has_deny(operation)
+    }
+
+    fn on(&self, user: &UserName, address: Option<IpAddr>, resource: Resource<'_>) -> Operations {
         let rules = self.of(user, resource.resource_type());
-        combine(rules.map(|names| names.for_name(resource.name().as_bytes(), address))).allow(operation)
+        combine(rules.map(|names| names.for_name(resource.name().as_bytes(), address)))
     }
 
     pub(super) fn allow_any_topic(

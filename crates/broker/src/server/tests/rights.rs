@@ -1,5 +1,6 @@
 //! Rights and quotas of a secure broker, over both protocols.
 
+mod cluster;
 mod grpc_calls;
 mod kafka_calls;
 mod quotas;

@@ -64,6 +64,21 @@ impl Right<&str> {
         }
     }
 
+    /// True if this is a right on one topic or group, and no rule denies it to `user`.
+    pub(super) fn is_undenied(
+        self,
+        security: &SecurityImage,
+        user: &UserName,
+        address: Option<IpAddr>,
+    ) -> bool {
+        let resource = match self {
+            Self::Topic(_, topic) => Resource::Topic(topic),
+            Self::Group(_, group) => Resource::Group(group),
+            _ => return false,
+        };
+        !security.denies(user, address, self.operation(), resource)
+    }
+
     pub(super) fn operation(self) -> Operation {
         match self {
             Self::Topic(operation, _) | Self::Group(operation, _) | Self::Cluster(operation) => operation,

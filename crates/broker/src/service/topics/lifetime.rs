@@ -52,6 +52,7 @@ impl TopicService {
         at_once: Option<bool>,
         within: Duration,
     ) -> Result<(DeletedTopic, MetadataIndex), Refusal> {
+        let caller = &caller.by_cluster_right(Operation::Delete);
         let at_once = at_once.unwrap_or_else(|| level::deletes_for_good(&self.metadata.image()));
         let found = self.to_change(caller, topic, Operation::Delete);
         let found = match found {
