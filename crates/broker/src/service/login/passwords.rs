@@ -5,8 +5,11 @@
 //!
 //! It is remembered only for the address that it came from. Otherwise any stranger could fill the
 //! queue, and then test guesses against the remembered passwords at no cost.
+//!
+//! Many users may share the address of a proxy. So a wrong password is remembered too, and a script
+//! that repeats it takes no further place. Guesses for one user take only a few places.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,31 +28,44 @@ const MAX_RUNNING: usize = 2;
 const MAX_ADMITTED: usize = 64;
 /// The share of one network, so that its flood leaves room for the others.
 const MAX_ADMITTED_PER_NETWORK: usize = 16;
+/// The share of the different passwords for one user from one network.
+const MAX_ADMITTED_PER_USER: usize = 4;
 /// Time for which a wrong password keeps its place. This bounds the guesses per second, and with
 /// them the CPU time that strangers take from other clients.
 const FAILURE_COST: Duration = Duration::from_secs(2);
-/// Maximum number of remembered passwords. Beyond it, all are forgotten.
+/// Maximum number of remembered right passwords, and of wrong ones. Beyond it, all are forgotten.
 const MAX_REMEMBERED: usize = 20_000;
 
 pub(super) struct Passwords {
     key: hmac::Key,
-    remembered: Mutex<HashSet<Vec<u8>>>,
+    right: Tags,
+    wrong: Tags,
     running: Arc<Semaphore>,
-    /// Number of checks that run or wait, by their caller's network.
+    /// The checks that run, wait or have just failed.
     admitted: Places,
 }
 
-type Places = Arc<Mutex<HashMap<Network, usize>>>;
+type Tags = Mutex<HashSet<Vec<u8>>>;
+type Places = Arc<Mutex<Vec<Guess>>>;
+
+/// One password for one user from one address.
+#[derive(Clone, PartialEq)]
+struct Guess {
+    network: Network,
+    /// Identifies the user, whether or not it exists.
+    salt: Vec<u8>,
+    tag: Vec<u8>,
+}
 
 /// A place in the queue of checks, released on drop.
-struct Place(Places, Network);
+struct Place(Places, Guess);
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.0.lock().retain(|network, count| {
-            *count -= usize::from(*network == self.1);
-            *count > 0
-        });
+        let mut places = self.0.lock();
+        if let Some(at) = places.iter().position(|guess| *guess == self.1) {
+            places.swap_remove(at);
+        }
     }
 }
 
@@ -57,7 +73,8 @@ impl Passwords {
     pub(super) fn new() -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA512, &random::<32>()),
-            remembered: Mutex::default(),
+            right: Tags::default(),
+            wrong: Tags::default(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
             admitted: Places::default(),
         }
@@ -71,18 +88,15 @@ impl Passwords {
         password: &[u8],
         from: IpAddr,
     ) -> Option<bool> {
-        // The stored key is part of the tag, so a changed password is no longer remembered.
-        let tag = self.tag(
-            b"remembered",
-            &[&verifier.stored_key, password, from.to_string().as_bytes()],
-        );
-        if self.remembered.lock().contains(&tag) {
-            return Some(true);
+        let guess = self.guess(verifier, password, from);
+        let tag = guess.tag.clone();
+        if let Some(known) = self.recall(&tag) {
+            return Some(known);
         }
-        let place = self.admit(Network::of(from))?;
+        let place = self.admit(guess)?;
         let running = Arc::clone(&self.running).acquire_owned().await.ok()?;
-        if self.remembered.lock().contains(&tag) {
-            return Some(true);
+        if let Some(known) = self.recall(&tag) {
+            return Some(known);
         }
         let (verifier, password) = (verifier.clone(), password.to_vec());
         let checking = tokio::task::spawn_blocking(move || {
@@ -99,33 +113,55 @@ impl Passwords {
             matches
         });
         let matches = checking.await.ok()?;
-        if matches {
-            let mut remembered = self.remembered.lock();
-            if remembered.len() >= MAX_REMEMBERED {
-                remembered.clear();
-            }
-            remembered.insert(tag);
+        let mut remembered = if matches { &self.right } else { &self.wrong }.lock();
+        if remembered.len() >= MAX_REMEMBERED {
+            remembered.clear();
         }
+        remembered.insert(tag);
         Some(matches)
     }
 
-    fn admit(&self, network: Network) -> Option<Place> {
-        let mut admitted = self.admitted.lock();
-        let own = admitted.get(&network).copied().unwrap_or_default();
-        if own >= MAX_ADMITTED_PER_NETWORK || admitted.values().sum::<usize>() >= MAX_ADMITTED {
-            return None;
+    fn guess(&self, verifier: &Verifier, password: &[u8], from: IpAddr) -> Guess {
+        // The verifier is part of the tag, so a changed password is no longer remembered.
+        let mut tag = hmac::Context::with_key(&self.key);
+        for part in [
+            &verifier.salt,
+            &verifier.stored_key,
+            password,
+            from.to_string().as_bytes(),
+        ] {
+            tag.update(&(part.len() as u64).to_be_bytes());
+            tag.update(part);
         }
-        admitted.insert(network, own + 1);
-        Some(Place(Arc::clone(&self.admitted), network))
+        Guess {
+            network: Network::of(from),
+            salt: verifier.salt.clone(),
+            tag: tag.sign().as_ref().to_vec(),
+        }
     }
 
-    fn tag(&self, purpose: &[u8], parts: &[&[u8]]) -> Vec<u8> {
-        let mut context = hmac::Context::with_key(&self.key);
-        for part in [purpose].iter().chain(parts) {
-            context.update(&(part.len() as u64).to_be_bytes());
-            context.update(part);
+    fn recall(&self, tag: &[u8]) -> Option<bool> {
+        if self.right.lock().contains(tag) {
+            return Some(true);
         }
-        context.sign().as_ref().to_vec()
+        self.wrong.lock().contains(tag).then_some(false)
+    }
+
+    fn admit(&self, guess: Guess) -> Option<Place> {
+        let mut admitted = self.admitted.lock();
+        let of_network = admitted.iter().filter(|other| other.network == guess.network);
+        // Clients that start together send the same password, and only the first is checked.
+        let of_user = of_network
+            .clone()
+            .filter(|other| other.salt == guess.salt && other.tag != guess.tag);
+        if admitted.len() >= MAX_ADMITTED
+            || of_user.count() >= MAX_ADMITTED_PER_USER
+            || of_network.count() >= MAX_ADMITTED_PER_NETWORK
+        {
+            return None;
+        }
+        admitted.push(guess.clone());
+        Some(Place(Arc::clone(&self.admitted), guess))
     }
 }
 
@@ -167,10 +203,30 @@ mod tests {
     #[test]
     fn one_network_cannot_fill_the_queue() {
         let passwords = Passwords::new();
-        let admit = |number| passwords.admit(Network::of(host(number)));
-        let places: Vec<_> = (0..MAX_ADMITTED).filter_map(|_| admit(1)).collect();
+        let admit = |user: usize, number| {
+            let verifier = derive_verifier(SHA_256, b"right", &user.to_be_bytes(), 1);
+            passwords.admit(passwords.guess(&verifier, b"wrong", host(number)))
+        };
+        let places: Vec<_> = (0..MAX_ADMITTED).filter_map(|user| admit(user, 1)).collect();
         assert_eq!(places.len(), MAX_ADMITTED_PER_NETWORK);
-        assert!(admit(2).is_some());
+        assert!(admit(0, 2).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wrong_passwords_of_some_users_shut_out_no_other_at_their_address() {
+        let passwords = Passwords::new();
+        let check = async |user: u8, password: &[u8]| {
+            let verifier = derive_verifier(SHA_256, b"right", &[user], 1);
+            passwords.check(SHA_256, &verifier, password, host(1)).await
+        };
+        for attempt in 0..100 {
+            assert_ne!(check(0, &[attempt]).await, Some(true));
+            assert_eq!(check(1, b"outdated").await, Some(false));
+        }
+        assert_eq!(check(0, b"another guess").await, None);
+        for user in 1..100 {
+            assert_eq!(check(user, b"right").await, Some(true));
+        }
     }
 
     #[tokio::test]
