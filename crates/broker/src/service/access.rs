@@ -19,6 +19,7 @@ pub use tidelog_cluster::security::Operation;
 use tidelog_group::Subscription;
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, UserName};
 
+pub(super) use self::quota::Meter;
 use super::authorizer::{RefusalKind, Right};
 use super::{Caller, Principal};
 use crate::config::SecurityMode;

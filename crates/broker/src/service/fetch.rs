@@ -5,9 +5,10 @@ use std::time::Duration;
 use tidelog_record::Record;
 use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{Offset, PartitionIndex, Refusal};
+use tidelog_types::{Offset, PartitionIndex, Refusal, TopicIdPartition};
+use tokio::time::Instant;
 
-use super::access::Operation;
+use super::access::{Meter, Operation};
 use super::authorizer::Direction;
 use super::log::LogService;
 use super::{Caller, TopicRef, plain};
@@ -47,7 +48,10 @@ impl LogService {
         for fetch in request.partitions.iter_mut().flatten() {
             fetch.max_bytes = limited(fetch.max_bytes);
         }
-        let mut response = self.shared.replicas.fetch(request).await;
+        let mut response = match meter {
+            Some(meter) => self.fetch_within(&meter, request).await,
+            None => self.shared.replicas.fetch(request).await,
+        };
         // The right may have been taken away while the fetch waited.
         let results = response.partitions.iter_mut().zip(resolved);
         let results = results.filter_map(|(result, was_resolved)| was_resolved.then_some(result));
@@ -56,15 +60,37 @@ impl LogService {
                 *result = Err(refused);
             }
         }
-        let bytes: usize = response
-            .partitions
-            .iter()
-            .flatten()
-            .map(PartitionData::size_bytes)
-            .sum();
-        self.shared.metrics.fetched_bytes.inc_by(bytes as u64);
-        if let Some(meter) = meter {
-            meter.charge(bytes);
+        self.shared
+            .metrics
+            .fetched_bytes
+            .inc_by(size_bytes(&response) as u64);
+        response
+    }
+
+    /// Reads for a caller with a quota. The response has no records if the quota does not allow
+    /// them in time.
+    async fn fetch_within(
+        &self,
+        meter: &Meter<'_>,
+        request: FetchRequest<TopicIdPartition>,
+    ) -> FetchResponse {
+        let deadline = Instant::now() + request.max_wait;
+        let offsets = request.partitions.iter();
+        let offsets: Vec<_> = offsets
+            .map(|fetch| fetch.as_ref().ok().map(|fetch| fetch.fetch_offset))
+            .collect();
+        let mut response = self.shared.replicas.fetch(request).await;
+        let (bytes, wait_left) = (
+            size_bytes(&response),
+            deadline.saturating_duration_since(Instant::now()),
+        );
+        if bytes > 0 && !meter.pay_fetch(bytes, wait_left).await {
+            for (result, offset) in response.partitions.iter_mut().zip(offsets) {
+                if let (Ok(data), Some(offset)) = (result, offset) {
+                    (data.batches, data.next_offset) = (Vec::new(), offset);
+                }
+            }
+            response.permit.shrink_to(0);
         }
         response
     }
@@ -97,6 +123,11 @@ impl LogService {
         let opened = self.shared.replicas.run_blocking(open_all).await;
         opened.unwrap_or_else(|error| (0..count).map(|_| Err(error.clone())).collect())
     }
+}
+
+fn size_bytes(response: &FetchResponse) -> usize {
+    let partitions = response.partitions.iter().flatten();
+    partitions.map(PartitionData::size_bytes).sum()
 }
 
 fn limited(bytes: usize) -> usize {

@@ -14,6 +14,8 @@ const MAX_DELAY: Duration = Duration::from_secs(10);
 /// A fetch over its quota may be delayed by this much even if its `max_wait` is shorter. Otherwise
 /// a client that ignores the throttle time would spin on empty responses.
 const MIN_FETCH_DELAY: Duration = Duration::from_millis(100);
+/// Longest time for which records that were read wait for the user's other fetches to be paid for.
+const MAX_HOLD: Duration = Duration::from_secs(1);
 
 /// A user's quota in one direction.
 pub(in crate::service) struct Meter<'a> {
@@ -57,7 +59,7 @@ impl Meter<'_> {
     /// commits. The produce then waits only if its client has ignored the throttle time for so long
     /// that the debt exceeds [`MAX_DELAY`].
     pub(in crate::service) async fn admit_produce(&self, bytes: usize, delays_members: bool) {
-        let debt = self.charge(bytes);
+        let debt = self.charge(bytes, Duration::MAX);
         let tolerated = if delays_members { MAX_DELAY } else { Duration::ZERO };
         if debt > tolerated {
             sleep(debt.min(MAX_DELAY)).await;
@@ -85,10 +87,25 @@ impl Meter<'_> {
         }
     }
 
-    /// Charges `bytes`, and returns the debt from before.
-    pub(in crate::service) fn charge(&self, bytes: usize) -> Duration {
+    /// Charges the records that a fetch has read, and waits for its turn. Other fetches of the user
+    /// may have been admitted at the same moment, and have used up the burst. Returns false, and
+    /// charges nothing, if the turn would come too late: the records must then be dropped.
+    pub(in crate::service) async fn pay_fetch(&self, bytes: usize, wait_left: Duration) -> bool {
+        let max_debt = wait_left.clamp(MIN_FETCH_DELAY, MAX_HOLD);
+        let debt = self.charge(bytes, max_debt);
+        if debt > max_debt {
+            return false;
+        }
+        if !debt.is_zero() {
+            sleep(debt).await;
+        }
+        true
+    }
+
+    /// Charges `bytes` if the debt is at most `max_debt`, and returns the debt from before.
+    fn charge(&self, bytes: usize, max_debt: Duration) -> Duration {
         let (buckets, now) = (&self.authorizer.buckets, Instant::now().into_std());
-        let (before, after) = buckets.charge((self.user, self.direction), bytes, self.rate, now);
+        let (before, after) = buckets.charge((self.user, self.direction), (bytes, max_debt), self.rate, now);
         let added = after.saturating_sub(before);
         if !added.is_zero() {
             self.authorizer
@@ -175,20 +192,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn greedy_consumer_moves_at_most_eleven_seconds_worth_in_ten() {
-        for max_wait in [Duration::ZERO, SECOND / 5, 30 * SECOND] {
-            let (caller, mut moved) = (rig().caller("billing"), 0);
+    async fn greedy_consumers_move_at_most_eleven_seconds_worth_in_ten() {
+        for (consumers, max_wait) in [1, 32]
+            .into_iter()
+            .flat_map(|count| [0, 200, 30_000].map(|ms| (count, ms)))
+        {
+            let (caller, moved) = (rig().caller("billing"), Cell::new(0));
             let meter = caller.meter(Direction::Fetch).unwrap();
-            let consumer = async {
+            let consumers = (0..consumers).map(async |_| {
                 loop {
-                    let mut request = fetch(max_wait);
+                    let mut request = fetch(Duration::from_millis(max_wait));
                     meter.admit_fetch(&mut request).await;
-                    meter.charge(readable_bytes(&request));
-                    moved += readable_bytes(&request);
+                    // The others are admitted while this one reads.
+                    sleep(Duration::from_millis(1)).await;
+                    let bytes = readable_bytes(&request);
+                    if bytes > 0 && meter.pay_fetch(bytes, request.max_wait).await {
+                        moved.set(moved.get() + bytes);
+                    }
                 }
-            };
-            let _ = timeout(10 * SECOND, consumer).await;
-            assert!((10 * RATE..=11 * RATE).contains(&moved), "{max_wait:?}: {moved}");
+            });
+            let _ = timeout(10 * SECOND, join_all(consumers)).await;
+            assert!(
+                (10 * RATE..=11 * RATE).contains(&moved.get()),
+                "{max_wait} ms: {moved:?}"
+            );
         }
     }
 
@@ -208,7 +235,7 @@ mod tests {
         assert_eq!(delay(1, true).await, MAX_DELAY, "the throttle time was ignored");
 
         let meter = caller.meter(Direction::Fetch).unwrap();
-        meter.charge(5 * RATE);
+        meter.charge(5 * RATE, Duration::MAX);
         let (mut request, began) = (fetch(SECOND), Instant::now());
         meter.admit_fetch(&mut request).await;
         assert_eq!((began.elapsed(), request.max_wait), (SECOND, Duration::ZERO));

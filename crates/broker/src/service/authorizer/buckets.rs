@@ -46,11 +46,11 @@ impl Buckets {
         })
     }
 
-    /// Charges `bytes` to a user. Returns its debt before and after.
+    /// Charges `bytes` unless the debt exceeds `max_debt`. Returns the debt before and after.
     pub(in crate::service) fn charge(
         &self,
         (user, direction): (&UserName, Direction),
-        bytes: usize,
+        (bytes, max_debt): (usize, Duration),
         rate: u64,
         now: Instant,
     ) -> (Duration, Duration) {
@@ -63,7 +63,9 @@ impl Buckets {
         let buckets = table.users.entry(user.clone()).or_insert([Bucket::new(now); 2]);
         let bucket = &mut buckets[direction as usize];
         let before = bucket.debt(rate, now);
-        bucket.charge(bytes, rate, now);
+        if before <= max_debt {
+            bucket.charge(bytes, rate, now);
+        }
         (before, bucket.debt(rate, now))
     }
 }
@@ -78,7 +80,7 @@ mod tests {
         for second in 0..5_000 {
             let user = format!("u{second}").parse().unwrap();
             let now = start + Duration::from_secs(second);
-            buckets.charge((&user, Direction::Fetch), 100, 1, now);
+            buckets.charge((&user, Direction::Fetch), (100, Duration::MAX), 1, now);
             assert!(buckets.0.lock().users.len() <= MIN_SWEPT);
         }
     }
