@@ -2,25 +2,26 @@
 
 mod decode;
 mod encode;
+mod fetch;
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use futures::Stream;
-use futures::stream::StreamExt as _;
+use futures::stream::{self, StreamExt as _};
 use tidelog_proto::v1;
 use tidelog_proto::v1::log_server::Log;
-use tidelog_types::Offset;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::fetch::Fetcher;
 use super::callers::Callers;
-use super::deadline;
 use super::refusals::{check_count, refusal, stopping};
 use super::serve::serve;
-use crate::partition::FetchPermit;
+use super::{deadline, encoded};
 use crate::service::Caller;
 use crate::service::init_producer;
 use crate::service::log::LogService;
@@ -60,30 +61,6 @@ impl LogApi {
             callers,
             stop,
         }
-    }
-
-    async fn read(&self, caller: &Caller, request: v1::FetchRequest) -> (v1::FetchResponse, FetchPermit) {
-        let wants_records = request.plain_records;
-        let (keys, request, correlation_id) = decode::fetch(request);
-        let max_bytes = request.max_bytes;
-        let fetched = self.service.fetch(caller, request).await;
-        let partitions = fetched.partitions.into_iter();
-        let partitions = if wants_records {
-            let offsets = keys.iter().map(|place| Offset(place.fetch_offset));
-            let batches = offsets.zip(partitions).collect();
-            self.service
-                .open_batches(batches, max_bytes, encode::record)
-                .await
-        } else {
-            partitions.map(|data| Ok((data?, Vec::new()))).collect()
-        };
-        let refusal = |error| refusal(caller, &self.service.image(), error);
-        let partitions = encode::fetched(keys, partitions, refusal);
-        let response = v1::FetchResponse {
-            correlation_id,
-            partitions,
-        };
-        (response, fetched.permit)
     }
 
     /// Appends a request's batches. The returned future waits for their acknowledgement.
@@ -142,14 +119,17 @@ impl Log for LogApi {
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
-        let caller = self.callers.of(&request);
+        let fetcher = Fetcher::new(self.service.clone(), self.callers.of(&request), &request, true);
         let mut request = request.into_inner();
         check_count(request.partitions.len())?;
         if request.max_bytes == 0 {
             request.max_bytes = encode::unary_fetch_bytes(&request);
         }
-        let (response, _permit) = self.read(&caller, request).await;
-        Ok(Response::new(encode::shortened(response)))
+        let message = fetcher.read(request).await;
+        Ok(encoded::response(
+            v1::FetchResponse::default(),
+            stream::iter([Ok(message)]),
+        ))
     }
 
     type FetchStreamStream = ResponseStream<v1::FetchResponse>;
@@ -159,20 +139,18 @@ impl Log for LogApi {
         request: Request<Streaming<v1::FetchRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
         let (responses, receiver) = mpsc::channel(MAX_UNSENT_FETCHES);
-        let (api, caller) = (self.clone(), self.callers.of(&request));
+        let fetcher = Fetcher::new(self.service.clone(), self.callers.of(&request), &request, false);
+        // Each fetch has a task. While a slow client blocks the stream, a fetch that is not polled
+        // would keep its turn at the disk from all other consumers.
         let begin = move |request: v1::FetchRequest| {
-            let (api, caller) = (api.clone(), caller.clone());
-            async move {
-                check_count(request.partitions.len())?;
-                Ok(async move { api.read(&caller, request).await })
-            }
+            let checked = check_count(request.partitions.len());
+            let read = || AbortOnDropHandle::new(tokio::spawn(fetcher.clone().read(request)));
+            std::future::ready(checked.map(|()| read()))
         };
         let (requests, stop) = (request.into_inner(), self.stop.clone());
         tokio::spawn(serve(requests, responses, stop, MAX_FETCHES_IN_FLIGHT, begin));
-        // The response's memory permit is released when the transport takes the response.
-        let responses =
-            ReceiverStream::new(receiver).map(|answer| answer.map(|(response, _permit)| response));
-        Ok(Response::new(Box::pin(responses)))
+        let messages = ReceiverStream::new(receiver).map(|read| read?.map_err(|_| stopping()));
+        Ok(encoded::response(stream::empty().boxed(), messages))
     }
 
     async fn list_offsets(

@@ -11,6 +11,7 @@
 //! - [`for_brokers`]: requests that other brokers may send to this broker
 //! - [`cluster_check`]: checks that a call is meant for this cluster
 //! - `deadline`: call timeouts
+//! - `encoded`: responses whose memory is counted until they are sent
 //! - `page`: pagination
 //! - `serve`: request streams
 
@@ -18,6 +19,7 @@ pub mod admin;
 pub mod callers;
 pub mod cluster_check;
 pub mod deadline;
+pub(crate) mod encoded;
 pub mod for_brokers;
 pub mod groups;
 pub mod log;

@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// Memory budget for fetch responses. A response counts against it from the time its batches are
-/// read until the transport takes them.
+/// read until the transport has sent them.
 #[derive(Debug)]
 pub(crate) struct FetchBudget {
     room: Arc<Semaphore>,
@@ -67,6 +67,25 @@ impl FetchBudget {
             },
         }
     }
+
+    /// Makes `permit` hold exactly `bytes`, without waiting. Returns false if they are not free.
+    pub(crate) fn resize(&self, permit: &mut FetchPermit, bytes: usize) -> bool {
+        let held = permit.room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        permit.granted_bytes = held;
+        if bytes <= held {
+            permit.shrink_to(bytes);
+            return true;
+        }
+        let missing = u32::try_from(bytes - held).unwrap_or(u32::MAX);
+        let Ok(mut more) = Arc::clone(&self.room).try_acquire_many_owned(missing) else {
+            return false;
+        };
+        if let Some(room) = permit.room.take() {
+            more.merge(room);
+        }
+        (permit.room, permit.granted_bytes) = (Some(more), bytes);
+        true
+    }
 }
 
 impl FetchPermit {
@@ -100,6 +119,15 @@ mod tests {
         assert_eq!(budget.reserve(60).await.granted_bytes, 60);
         drop(first);
         assert_eq!(budget.reserve(100).await.granted_bytes, 100);
+    }
+
+    #[tokio::test]
+    async fn permit_grows_only_into_free_memory() {
+        let budget = FetchBudget::new(100);
+        let (mut first, mut second) = (budget.reserve(10).await, FetchPermit::none());
+        assert!(budget.resize(&mut first, 70) && !budget.resize(&mut second, 31));
+        assert!(budget.resize(&mut first, 5) && budget.resize(&mut second, 95));
+        assert!(!budget.resize(&mut first, 6));
     }
 
     #[tokio::test(start_paused = true)]

@@ -213,6 +213,11 @@ impl ReplicaManager {
         fetch::fetch(request.resolve(|id| self.target(id)), &self.context.fetch_budget).await
     }
 
+    /// Returns the memory budget of all fetch responses.
+    pub(crate) fn fetch_budget(&self) -> &FetchBudget {
+        &self.context.fetch_budget
+    }
+
     /// Runs slow work on the blocking pool. It shares the concurrency limit of disk reads.
     pub async fn run_blocking<T: Send + 'static>(
         &self,

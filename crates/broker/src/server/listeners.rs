@@ -264,6 +264,7 @@ impl Services {
             .add_service(SecurityServer::new(security))
             .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
         let mut routes = with_fallback(with_reflection(services), hint, Status::unimplemented)
+            .layer(axum::middleware::map_response(crate::grpc::encoded::substitute))
             .layer(InterceptorLayer::new(check));
         if logins.mode() != SecurityMode::Open {
             routes = routes.layer(from_fn_with_state(logins, login::require));

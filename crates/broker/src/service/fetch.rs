@@ -12,7 +12,7 @@ use super::access::{Meter, Operation};
 use super::authorizer::Direction;
 use super::log::LogService;
 use super::{Caller, TopicRef, plain};
-use crate::partition::{FetchRequest, FetchResponse, PartitionData};
+use crate::partition::{FetchPermit, FetchRequest, FetchResponse, PartitionData};
 
 /// Upper limit of a fetch's `max_wait`.
 pub const MAX_WAIT: Duration = Duration::from_millis(MAX_FETCH_WAIT_MS as u64);
@@ -95,6 +95,17 @@ impl LogService {
         response
     }
 
+    /// Makes `permit` cover a response of `bytes`. Returns false if that much memory is not free.
+    pub fn hold(&self, permit: &mut FetchPermit, bytes: usize) -> bool {
+        self.shared.replicas.fetch_budget().resize(permit, bytes)
+    }
+
+    /// Waits briefly for memory for a response of `bytes`. Returns `None` if it stays in use.
+    pub async fn wait_for_memory(&self, bytes: usize) -> Option<FetchPermit> {
+        let permit = self.shared.replicas.fetch_budget().reserve(bytes).await;
+        (permit.granted_bytes >= bytes).then_some(permit)
+    }
+
     /// Decodes fetched batches into individual records, starting at each partition's fetch offset.
     /// Runs on the blocking pool.
     ///
@@ -106,16 +117,18 @@ impl LogService {
         max_bytes: usize,
         encode: fn(Record) -> (R, usize),
     ) -> Vec<Result<(PartitionData, Vec<R>), Refusal>> {
-        let (count, mut total) = (partitions.len(), 0);
+        let (count, mut total, mut items) = (partitions.len(), 0, 0);
         let open = move |(from, data): (Offset, Result<PartitionData, Refusal>)| {
             let mut data = data?;
             let room = plain::Room {
                 max_bytes: limited(max_bytes).saturating_sub(total),
+                max_items: plain::MAX_ITEMS.saturating_sub(items),
                 at_least_one: total == 0,
                 encode,
             };
             let opened = plain::open(std::mem::take(&mut data.batches), from, &room)?;
-            total += opened.size_bytes;
+            total += opened.size_bytes + opened.skipped_bytes;
+            items += opened.items;
             data.next_offset = opened.next;
             Ok((data, opened.records))
         };

@@ -11,6 +11,10 @@ use tidelog_record::{
 };
 use tidelog_types::{ErrorCode, Offset, ProducerStamp, Refusal};
 
+/// Maximum number of decoded records and headers in one response. Each takes up to fifty times its
+/// stored size in memory.
+pub(super) const MAX_ITEMS: usize = 500_000;
+
 /// Records to append to a partition, in one batch.
 #[derive(Debug, Clone, Default)]
 pub struct PlainRecords {
@@ -95,6 +99,11 @@ pub(super) struct DecodedRecords<R> {
     pub(super) next: Offset,
     /// Size of the records in a response, in bytes.
     pub(super) size_bytes: usize,
+    /// Size of the decompressed records before the requested offset. They share a buffer with the
+    /// returned records, and so stay in memory with them.
+    pub(super) skipped_bytes: usize,
+    /// Number of records and headers.
+    pub(super) items: usize,
 }
 
 /// The size limit and record encoding of a response.
@@ -102,6 +111,8 @@ pub(super) struct DecodedRecords<R> {
 pub(super) struct Room<R> {
     /// Maximum size of the records, in bytes.
     pub(super) max_bytes: usize,
+    /// Maximum number of records and headers.
+    pub(super) max_items: usize,
     /// True if one record is returned even if it exceeds the limit.
     pub(super) at_least_one: bool,
     /// Converts a record for the response, and returns its size there in bytes.
@@ -119,14 +130,11 @@ pub(super) fn open<R>(
     from: Offset,
     room: &Room<R>,
 ) -> Result<DecodedRecords<R>, Refusal> {
-    let mut opened = DecodedRecords {
-        records: Vec::new(),
-        next: from,
-        size_bytes: 0,
-    };
+    let mut opened = DecodedRecords::at(from);
     for bytes in batches {
         let room = Room {
             max_bytes: room.max_bytes.saturating_sub(opened.size_bytes),
+            max_items: room.max_items.saturating_sub(opened.items),
             at_least_one: room.at_least_one && opened.records.is_empty(),
             encode: room.encode,
         };
@@ -166,35 +174,64 @@ fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut DecodedRecords<R>) -> 
             return Err(Refusal::new(error.code(), text));
         }
     };
-    let (mut records, mut size_bytes, mut next) = (Vec::new(), 0, opened.next);
+    let is_unpacked = payload.payload().len() > batch.bytes().len();
+    let payload_bytes = payload.payload().len();
+    let mut own = DecodedRecords::at(opened.next);
+    let (mut fit, mut skips) = (Fit::Whole, false);
     for record in payload {
         let record = record?;
         if record.offset < opened.next {
+            skips = true;
             continue;
         }
-        let offset = record.offset;
+        let (offset, items) = (record.offset, 1 + record.headers.len());
+        if items > MAX_ITEMS {
+            let text = format!(
+                "the record at offset {offset} has too many headers for a plain record: fetch it as a batch"
+            );
+            return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
+        }
         let (record, record_bytes) = (room.encode)(record);
-        let is_full = size_bytes + record_bytes > room.max_bytes;
+        let is_full = own.size_bytes + record_bytes > room.max_bytes || own.items + items > room.max_items;
         if is_full && !room.at_least_one {
             return Ok(Fit::Not);
         }
-        if is_full && !records.is_empty() {
-            opened.add(records, next, size_bytes);
-            return Ok(Fit::Cut);
+        if is_full && !own.records.is_empty() {
+            fit = Fit::Cut;
+            break;
         }
-        size_bytes += record_bytes;
-        next = offset.next();
-        records.push(record);
+        own.size_bytes += record_bytes;
+        own.items += items;
+        own.next = offset.next();
+        own.records.push(record);
     }
-    opened.add(records, batch.info().end_offset(), size_bytes);
-    Ok(Fit::Whole)
+    if matches!(fit, Fit::Whole) {
+        own.next = own.next.max(batch.info().end_offset());
+    }
+    if skips && is_unpacked && !own.records.is_empty() {
+        own.skipped_bytes = payload_bytes.saturating_sub(own.size_bytes);
+    }
+    opened.add(own);
+    Ok(fit)
 }
 
 impl<R> DecodedRecords<R> {
-    fn add(&mut self, mut records: Vec<R>, next: Offset, size_bytes: usize) {
-        self.records.append(&mut records);
-        self.next = self.next.max(next);
-        self.size_bytes += size_bytes;
+    const fn at(next: Offset) -> Self {
+        Self {
+            records: Vec::new(),
+            next,
+            size_bytes: 0,
+            skipped_bytes: 0,
+            items: 0,
+        }
+    }
+
+    fn add(&mut self, mut more: Self) {
+        self.records.append(&mut more.records);
+        self.next = more.next;
+        self.size_bytes += more.size_bytes;
+        self.skipped_bytes += more.skipped_bytes;
+        self.items += more.items;
     }
 }
 

@@ -20,12 +20,14 @@ const BATCH_FRAMES_BYTES: usize = 512 * 1024;
 const MIN_UNARY_BYTES: usize = 64 * 1024;
 
 /// A partition as the request names it, to be echoed in the response.
+#[derive(Clone)]
 pub(super) struct PartitionKey {
     pub(super) topic: String,
     pub(super) partition: u32,
 }
 
 /// A fetched partition and its fetch offset.
+#[derive(Clone)]
 pub(super) struct FetchKey {
     pub(super) key: PartitionKey,
     pub(super) fetch_offset: u64,

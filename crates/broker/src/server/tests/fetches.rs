@@ -209,3 +209,47 @@ async fn fetch_does_not_wait_beyond_its_limits() {
     assert!(waited >= Duration::from_millis(300), "{waited:?}");
     server.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unread_responses_are_bounded_and_stop_no_other_consumer() {
+    const LARGE: usize = 30 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(config(dir.path(), free_port())).await.unwrap();
+    let channel = connect(&server).await;
+    for (topic, bytes) in [("large", LARGE), ("small", 500_000)] {
+        create(&channel, topic).await;
+        append(&channel, topic, 0, batch(Compression::Lz4, 1, &vec![0; bytes])).await;
+    }
+    let request = |topic: &str| v1::FetchRequest {
+        plain_records: true,
+        partitions: vec![v1::PartitionFetch {
+            topic: topic.to_owned(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    // A response's headers arrive once it is complete, and `fetch` would go on to read it.
+    let mut unread = Vec::new();
+    for _ in 0..10 {
+        let mut log = tonic::client::Grpc::new(connect(&server).await).max_decoding_message_size(2 * LARGE);
+        log.ready().await.unwrap();
+        let path = "/tidelog.v1.Log/Fetch".parse().unwrap();
+        let codec = tonic_prost::ProstCodec::<_, v1::FetchResponse>::default();
+        let call = log.server_streaming(tonic::Request::new(request("large")), path, codec);
+        unread.push(call.await.unwrap().into_inner());
+    }
+    assert_eq!(read_by_default(&channel, "small", &[1], true).await, (1, 1));
+    let mut codes = Vec::new();
+    for mut response in unread {
+        let partition = response.message().await.unwrap().unwrap().partitions.remove(0);
+        codes.push(partition.error.map_or(0, |error| error.code));
+    }
+    assert_eq!(
+        codes,
+        [0, 0, 0, 0, 0, 0, 0, 0, 7, 7],
+        "256 MiB hold eight responses"
+    );
+    let mut log = LogClient::new(channel).max_decoding_message_size(2 * LARGE);
+    let response = log.fetch(request("large")).await.unwrap().into_inner();
+    assert_eq!(response.partitions[0].records.len(), 1);
+}

@@ -26,6 +26,7 @@ pub(crate) fn round_trip(plain: &PlainRecords) {
 fn room() -> Room<Record> {
     Room {
         max_bytes: MAX_BYTES as usize,
+        max_items: MAX_ITEMS,
         at_least_one: true,
         encode: |record| {
             let bytes = record.value.as_ref().map_or(0, Bytes::len);

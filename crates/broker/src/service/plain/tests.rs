@@ -18,6 +18,7 @@ fn plain(values: &[&str]) -> PlainRecords {
 fn room(max_bytes: usize, at_least_one: bool) -> Room<Record> {
     Room {
         max_bytes,
+        max_items: MAX_ITEMS,
         at_least_one,
         encode: |record| {
             let bytes = record.value.as_ref().map_or(0, Bytes::len) + 10;
@@ -126,4 +127,27 @@ fn oversized_batch_is_split_or_reported() {
     .unwrap_err();
     assert_eq!(error.code, ErrorCode::MessageTooLarge);
     assert!(error.message.contains("offset 7"), "{error}");
+}
+
+#[test]
+fn tiny_and_skipped_records_count_for_their_memory() {
+    let mut builder = BatchBuilder::new(Compression::Gzip);
+    for _ in 0..100 {
+        builder.append(NewRecord::new(1, None, Some(&[0; 1000]))).unwrap();
+    }
+    let batch = builder.build(None).unwrap().into_bytes();
+    let few = Room {
+        max_items: 10,
+        ..room(1 << 20, true)
+    };
+    let opened = open(vec![batch.clone()], Offset(0), &few).unwrap();
+    assert_eq!(
+        (opened.records.len(), opened.next, opened.skipped_bytes),
+        (10, Offset(10), 0)
+    );
+    let opened = open(vec![batch], Offset(99), &few).unwrap();
+    assert!(
+        opened.records.len() == 1 && opened.skipped_bytes > 99_000,
+        "{opened:?}"
+    );
 }
