@@ -91,7 +91,12 @@ async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result
                 ..4 => request.with_key(keys[0].clone()),
                 _ => request.with_coordinator_keys(keys.into()),
             };
-            drop(client.call(version, &request).await?);
+            let answer = client.call(version, &request).await?;
+            let (code, message) = match answer.coordinators.first() {
+                Some(found) => (found.error_code, &found.error_message),
+                None => (answer.error_code, &answer.error_message),
+            };
+            ensure!(version == 0 || message.is_none() == (code == 0), "{answer:?}");
         }
         ApiKey::OffsetCommit => {
             let request = offsets::commit("group", 5);
@@ -172,6 +177,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let answer = client.call(version, &request).await?;
             let codes: Vec<_> = answer.topics.iter().map(|topic| topic.error_code).collect();
             ensure!(codes == [36, 0], "{key:?} {version}: {codes:?}");
+            ensure!(answer.topics[1].error_message.is_none(), "{answer:?}");
         }
         ApiKey::DeleteTopics => {
             let name = topic("missing");

@@ -68,7 +68,10 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
         ApiKey::ListPartitionReassignments => {
             let request = ListPartitionReassignmentsRequest::default().with_topics(None);
             let answer = client.call(version, &request).await?;
-            ensure!(answer.topics.is_empty(), "{answer:?}");
+            ensure!(
+                answer.topics.is_empty() && answer.error_message.is_none(),
+                "{answer:?}"
+            );
             (answer.error_code, 0)
         }
         ApiKey::DescribeLogDirs => {
@@ -97,6 +100,8 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
                 log.high_watermark > 0 && log.current_voters[0].log_end_offset > 0,
                 "{answer:?}"
             );
+            let has_message = answer.error_message.is_some() || log.error_message.is_some();
+            ensure!(version < 2 || !has_message, "{answer:?}");
             (log.error_code, 0)
         }
         ApiKey::ListConfigResources => {

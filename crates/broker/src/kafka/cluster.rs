@@ -384,6 +384,7 @@ fn coordinator(
         Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
     })?;
     Ok(Coordinator::default()
+        .with_error_message(None)
         .with_node_id(node.id)
         .with_host(node.host)
         .with_port(node.port))

@@ -36,7 +36,7 @@ pub(super) async fn list_reassignments(
     call: Call,
     _: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let mut answer = ListPartitionReassignmentsResponse::default();
+    let mut answer = ListPartitionReassignmentsResponse::default().with_error_message(None);
     if let Err(refused) = call.caller.authorize_cluster(Operation::Describe) {
         (answer.error_code, answer.error_message) = call.code_and_message(&refused);
     }

@@ -151,9 +151,10 @@ pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> Des
             .with_node_id(node.id)
             .with_listeners(vec![listener])
     });
-    let answer = DescribeQuorumResponse::default().with_topics(vec![topic]);
+    let mut answer = DescribeQuorumResponse::default().with_topics(vec![topic]);
     if call.version() < 2 {
         return answer;
     }
-    answer.with_nodes(nodes.collect())
+    answer.topics[0].partitions[0].error_message = None;
+    answer.with_error_message(None).with_nodes(nodes.collect())
 }

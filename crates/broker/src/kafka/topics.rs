@@ -124,7 +124,9 @@ fn or_default(number: i32, code: ErrorCode) -> Result<Option<u32>, Refusal> {
 fn created(call: &Call, name: TopicName, made: Result<CreatedTopicInfo, Refusal>) -> CreatableTopicResult {
     let parsed = name.as_str().parse();
     let shows_configs = parsed.is_ok_and(|name| call.caller.may(Operation::DescribeConfigs, &name));
-    let answer = CreatableTopicResult::default().with_name(name);
+    let answer = CreatableTopicResult::default()
+        .with_name(name)
+        .with_error_message(None);
     match made {
         Ok(made) if !shows_configs => {
             let code = call.code(ErrorCode::TopicAuthorizationFailed);

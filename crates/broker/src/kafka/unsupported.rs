@@ -41,7 +41,9 @@ pub(super) async fn move_replicas(
             .with_name(topic.name)
             .with_partitions(partitions.collect())
     });
-    AlterPartitionReassignmentsResponse::default().with_responses(topics.collect())
+    AlterPartitionReassignmentsResponse::default()
+        .with_error_message(None)
+        .with_responses(topics.collect())
 }
 
 /// Handles UpdateFeatures. Features cannot change, but a request for the current level succeeds, as
@@ -59,9 +61,11 @@ pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) 
                 .with_error_message(Some(text(NO_FEATURES)));
         }
         if call.version() < 2 {
-            answer
-                .results
-                .push(UpdatableFeatureResult::default().with_feature(update.feature));
+            answer.results.push(
+                UpdatableFeatureResult::default()
+                    .with_error_message(None)
+                    .with_feature(update.feature),
+            );
         }
     }
     answer
