@@ -14,9 +14,12 @@ const summary = (data) => {
   const slowest = data.members.reduce((a, b) => (b.lag > a.lag ? b : a), data.members[0]);
   const owned = data.members.reduce((sum, member) => sum + member.partitions, 0);
   const growth = data.grows_since ? ` and ${data.growth_per_second < 1 ? 'has grown' : `grows by ${count(data.growth_per_second)} each second`} since ${clock(data.grows_since)}` : '';
+  const fresh = data.partitions.filter((one) => one.committed === null);
+  const unread = data.uncommitted.map((one) => ({ ...one, partitions: one.partitions - fresh.filter(({ topic }) => topic === one.topic).length }));
   return [
     data.lag ? `The lag is ${counted(data.lag, 'record')}${growth}.` : data.partitions.some((one) => one.lag === 0) ? 'The group has no lag.' : 'The lag is not known.',
-    ...data.uncommitted.slice(0, 3).map((one) => `This leaves out ${counted(one.partitions, 'partition')} of ${one.topic} without a committed offset.`),
+    fresh.some((one) => one.lag) && `It has not committed in ${counted(fresh.length, 'partition')}, where all records count.`,
+    ...unread.filter((one) => one.partitions > 0).slice(0, 3).map((one) => `This leaves out ${counted(one.partitions, 'partition')} of ${one.topic} without a committed offset.`),
     ...data.partitions.filter((one) => one.beyond_end).slice(0, 3).map((one) => `The offset in ${one.topic} ${one.partition} lies beyond the end, so all its records count.`),
     data.oldest_unread && `The oldest unread record is ${duration(Date.now() - data.oldest_unread)} old.`,
     slowest ? `${counted(data.members.length, 'member')} ${data.members.length === 1 ? 'reads' : 'read'} ${counted(owned, 'partition')}.` : 'It has no members, so nothing is read.',
@@ -94,7 +97,7 @@ export const group = (page, name) => {
     load: () => Promise.all([page.get(['groups', name]), page.get(['history', 'groups', name], span(page))]),
     draw([data, history]) {
       const members = new Map(data.members.map((member) => [member.id, who(member)]));
-      const next = (one) => (one.lag ? link(['topics', one.topic, one.partition, one.end - one.lag], count(one.committed)) : count(one.committed));
+      const next = (one) => (one.lag && one.committed !== null ? link(['topics', one.topic, one.partition, one.end - one.lag], count(one.committed)) : count(one.committed));
       return [
         h('h1', {}, name),
         h('p', {}, summary(data)),

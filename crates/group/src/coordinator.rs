@@ -208,6 +208,31 @@ impl Coordinator {
         partitions.iter().filter(is_newer).copied().collect()
     }
 
+    /// Returns the partitions that members of the group own, and that have no committed offset.
+    pub fn uncommitted(&self, id: &GroupId) -> Vec<TopicPartition> {
+        let Some(group) = self.committed.group(id) else {
+            return Vec::new();
+        };
+        let mut owned: BTreeSet<_> = group.owned().collect();
+        if let Some(classic) = self.classic.with_members(id) {
+            for (_, assignment) in classic.value().members.values() {
+                owned.extend(consumer_protocol::partitions(assignment, &self.topics).unwrap_or_default());
+            }
+        }
+        // The leader of a classic group may assign partitions that do not exist.
+        owned.retain(|owned| {
+            owned.partition.0 < self.topics.partition_count(owned.topic_id)
+                && self.committed.offset(id, *owned).is_none()
+        });
+        let named = |owned: TopicIdPartition| {
+            Some(TopicPartition {
+                topic: self.topics.name(owned.topic_id)?.clone(),
+                partition: owned.partition,
+            })
+        };
+        owned.into_iter().filter_map(named).collect()
+    }
+
     /// Returns up to `max` groups with ids greater than `after`, in id order.
     pub fn list(&self, after: Option<&GroupId>, max: usize) -> Vec<GroupSummary> {
         self.committed

@@ -275,6 +275,11 @@ impl Group {
         self.owners.get(&partition)
     }
 
+    /// Returns the partitions that have an [owner](Self::owner).
+    pub(crate) fn owned(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.owners.keys().copied()
+    }
+
     /// Returns the protocol type of a classic group, such as "consumer". Returns an empty string
     /// for a group that has committed offsets but never had members, because Kafka counts such a
     /// group as classic too.

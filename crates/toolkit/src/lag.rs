@@ -76,9 +76,7 @@ pub fn progress(group: &GroupDescription, readable: &BTreeMap<TopicPartition, Ra
     let commits: BTreeMap<_, _> = commits.collect();
     let of = |partition: TopicPartition| {
         let (committed, readable) = (commits.get(&partition).copied(), readable.get(&partition));
-        let behind = committed
-            .and(readable)
-            .map(|readable| GroupLag::of(committed, readable));
+        let behind = readable.map(|readable| GroupLag::of(committed, readable));
         Progress {
             partition,
             committed,

@@ -175,7 +175,9 @@ impl<L: StateLog> Groups<L> {
 fn progress(mut stats: GroupStats, coordinator: &Coordinator) -> GroupStats {
     let state = coordinator.committed();
     for (id, group) in state.groups() {
-        stats.take(state.offset_count(id), || GroupProgress {
+        let uncommitted = coordinator.uncommitted(id);
+        stats.take(state.offset_count(id) + uncommitted.len(), || GroupProgress {
+            uncommitted,
             group: id.clone(),
             members: group.member_count(),
             offsets: coordinator

@@ -33,6 +33,19 @@ pub struct GroupProgress {
     /// The committed offset of each partition. `None` means that the group committed "the
     /// beginning", that is, the current log start offset.
     pub offsets: Vec<(TopicPartition, Option<Offset>)>,
+    /// The partitions that members own, and that have no committed offset.
+    pub uncommitted: Vec<TopicPartition>,
+}
+
+impl GroupProgress {
+    /// Returns all partitions that have a lag, with their committed offsets.
+    fn partitions(&self) -> impl Iterator<Item = (&TopicPartition, Option<Offset>)> {
+        let committed = self
+            .offsets
+            .iter()
+            .map(|(partition, offset)| (partition, *offset));
+        committed.chain(self.uncommitted.iter().map(|partition| (partition, None)))
+    }
 }
 
 /// Statistics of the groups that a broker coordinates.
@@ -59,7 +72,7 @@ impl Default for GroupStats {
 }
 
 impl GroupStats {
-    /// Adds a group that has offsets for `partitions` partitions, unless that would exceed the
+    /// Adds a group that reads `partitions` partitions, unless that would exceed the
     /// limit per scrape. `progress` is called only if the group is added.
     pub fn take(&mut self, partitions: usize, progress: impl FnOnce() -> GroupProgress) {
         match self.room.checked_sub(partitions.max(1)) {
@@ -87,9 +100,9 @@ impl GroupStats {
         self.left_out += more.left_out;
     }
 
-    /// Returns the topics for which any group has committed offsets.
+    /// Returns the topics that any group reads.
     pub fn topics(&self) -> BTreeSet<TopicName> {
-        let offsets = self.groups.iter().flat_map(|group| &group.offsets);
+        let offsets = self.groups.iter().flat_map(GroupProgress::partitions);
         offsets.map(|(partition, _)| partition.topic.clone()).collect()
     }
 
@@ -102,8 +115,8 @@ impl GroupStats {
 
     fn lags_of<'a>(&self, group: &'a GroupProgress) -> BTreeMap<&'a TopicName, GroupLag> {
         let mut sums: BTreeMap<&TopicName, GroupLag> = BTreeMap::new();
-        for (partition, offset) in &group.offsets {
-            if let Some(behind) = self.behind(partition, *offset) {
+        for (partition, offset) in group.partitions() {
+            if let Some(behind) = self.behind(partition, offset) {
                 *sums.entry(&partition.topic).or_default() += behind;
             }
         }
@@ -169,12 +182,13 @@ impl GroupStats {
             "Records that a consumer group is behind in a partition",
         );
         for group in &self.groups {
+            let labels = |partition| [vec![label(&group.group)], of_partition(partition)].concat();
             for (partition, offset) in &group.offsets {
-                let mut labels = vec![label(&group.group)];
-                labels.extend(of_partition(partition));
-                set(&offsets, labels.clone(), offset.map_or(0, |offset| offset.0));
-                if let Some(behind) = self.behind(partition, *offset) {
-                    set(&lags, labels, behind.lag);
+                set(&offsets, labels(partition), offset.map_or(0, |offset| offset.0));
+            }
+            for (partition, offset) in group.partitions() {
+                if let Some(behind) = self.behind(partition, offset) {
+                    set(&lags, labels(partition), behind.lag);
                 }
             }
         }
@@ -237,6 +251,7 @@ mod tests {
         stats.take(3, || GroupProgress {
             group: "billing".parse().unwrap(),
             members: 2,
+            uncommitted: Vec::new(),
             offsets: vec![
                 (partition("orders", 0), Some(Offset(40))),
                 (partition("orders", 1), Some(Offset(70))),
@@ -308,11 +323,26 @@ mod tests {
     }
 
     #[test]
+    fn partition_without_a_commit_has_a_lag_but_no_offset() {
+        let mut stats = stats();
+        stats.groups[0].offsets.clear();
+        stats.groups[0].uncommitted = vec![partition("orders", 0)];
+        let text = stats.expose(Detail::Partitions);
+        let labels = "{consumergroup=\"billing\",topic=\"orders\",partition=\"0\"}";
+        assert!(
+            text.contains(&format!("consumergroup_lag{labels} 100\n")),
+            "{text}"
+        );
+        assert!(!text.contains(&format!("current_offset{labels}")), "{text}");
+    }
+
+    #[test]
     fn group_at_beginning_has_lost_nothing() {
         let mut stats = GroupStats::default();
         stats.take(1, || GroupProgress {
             group: "billing".parse().unwrap(),
             members: 0,
+            uncommitted: Vec::new(),
             offsets: vec![(partition("orders", 0), None)],
         });
         let readable = Offset(45)..Offset(100);
@@ -336,6 +366,7 @@ mod tests {
             stats.take(0, || GroupProgress {
                 group: "empty".parse().unwrap(),
                 members: 1,
+                uncommitted: Vec::new(),
                 offsets: Vec::new(),
             });
         }

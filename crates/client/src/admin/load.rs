@@ -50,7 +50,7 @@ pub struct GroupLoad {
     pub state: String,
     /// The number of members.
     pub members: u32,
-    /// The lag in each topic in which the group has committed.
+    /// The lag in each topic in which the group has committed, or a member owns partitions.
     pub topics: Vec<TopicLag>,
     /// The start of the lag's growth in milliseconds since 1970, if it has lasted a minute.
     pub grows_since_ms: Option<i64>,

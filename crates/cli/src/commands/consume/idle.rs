@@ -77,7 +77,7 @@ fn explain(group: &GroupDescription) -> String {
     };
     format!(
         "nothing to read yet: the partitions of group {name} belong to {}{more}; who is gone loses them 3 s after its \
-         connection broke, or with an instance id when its session ends, after 45 s by default",
+         connection broke, or as a Kafka client or with an instance id when its session ends, after 45 s by default",
         owners[..owners.len().min(MAX_NAMED)].join(", ")
     )
 }

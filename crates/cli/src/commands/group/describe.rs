@@ -288,7 +288,7 @@ mod tests {
             shown["offsets"],
             serde_json::json!([
                 { "topic": "flights", "partition": 0, "committed": 5, "end": 8, "lag": 3, "beyond_end": false },
-                { "topic": "flights", "partition": 1, "committed": null, "end": 3, "lag": null, "beyond_end": false },
+                { "topic": "flights", "partition": 1, "committed": null, "end": 3, "lag": 3, "beyond_end": false },
             ])
         );
         assert_eq!(shown["members"][0]["member_id"], "m");
