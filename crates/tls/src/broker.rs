@@ -24,6 +24,7 @@ use tokio_rustls::TlsAcceptor;
 use self::callers::CallerVerifier;
 use crate::certificate::{Certificate, Holder};
 use crate::client::{dialling_config, handshake};
+use crate::expiry::{ChainLink, first_to_expire};
 use crate::failure::TlsFailure;
 use crate::folder::{CERTIFICATE_FILE, CertsError, Folder, provider};
 use crate::stream::{ReadAhead, Stream};
@@ -66,6 +67,7 @@ struct Configs {
     generation: u64,
     folder: Folder,
     certificate: Certificate,
+    first_to_expire: (ChainLink, Certificate),
     for_clients: Arc<ServerConfig>,
     for_peers: Arc<ServerConfig>,
     dialling: Arc<ClientConfig>,
@@ -103,6 +105,11 @@ impl BrokerCerts {
     /// Returns the certificate in use.
     pub fn certificate(&self) -> Certificate {
         self.configs().certificate.clone()
+    }
+
+    /// Returns the certificate that expires first in the chain from this broker's to its CA.
+    pub fn first_to_expire(&self) -> (ChainLink, Certificate) {
+        self.configs().first_to_expire.clone()
     }
 
     /// Replaces the list of revoked certificates.
@@ -280,6 +287,8 @@ impl Configs {
         };
         Ok(Self {
             generation,
+            first_to_expire: first_to_expire(&identity.cert, &folder.trusted()?)
+                .unwrap_or_else(|| (ChainLink::Own, certificate.clone())),
             certificate,
             for_clients: server(required.optional()),
             for_peers: server(required.clone()),

@@ -14,6 +14,7 @@ pub(crate) struct Fields {
     has_version: bool,
     issuer: Vec<u8>,
     subject: Vec<u8>,
+    key: Vec<u8>,
     extensions: Vec<Vec<u8>>,
 }
 
@@ -22,7 +23,7 @@ impl Fields {
     pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
         let signed = items(items(certificate).ok()?.first()?).ok()?;
         let has_version = tagged(signed.first()?, 0).is_ok();
-        let [_serial, _algorithm, issuer, _validity, subject, _key, rest @ ..] =
+        let [_serial, _algorithm, issuer, _validity, subject, key, rest @ ..] =
             &signed[usize::from(has_version)..]
         else {
             return None;
@@ -31,6 +32,7 @@ impl Fields {
             has_version,
             issuer: issuer.clone(),
             subject: subject.clone(),
+            key: key.clone(),
             extensions: match rest.iter().find_map(|field| tagged(field, 3).ok()) {
                 Some(extensions) => items(&extensions).ok()?,
                 None => Vec::new(),
@@ -44,15 +46,29 @@ impl Fields {
         if !self.has_version {
             return self.issuer == self.subject;
         }
-        let is_ca = self.extension(BASIC_CONSTRAINTS).is_some_and(|constraints| {
-            let first = items(&constraints).unwrap_or_default().into_iter().next();
-            first.is_some_and(|flag| parse_der(&flag, |flag| flag.read_bool()) == Ok(true))
-        });
         let may_sign = self.extension(KEY_USAGE).is_none_or(|usage| {
             parse_der(&usage, |usage| usage.read_bitvec_bytes())
                 .is_ok_and(|(bits, _)| bits.first().is_some_and(|byte| byte & KEY_CERT_SIGN != 0))
         });
-        is_ca && may_sign
+        self.has_ca_flag() && may_sign
+    }
+
+    /// True if the certificate has `CA:TRUE`.
+    pub(crate) fn has_ca_flag(&self) -> bool {
+        self.extension(BASIC_CONSTRAINTS).is_some_and(|constraints| {
+            let first = items(&constraints).unwrap_or_default().into_iter().next();
+            first.is_some_and(|flag| parse_der(&flag, |flag| flag.read_bool()) == Ok(true))
+        })
+    }
+
+    /// Returns the curve and the point of an elliptic curve key. `None` for other kinds of keys.
+    pub(crate) fn curve_and_point(&self) -> Option<(Vec<u64>, Vec<u8>)> {
+        let [algorithm, point] = &items(&self.key).ok()?[..] else {
+            return None;
+        };
+        let curve = parse_der(items(algorithm).ok()?.get(1)?, |curve| curve.read_oid()).ok()?;
+        let (point, _) = parse_der(point, |point| point.read_bitvec_bytes()).ok()?;
+        Some((curve.components().clone(), point))
     }
 
     fn extension(&self, id: [u64; 4]) -> Option<Vec<u8>> {
@@ -66,7 +82,7 @@ impl Fields {
 }
 
 /// Splits a SEQUENCE.
-fn items(der: &[u8]) -> ASN1Result<Vec<Vec<u8>>> {
+pub(crate) fn items(der: &[u8]) -> ASN1Result<Vec<Vec<u8>>> {
     parse_der(der, |all| all.collect_sequence_of(|item| item.read_der()))
 }
 

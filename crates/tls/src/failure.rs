@@ -17,10 +17,29 @@ pub enum TlsFailure {
     Refusal(String),
 }
 
-/// A chain ends at a certificate in `ca.crt` that may not sign others.
+/// A certificate in the wrong role. The text continues "the certificate".
 #[derive(Debug, thiserror::Error)]
-#[error("is signed by a certificate in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
-pub(crate) struct SignerIsNoCa;
+pub(crate) enum WrongRole {
+    #[error("is signed by a certificate in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
+    SignerIsNoCa,
+    #[error("is a CA's, and a holder's must not have CA:TRUE, even if it is self-signed")]
+    HolderIsCa,
+}
+
+/// Describes the faults that certificates from other tools have. The text continues "the
+/// certificate".
+pub(crate) fn foreign_fault(bad: &CertificateError) -> Option<String> {
+    match bad {
+        CertificateError::Other(other) => other.0.downcast_ref::<WrongRole>().map(ToString::to_string),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
+            "or one above it has a signature that is not supported, such as ECDSA with SHA-512 or P-521, or SHA-1; \
+             its CA must use P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA with SHA-2"
+                .to_owned(),
+        ),
+        _ => None,
+    }
+}
 
 impl TlsFailure {
     /// Explains the error of a handshake.
@@ -40,9 +59,15 @@ fn explain(error: &rustls::Error) -> String {
     use AlertDescription as Alert;
     use CertificateError as Bad;
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, NoCertificatesPresented};
+    if let InvalidCertificate(bad) = error
+        && let Some(fault) = foreign_fault(bad)
+    {
+        return format!("the other side's certificate {fault}");
+    }
     let text = match error {
         InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
-            "the other side's certificate is not from the CA in ca.crt; use this cluster's ca.crt on both sides"
+            "the other side's certificate is not from the CA in ca.crt; use this cluster's ca.crt on both sides, \
+             and append any intermediate certificates to tls.crt"
         }
         InvalidCertificate(Bad::Expired | Bad::ExpiredContext { .. }) => {
             "the other side's certificate has expired; renew it with `tidelog cert`, or check this machine's clock"
@@ -56,9 +81,6 @@ fn explain(error: &rustls::Error) -> String {
                  `tidelog cert DIR --broker ID={host}`",
                 host = expected.to_str()
             );
-        }
-        InvalidCertificate(Bad::Other(other)) if other.0.is::<SignerIsNoCa>() => {
-            return format!("the other side's certificate {SignerIsNoCa}; get one from the cluster's CA");
         }
         NoCertificatesPresented => "the other side showed no certificate, and this listener is for brokers",
         AlertReceived(Alert::CertificateExpired) => {

@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::cipher_suite;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+
+use crate::key;
 
 /// The file with the CA certificates to trust. It holds two while a CA is being replaced.
 pub const CA_FILE: &str = "ca.crt";
@@ -98,26 +100,10 @@ impl Folder {
         };
         let chain = certificates(&self.path.join(CERTIFICATE_FILE), chain)?;
         let file = self.path.join(KEY_FILE);
-        // The parser's error is dropped, because it may quote the key.
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
-            CertsError::new(
-                &file,
-                "this is not a complete, unencrypted private key in PEM format",
-            )
-        })?;
-        match CertifiedKey::from_der(chain, key, &provider()) {
-            Ok(identity) => Ok(Some(Arc::new(identity))),
-            Err(rustls::Error::InconsistentKeys(_)) => Err(CertsError::new(
-                &file,
-                format!(
-                    "this key does not belong to {CERTIFICATE_FILE}; copy both files from the same folder"
-                ),
-            )),
-            Err(error) => Err(CertsError::new(
-                &file,
-                format!("cannot be used with {CERTIFICATE_FILE}: {error}"),
-            )),
-        }
+        let identity = key::certified(&chain, &text(&file, key)?, &provider());
+        Ok(Some(Arc::new(
+            identity.map_err(|problem| CertsError::new(&file, problem))?,
+        )))
     }
 }
 
@@ -129,11 +115,27 @@ pub(crate) fn unreadable(file: &Path, error: &io::Error) -> CertsError {
     CertsError::new(file, format!("{error}; {advice}"))
 }
 
+/// Returns the text of a PEM file. Editors on Windows begin a file with a byte order mark, so joined
+/// files may have several.
+fn text(file: &Path, bytes: &[u8]) -> Result<Vec<u8>, CertsError> {
+    let problem = match bytes {
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => "this is text in UTF-16; save it as UTF-8",
+        // A SEQUENCE with a long or an open length.
+        [0x30, 0x80..=0x84, ..] | [0xFE, 0xED, ..] => {
+            "this is a binary file (DER, PKCS #12 or JKS); convert it to PEM format with openssl or keytool"
+        }
+        _ => {
+            return Ok(String::from_utf8_lossy(bytes)
+                .replace('\u{feff}', "\n")
+                .into_bytes());
+        }
+    };
+    Err(CertsError::new(file, problem))
+}
+
 /// Parses a PEM file with at least one certificate.
 pub(crate) fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertsError> {
-    // Editors on Windows put a byte order mark before the first line.
-    let pem = pem.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(pem);
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text(file, pem)?).collect();
     all.ok()
         .filter(|all| !all.is_empty())
         .ok_or_else(|| CertsError::new(file, "this is not a complete certificate in PEM format"))

@@ -13,7 +13,7 @@ use rcgen::{
 use rustls::pki_types::ServerName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::certificate::Holder;
+use crate::certificate::{Certificate, Holder};
 use crate::der::Fields;
 use crate::folder::{CA_FILE, CERTIFICATE_FILE, CertsError, KEY_FILE, certificates, unreadable};
 
@@ -55,6 +55,7 @@ pub struct Authority {
     /// The contents of `ca.crt`, among whose certificates is the issuer.
     trusted: String,
     issuer: Issuer<'static, KeyPair>,
+    expires_ms: i64,
 }
 
 impl Authority {
@@ -90,8 +91,14 @@ impl Authority {
         Ok(Self {
             path: path.to_owned(),
             issuer: Issuer::from_ca_cert_der(&own, key).map_err(|error| CertsError::new(&file, error))?,
+            expires_ms: Certificate::parse(&own).map_or(i64::MAX, |own| own.expires_ms),
             trusted,
         })
+    }
+
+    /// Returns the end of the CA's validity, in milliseconds since the Unix epoch.
+    pub const fn expires_ms(&self) -> i64 {
+        self.expires_ms
     }
 
     /// Returns the folder of a holder within a CA's folder.

@@ -4,12 +4,12 @@
 //! `tidelog://user/ada`, never in its subject. Each holder has a folder with `ca.crt`, `tls.crt`
 //! and `tls.key`, the names in a Kubernetes TLS secret.
 //!
-//! - `folder`: reads such a folder
+//! - `folder`, `key`: read such a folder
 //! - `trust`, `der`: the certificates that a `ca.crt` vouches for
 //! - `stream`: a connection, encrypted or not
 //! - `failure`: explains a failed handshake
 //! - `client`: dials a broker as a client
-//! - `certificate`, `broker`: a broker's side (feature `broker`)
+//! - `certificate`, `expiry`, `broker`: a broker's side (feature `broker`)
 //! - `issue`: makes certificates (feature `issue`)
 
 #[cfg(feature = "broker")]
@@ -18,10 +18,13 @@ mod broker;
 mod certificate;
 mod client;
 mod der;
+#[cfg(feature = "broker")]
+mod expiry;
 mod failure;
 mod folder;
 #[cfg(feature = "issue")]
 mod issue;
+mod key;
 mod stream;
 mod trust;
 
@@ -30,6 +33,8 @@ pub use broker::{BrokerCerts, ClientAuth, Revocations};
 #[cfg(feature = "broker")]
 pub use certificate::{Certificate, Holder};
 pub use client::ClientCerts;
+#[cfg(feature = "broker")]
+pub use expiry::ChainLink;
 pub use failure::TlsFailure;
 pub use folder::{CA_FILE, CERTIFICATE_FILE, CertsError, Identity, KEY_FILE};
 #[cfg(feature = "issue")]

@@ -14,7 +14,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
 
 use crate::der::Fields;
-use crate::failure::SignerIsNoCa;
+use crate::failure::WrongRole;
 use crate::folder::{CA_FILE, CertsError, Folder, provider};
 
 /// The certificates of a `ca.crt`.
@@ -57,13 +57,15 @@ impl Trust {
         (authorities, all): (Option<R>, R),
         check: impl Fn(R) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        let wrong = |role| Err(CertificateError::Other(OtherError(Arc::new(role))).into());
+        if Fields::of(own).is_some_and(|fields| fields.has_ca_flag()) {
+            return wrong(WrongRole::HolderIsCa);
+        }
         if self.pinned.iter().any(|pinned| pinned == own) {
             return check(all);
         }
         match authorities.map_or_else(|| Err(CertificateError::UnknownIssuer.into()), &check) {
-            Err(_) if !self.pinned.is_empty() && check(all).is_ok() => {
-                Err(CertificateError::Other(OtherError(Arc::new(SignerIsNoCa))).into())
-            }
+            Err(_) if !self.pinned.is_empty() && check(all).is_ok() => wrong(WrongRole::SignerIsNoCa),
             verdict => verdict,
         }
     }

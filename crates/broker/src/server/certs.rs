@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::security::Digest;
-use tidelog_tls::{BrokerCerts, CertsError};
+use tidelog_tls::{BrokerCerts, CertsError, ChainLink};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,7 @@ use crate::ticks;
 
 /// Interval between looks at the folder.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
-/// Warnings begin this many days before the certificate expires.
+/// Warnings begin this many days before a certificate of the chain expires.
 const WARNING_DAYS: i64 = 30;
 const DAY_MS: i64 = 24 * 3_600_000;
 /// Interval at which a warning is repeated.
@@ -57,7 +57,7 @@ pub(super) async fn follow_files(certs: Arc<BrokerCerts>, metrics: Arc<Metrics>,
                 logged = None;
                 if is_new {
                     warned = None;
-                    let days = certs.certificate().remaining_ms() / DAY_MS;
+                    let days = certs.first_to_expire().1.remaining_ms() / DAY_MS;
                     tracing::info!(days_valid = days, "new certificates are in use");
                 }
             }
@@ -72,7 +72,7 @@ pub(super) async fn follow_files(certs: Arc<BrokerCerts>, metrics: Arc<Metrics>,
             }
             Err(_) => return,
         }
-        let certificate = certs.certificate();
+        let (link, certificate) = certs.first_to_expire();
         metrics
             .logins
             .certificate_expiry
@@ -81,12 +81,18 @@ pub(super) async fn follow_files(certs: Arc<BrokerCerts>, metrics: Arc<Metrics>,
         if remaining_ms < WARNING_DAYS * DAY_MS && warned.is_none_or(|at| at.elapsed() >= REMINDER) {
             warned = Some(Instant::now());
             let state = match remaining_ms {
+                ..=0 if link == ChainLink::Authority => {
+                    "has expired, so many clients cannot connect".to_owned()
+                }
                 ..=0 => "has expired, so no client or broker can connect".to_owned(),
                 _ => format!("expires in less than {} day(s)", remaining_ms / DAY_MS + 1),
             };
-            tracing::warn!(
-                "this broker's certificate {state}; renew it with `tidelog cert`, which needs no restart"
-            );
+            let remedy = match link {
+                ChainLink::Own => "renew it with `tidelog cert`",
+                ChainLink::Intermediate => "get a new chain from its CA",
+                ChainLink::Authority => "replace the CA at all brokers and clients",
+            };
+            tracing::warn!("{link} {state}; {remedy}, which needs no restart");
         }
     }
 }

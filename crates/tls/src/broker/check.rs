@@ -11,7 +11,7 @@ use rustls::{CertificateError, Error};
 use tidelog_types::BrokerId;
 
 use crate::certificate::{Certificate, Holder};
-use crate::failure::SignerIsNoCa;
+use crate::failure::foreign_fault;
 use crate::folder::{CA_FILE, CertsError, KEY_FILE, unreadable};
 use crate::trust::Trust;
 
@@ -61,7 +61,15 @@ pub(super) fn certificate(
     let now = UnixTime::now();
     let verified = as_server.verify_server(own, intermediates, now);
     let verified = verified.and_then(|()| as_client.verify_client_cert(own, intermediates, now));
-    verified.map_err(|error| format!("the certificate {}; {renew}", describe(&error)))?;
+    verified.map_err(|error| {
+        let has_expired =
+            |der: &CertificateDer<'_>| Certificate::parse(der).is_some_and(|one| one.remaining_ms() <= 0);
+        if !has_expired(own) && intermediates.iter().any(has_expired) {
+            return "an intermediate certificate in this file has expired; get a new chain from its CA"
+                .to_owned();
+        }
+        format!("the certificate {}; {renew}", describe(&error))
+    })?;
     let parsed = ParsedCertificate::try_from(own).map_err(|_| malformed())?;
     let is_covered = |host: &&String| {
         ServerName::try_from(host.as_str()).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok())
@@ -84,11 +92,12 @@ fn describe(error: &Error) -> String {
         Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
             "is not valid yet by this machine's clock".to_owned()
         }
-        Bad::UnknownIssuer | Bad::BadSignature => format!("is not from the CA in {CA_FILE}"),
+        Bad::UnknownIssuer | Bad::BadSignature => {
+            format!("is not from the CA in {CA_FILE}, or an intermediate certificate is missing after it")
+        }
         Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. } => {
             "must allow both server and client authentication".to_owned()
         }
-        Bad::Other(other) if other.0.is::<SignerIsNoCa>() => SignerIsNoCa.to_string(),
-        other => format!("is refused: {other}"),
+        other => foreign_fault(other).unwrap_or_else(|| format!("is refused: {other}")),
     }
 }

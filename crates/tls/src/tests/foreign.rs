@@ -1,5 +1,6 @@
 //! Tests of certificates and keys that other tools made.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 
 use super::*;
@@ -120,4 +121,118 @@ fn only_a_ca_issues_certificates() {
     std::fs::rename(folder.path().join(KEY_FILE), folder.path().join(CA_KEY_FILE)).unwrap();
     let refusal = Authority::open_or_create(folder.path()).err().unwrap();
     assert!(refusal.problem.contains("is not a CA"), "{refusal}");
+}
+
+#[test]
+fn expiry_is_the_earliest_on_the_path_to_the_ca() {
+    let until =
+        |days| move |params: &mut CertificateParams| params.not_after = Validity::days(days).until.into();
+    let authority = |name: &str, days, by: Option<&Pair>| {
+        Pair::new(name, by, |params| {
+            params.is_ca = CA;
+            until(days)(params);
+        })
+    };
+    let replaced = authority("old", 1, None);
+    for (days, first) in [
+        ([9, 20, 30], ChainLink::Own),
+        ([20, 9, 30], ChainLink::Intermediate),
+        ([20, 30, 9], ChainLink::Authority),
+    ] {
+        let root = authority("root", days[2], None);
+        let middle = authority("middle", days[1], Some(&root));
+        let own = Pair::new("broker/1", Some(&middle), until(days[0]));
+        let files = folder(
+            &pems(&[&replaced, &root]),
+            &pems(&[&own, &middle]),
+            own.key.serialize_pem(),
+        );
+        let (link, certificate) = load(files.path(), 1).unwrap().first_to_expire();
+        assert_eq!((link, certificate.remaining_ms() / 86_400_000), (first, 8));
+    }
+}
+
+/// Returns a key as Java writes it: PKCS #8 without the public half.
+fn as_keytool(key: &KeyPair) -> String {
+    let mut outer = der::items(key.serialized_der()).unwrap();
+    let inner = yasna::parse_der(&outer[2], |inner| inner.read_bytes()).unwrap();
+    let sequence = |items: &[Vec<u8>]| {
+        yasna::construct_der(|all| {
+            all.write_sequence(|all| items.iter().for_each(|item| all.next().write_der(item)))
+        })
+    };
+    let inner = sequence(&der::items(&inner).unwrap()[..2]);
+    outer[2] = yasna::construct_der(|field| field.write_bytes(&inner));
+    let text = BASE64_STANDARD.encode(sequence(&outer));
+    format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n")
+}
+
+#[tokio::test]
+async fn keytool_keys_and_byte_order_marks_are_taken() {
+    let (old, root) = (Pair::authority("old", None), Pair::authority("root", None));
+    let [own, user] = ["broker/1", "user/ada"].map(|name| {
+        let pair = Pair::holder(name, Some(&root));
+        let trusted = format!("\u{feff}{}\u{feff}{}", old.pem, root.pem);
+        folder(&trusted, &pair.pem, format!("\u{feff}{}", as_keytool(&pair.key)))
+    });
+    let admitted = dial(
+        &load(own.path(), 1).unwrap(),
+        ClientAuth::Optional,
+        user.path(),
+        "alpha",
+    )
+    .await;
+    assert_eq!(admitted, (None, Ok(Some(ada()))));
+}
+
+#[test]
+fn foreign_files_are_refused_with_their_cause() {
+    let root = Pair::authority("root", None);
+    let middle = Pair::authority("middle", Some(&root));
+    let (own, below) = (
+        Pair::holder("broker/1", Some(&root)),
+        Pair::holder("broker/1", Some(&middle)),
+    );
+    let ended = Pair::new("ended", Some(&root), |params| {
+        (params.is_ca, params.not_after) = (CA, expired().until.into());
+    });
+    let (late, alone) = (
+        Pair::holder("broker/1", Some(&ended)),
+        Pair::authority("broker/1", None),
+    );
+    let with = |chain: &[&Pair], key: &KeyPair| folder(&root.pem, &pems(chain), key.serialize_pem());
+    let fixture = |name: &str| {
+        let file = format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read_to_string(file).unwrap()
+    };
+    let made = |name| {
+        let both = fixture(name);
+        folder(&fixture("p384-ca.pem"), &both, &both)
+    };
+    for (files, cause) in [
+        (
+            with(&[&middle, &below], &below.key),
+            "certificate 2 of tls.crt, whose order is wrong",
+        ),
+        (with(&[&below], &below.key), "intermediate certificate is missing"),
+        (
+            with(&[&late, &ended], &late.key),
+            "intermediate certificate in this file has expired",
+        ),
+        (alone.folder(&[&alone]), "is a CA's"),
+        (
+            folder(&root.pem, &own.pem, as_keytool(&below.key)),
+            "does not belong",
+        ),
+        (
+            folder(&root.pem, &own.pem, own.key.serialize_der()),
+            "binary file",
+        ),
+        (folder(&root.pem, &own.pem, b"\xFF\xFE-\0-\0"), "UTF-16"),
+        (made("p521-key.pem"), "P-521 is not supported"),
+        (made("sha512-signature.pem"), "ECDSA with SHA-512"),
+    ] {
+        let problem = load(files.path(), 1).unwrap_err().problem;
+        assert!(problem.contains(cause), "{cause}: {problem}");
+    }
 }
