@@ -55,7 +55,7 @@ fn report(panic: &PanicHookInfo<'_>) {
         BacktraceStatus::Captured => format!("\n{backtrace}"),
         _ => String::new(),
     };
-    crate::report!("thread '{name}' {panic}{trace}");
+    stderr::lines(&format!("thread '{name}' {panic}{trace}"));
     stderr::flush(stderr::EXIT_FLUSH_TIMEOUT);
 }
 

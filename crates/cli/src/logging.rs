@@ -3,6 +3,7 @@
 //! A broker logs text on a terminal, and otherwise one flat JSON object per line. A command shows
 //! the client library's warnings as plain lines.
 
+mod format;
 mod limit;
 
 use std::fmt::{self, Write as _};
@@ -10,6 +11,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
 use jiff::Timestamp;
+use tidelog_types::Printable;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
@@ -22,6 +24,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::exit::Failure;
 use crate::stderr::{self, Stderr};
+use format::{WithAuditTarget, printable_fields};
 use limit::{Limit, SuppressedLines};
 
 /// The default log filter for commands.
@@ -72,14 +75,24 @@ pub(crate) fn start(text: &str) -> Result<()> {
     let started = if io::stderr().is_terminal() {
         stderr::set_notice(text_notice);
         let limit = Limit::new(|suppressed| stderr::emit(text_line(&suppressed_line(suppressed))));
-        builder.with_ansi(true).finish().with(limit).try_init()
+        let builder = builder.with_ansi(true).fmt_fields(printable_fields());
+        builder
+            .map_event_format(WithAuditTarget::new)
+            .finish()
+            .with(limit)
+            .try_init()
     } else {
         stderr::set_notice(json_notice);
         let limit = Limit::new(|suppressed| {
             stderr::emit(json_line(&suppressed_line(suppressed), suppressed.lines));
         });
         let builder = builder.json().flatten_event(true).with_current_span(false);
-        builder.with_span_list(false).finish().with(limit).try_init()
+        builder
+            .with_span_list(false)
+            .map_event_format(WithAuditTarget::new)
+            .finish()
+            .with(limit)
+            .try_init()
     };
     started.map_err(|error| anyhow!("{error}"))
 }
@@ -131,7 +144,7 @@ fn json_notice(lost: u64) -> Vec<u8> {
 
 /// Formats a warning about logging itself, such as lost or suppressed lines.
 fn text_line(message: &str) -> Vec<u8> {
-    format!("{}  WARN {message}\n", Timestamp::now()).into_bytes()
+    format!("{}  WARN {}\n", Timestamp::now(), Printable(message)).into_bytes()
 }
 
 fn json_line(message: &str, lines: u64) -> Vec<u8> {
@@ -186,7 +199,7 @@ impl EventText {
             fields => format!("tidelog: {level}: {} ({fields})", self.message),
         };
         // Keep one line per event, whatever its fields contain.
-        line.replace(['\n', '\r'], " ")
+        Printable(&line.replace(['\n', '\r'], " ")).to_string()
     }
 }
 
@@ -272,6 +285,28 @@ mod tests {
             text,
             "tidelog: warning: broker 2 does not answer (broker: 2, error: refused it)\ntidelog: error: it is over\n"
         );
+    }
+
+    #[test]
+    fn client_text_cannot_steer_a_terminal() {
+        let act = || {
+            let group = "g\nforged\x1b[31m";
+            tracing::warn!(%group, "{group} is refused");
+        };
+        let kept = LogBuffer::default();
+        let writer = kept.clone();
+        let broker = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .fmt_fields(printable_fields());
+        tracing::subscriber::with_default(broker.with_writer(move || writer.clone()).finish(), act);
+        let logged = kept.0.lock().unwrap().clone();
+        for text in [logged, shown(act).into(), text_line("g\nforged\x1b[31m")] {
+            let text = String::from_utf8(text).unwrap();
+            assert!(
+                text.contains("forged") && !text.trim_end().contains(char::is_control),
+                "{text:?}"
+            );
+        }
     }
 
     #[test]

@@ -89,7 +89,7 @@ async fn serve(configs: Vec<Config>, banner: &Banner<'_>) -> Result<()> {
     tokio::select! {
         _ = join_all(servers.iter().map(Server::ready)) => {
             let addresses: Vec<&Addresses> = servers.iter().map(Server::addresses).collect();
-            crate::report!("{}", banner.text(&addresses, std::process::id()));
+            crate::stderr::lines(&banner.text(&addresses, std::process::id()));
             output::line(&bootstrap(&addresses))?;
         }
         () = signalled.cancelled() => {}

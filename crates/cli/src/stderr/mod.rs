@@ -8,7 +8,7 @@
 
 mod queue;
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::io::{self, Write};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
@@ -33,14 +33,20 @@ macro_rules! report {
     ($($text:tt)*) => { $crate::stderr::line(::std::format_args!($($text)*)) };
 }
 
-/// Writes text to standard error. Unprintable characters other than newlines are escaped, because
-/// the text may contain names chosen by clients.
+/// Writes one line to standard error. Unprintable characters are escaped, including newlines,
+/// because the text may contain names chosen by clients.
 pub(crate) fn line(text: fmt::Arguments<'_>) {
-    let mut escaped = String::new();
-    for line in text.to_string().split('\n') {
-        let _ = writeln!(escaped, "{}", Printable(line));
-    }
-    emit(escaped.into_bytes());
+    emit(escaped(text).into_bytes());
+}
+
+fn escaped(text: fmt::Arguments<'_>) -> String {
+    format!("{}\n", Printable(&text.to_string()))
+}
+
+/// Writes several lines at once. The text must hold nothing that a client chose.
+pub(crate) fn lines(text: &str) {
+    let lines = text.split('\n').map(|line| escaped(format_args!("{line}")));
+    emit(lines.collect::<String>().into_bytes());
 }
 
 /// Writes bytes that end with a newline to standard error.
@@ -87,5 +93,19 @@ impl Write for Stderr {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_cannot_begin_a_line_of_a_notice() {
+        let client_id = "x\ntidelog: forged";
+        assert_eq!(
+            escaped(format_args!("owned by {client_id}")),
+            "owned by x\\ntidelog: forged\n"
+        );
     }
 }
