@@ -181,6 +181,8 @@ impl ClientBuilder {
 
     /// Logs in with a password. Unless the brokers are on this host, it needs
     /// [`certs`](Self::certs).
+    ///
+    /// A line end after the password is ignored, so it may come straight from a file.
     #[must_use]
     pub fn password(mut self, user: impl AsRef<str>, password: impl AsRef<str>) -> Self {
         self.authorization = Some(Authorization::password(user.as_ref(), password.as_ref()));

@@ -28,6 +28,7 @@ pub(crate) struct Authorization(String);
 
 impl Authorization {
     pub(crate) fn password(user: &str, password: &str) -> Self {
+        let password = password.trim_end_matches(['\r', '\n']);
         Self(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))))
     }
 

@@ -1,6 +1,8 @@
 //! Tests the command line against three brokers: the spellings that scripts depend on, the output
 //! streams, and the exit codes.
 
+mod guesses;
+
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -11,6 +11,7 @@ use tidelog_proto::v1::security_client::SecurityClient;
 use tidelog_proto::v1::{AlterSecurityRequest, SecurityChange};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, refused, stderr};
+use tidelog_tests::secure;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -63,6 +64,11 @@ async fn secrets_are_printed_once_and_never_logged() -> Result<()> {
     cluster.broker(1).stop().await?;
     let log = json!(cluster.broker(1).log_lines()?).to_string();
     assert_eq!(log.matches("security changed").count(), 7, "{log}");
+    assert_eq!(
+        log.matches(r#""target":"tidelog_broker::audit""#).count(),
+        7,
+        "{log}"
+    );
     let printed = [log, listed, stderr(&mistaken), stderr(&chosen)].concat();
     for secret in [password.trim(), token, CHOSEN] {
         ensure!(!printed.contains(secret), "{secret} was printed");
@@ -184,4 +190,21 @@ async fn change_returns_when_applied_or_names_lagging_broker() -> Result<()> {
     let response = response?.into_inner();
     assert_eq!((response.error, response.lagging_brokers), (None, vec![paused]));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn password_from_a_file_works_or_its_fault_is_named() -> Result<()> {
+    let cluster = secure::start(1, &[]).await?;
+    let admin = secure::admin(&cluster);
+    let file = admin.ok(&words("user create ada"))?;
+    for password in [file.clone(), file.replace('\n', "\r\n")] {
+        let ada = Program::of(&cluster).with_env("TIDELOG_USER", "ada");
+        ada.with_env("TIDELOG_PASSWORD", password)
+            .ok(&words("topic list"))?;
+    }
+    let marked = admin.run_with_input(
+        &words("user create bob --password-stdin"),
+        "\u{feff}correct-horse-7\r\n",
+    )?;
+    refused(&marked, 2, &["byte order mark"])
 }

@@ -140,7 +140,7 @@ mod tests {
             ("topic list -o jsn", Some("'json'")),
             ("topics list", Some("'topic'")),
             ("topic delete-records orders", None),
-            ("consume orders --from-beginning", None),
+            ("consume orders --from-yesterday", None),
             ("topic delete -x", None),
             ("topic describe -5", None),
             ("cluster state", None),

@@ -27,7 +27,9 @@ pub(crate) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:7171,127.0.0.1:7271,127.0.
 pub(crate) struct ConnectFlags {
     /// Bootstrap brokers, HOST:PORT separated by commas: one that is up is enough
     #[arg(
+        short,
         long,
+        aliases = ["bootstrap-server", "bootstrap-servers", "brokers"],
         value_name = "ADDRESSES",
         env = "TIDELOG_BOOTSTRAP",
         default_value = DEFAULT_BOOTSTRAP

@@ -11,6 +11,9 @@ use crate::exit::Failure;
 /// The environment variable behind `--certs`.
 pub(super) const CERTS: &str = "TIDELOG_CERTS";
 
+/// The invisible character with which editors on Windows begin a file.
+pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
+
 /// Adds the folder of certificates, and the token or password from the environment.
 pub(super) fn with_login(builder: ClientBuilder, certs: Option<&Path>) -> Result<ClientBuilder> {
     let builder = match certs.filter(|certs| !certs.as_os_str().is_empty()) {
@@ -20,8 +23,15 @@ pub(super) fn with_login(builder: ClientBuilder, certs: Option<&Path>) -> Result
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     match ["TIDELOG_TOKEN", "TIDELOG_USER", "TIDELOG_PASSWORD"].map(variable) {
         [None, None, None] => Ok(builder),
-        [Some(token), _, None] => Ok(builder.token(token)),
-        [None, Some(user), Some(password)] => Ok(builder.password(user, password)),
+        [Some(token), _, None] => Ok(builder.token(token.trim_start_matches(BYTE_ORDER_MARK))),
+        [None, Some(user), Some(password)] => {
+            if password.starts_with(BYTE_ORDER_MARK) {
+                crate::report!(
+                    "tidelog: warning: TIDELOG_PASSWORD begins with a byte order mark, which counts as part of it"
+                );
+            }
+            Ok(builder.password(user.trim(), password))
+        }
         [Some(_), _, Some(_)] => {
             Err(Failure::usage("TIDELOG_TOKEN and TIDELOG_PASSWORD are both set; unset one").into())
         }

@@ -8,6 +8,7 @@ mod names;
 
 pub(crate) use command::{command, parse};
 pub(crate) use connect::{ConnectFlags, DEFAULT_BOOTSTRAP};
+pub(crate) use login::BYTE_ORDER_MARK;
 pub(crate) use tidelog_toolkit::moment::{MOMENT_SYNTAX, is_in_seconds, looks_like_moment, moment};
 
 /// The release number, plus the git revision if it was known at build time.
@@ -79,6 +80,8 @@ mod tests {
             "log verify DIR",
             "log stats DIR -o json",
             "completions bash",
+            "topic list -b a:1",
+            "consume flights --bootstrap-server a:1 --from-beginning --max-messages 3",
         ] {
             let words = std::iter::once("tidelog").chain(line.split_whitespace());
             if let Err(error) = parse_from(words) {
@@ -123,6 +126,7 @@ mod tests {
             "log dump DIR --records -f %q",
             "log dump DIR --topic-id 3",
             "completions tcl",
+            "consume flights --from-beginning --from latest",
         ] {
             let words = std::iter::once("tidelog").chain(line.split_whitespace());
             assert!(parse_from(words).is_err(), "{line}");

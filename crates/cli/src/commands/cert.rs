@@ -53,8 +53,15 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
+const DAY_MS: i64 = 24 * 3_600_000;
 /// With `--if-needed`, a certificate is renewed once it has less than this left.
-const RENEWAL_MS: i64 = 30 * 24 * 3_600_000;
+const RENEWAL_MS: i64 = 30 * DAY_MS;
+
+/// Words that are subcommands elsewhere.
+const VERBS: &[&str] = &[
+    "add", "create", "delete", "describe", "gen", "generate", "help", "init", "issue", "list", "ls", "make",
+    "new", "renew", "revoke", "show", "sign",
+];
 
 #[derive(Debug, Serialize)]
 struct ShownCertificate {
@@ -91,6 +98,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         return run_interruptible(Effect::Reads, revocation::list(flags));
     }
     let folder = flags.folder.as_deref().context("no folder is named")?;
+    refuse_verb(folder)?;
     let brokers = flags
         .broker
         .iter()
@@ -106,6 +114,20 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         issue(folder, &holders, flags).map_err(usage)?
     };
     output::show(flags.output.output, &shown, |_| columns(&shown))
+}
+
+/// Refuses a folder that was meant as a subcommand, because a new CA would be made in it.
+fn refuse_verb(folder: &Path) -> Result<(), Failure> {
+    let Some(verb) = VERBS.iter().find(|verb| folder.as_os_str() == **verb) else {
+        return Ok(());
+    };
+    if folder.join(CA_FILE).exists() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "`tidelog cert` has no subcommand {verb}: name the CA's folder, as in `tidelog cert certs --user NAME`, and see \
+         --help; for a new CA in a folder of that name, write ./{verb}"
+    )))
 }
 
 fn issue(
@@ -124,6 +146,13 @@ fn issue(
         report!(
             "made a new CA; keep {} off the brokers, since it can make any certificate",
             key.display()
+        );
+    }
+    let ca_days = (authority.expires_ms() - Timestamp::now().as_millisecond()) / DAY_MS;
+    if !is_new && ca_days < flags.days.into() {
+        report!(
+            "warning: the CA has {} day(s) left, and many clients then refuse all that it signed; replace the CA",
+            ca_days.max(0)
         );
     }
     let mut shown = Vec::new();

@@ -53,15 +53,18 @@ pub(crate) struct Flags {
     #[arg(
         long,
         value_name = "WHERE",
-        required_unless_present_any = ["group", "tail"],
+        required_unless_present_any = ["group", "tail", "from_beginning"],
         allow_hyphen_values = true
     )]
     from: Option<From>,
+    /// Kafka's spelling of --from beginning
+    #[arg(long, hide = true, conflicts_with_all = ["from", "tail"])]
+    from_beginning: bool,
     /// Begin this many records before the end of each partition
     #[arg(long, value_name = "N", conflicts_with_all = ["from", "group"])]
     tail: Option<u64>,
     /// Stop after this many records
-    #[arg(short = 'n', long = "records", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', long = "records", alias = "max-messages", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
     /// Stop at the current end; in a group, once all records up to there are read by this member or
     /// committed by others
@@ -121,7 +124,7 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
         ..flags.query(&client, &partitions)
     };
     let membership = || Membership {
-        commits_starts: flags.from == Some(From::Latest),
+        commits_starts: flags.start() == Some(From::Latest),
         ..Membership::default()
     };
     let reading = ConsumeLoop {
@@ -162,7 +165,7 @@ struct Setup {
 }
 
 async fn prepare(flags: &Flags) -> Result<Setup> {
-    let reset = flags.from.filter(|_| flags.group.is_some()).map(From::reset);
+    let reset = flags.start().filter(|_| flags.group.is_some()).map(From::reset);
     let reset = reset.transpose()?;
     let client = flags.connect.client().await?;
     let partitions = flags
@@ -198,6 +201,10 @@ async fn prepare(flags: &Flags) -> Result<Setup> {
 }
 
 impl Flags {
+    fn start(&self) -> Option<From> {
+        self.from.or(self.from_beginning.then_some(From::Beginning))
+    }
+
     fn query<'a>(&'a self, client: &'a Client, partitions: &'a [TopicPartition]) -> EndsQuery<'a> {
         EndsQuery {
             client,
@@ -265,7 +272,11 @@ async fn join(
 
 async fn assign(flags: &Flags, client: &Client, partitions: &[TopicPartition]) -> Result<Consumer> {
     // Without a group the parser requires `--from`.
-    let from = flags.tail.map(From::Tail).or(flags.from).unwrap_or(From::Latest);
+    let from = flags
+        .tail
+        .map(From::Tail)
+        .or(flags.start())
+        .unwrap_or(From::Latest);
     let assigned = start::of_partitions(client, partitions, from, flags.connect.timeout()).await?;
     Ok(client.consumer().assign(assigned).build().await?)
 }

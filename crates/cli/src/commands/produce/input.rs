@@ -25,7 +25,7 @@ pub(super) struct InputFlags {
     key: Option<String>,
     /// Delimiter between key and value, e.g. '\t' or ':'; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
-    key_delimiter: Option<Bytes>,
+    pub(super) key_delimiter: Option<Bytes>,
     /// Delimiter between a line's headers and the rest, e.g. '\t': headers are KEY=VALUE,KEY=VALUE
     /// as %h shows them, or empty
     #[arg(long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]

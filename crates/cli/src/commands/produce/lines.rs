@@ -108,11 +108,33 @@ fn text(input: BufReader<impl Read + Send + 'static>) -> Result<BufReader<Box<dy
     Ok(BufReader::with_capacity(input.capacity(), decoded(input)?))
 }
 
+/// Splits text at line feeds. Text without any is split at carriage returns, as old Mac programs
+/// write it. Elsewhere a single carriage return is part of its record.
 fn pump(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> Result<()> {
+    let mut first = Vec::new();
+    input
+        .by_ref()
+        .take(MAX_LINE_BYTES as u64 + 2)
+        .read_until(b'\n', &mut first)?;
+    let has_only_returns = !first.ends_with(b"\n") && first.contains(&b'\r');
+    if has_only_returns {
+        crate::report!(
+            "tidelog: carriage returns end the lines, since there is no line feed; --whole-file sends one record"
+        );
+    }
+    // A terminal would wait for a second Ctrl-D.
+    let has_ended = !first.ends_with(b"\n") && first.len() < MAX_LINE_BYTES + 2;
+    let capacity = input.capacity();
+    let whole = io::Cursor::new(first).chain(input.take(if has_ended { 0 } else { u64::MAX }));
+    let end = if has_only_returns { b'\r' } else { b'\n' };
+    pump_lines(BufReader::with_capacity(capacity, whole), end, lines)
+}
+
+fn pump_lines(mut input: BufReader<impl Read>, end: u8, lines: &mpsc::Sender<Lines>) -> Result<()> {
     let mut number = 0_u64;
     let mut ready = Vec::new();
     loop {
-        let line = one_line(&mut input, number + 1);
+        let line = one_line(&mut input, end, number + 1);
         let finished = !matches!(line, Ok(Some(_)));
         let failed = match line {
             Ok(Some(bytes)) => {
@@ -124,7 +146,7 @@ fn pump(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> Result<
             Err(error) => Err(error),
         };
         // The next read may block, so send the available lines first.
-        let more_at_hand = input.buffer().contains(&b'\n') && ready.len() < MAX_LINES;
+        let more_at_hand = input.buffer().contains(&end) && ready.len() < MAX_LINES;
         if !ready.is_empty()
             && (finished || !more_at_hand)
             && lines.blocking_send(Ok(std::mem::take(&mut ready))).is_err()
@@ -166,15 +188,13 @@ fn too_long(what: &str) -> anyhow::Error {
     Failure::new(Exit::Failed, text).into()
 }
 
-fn one_line(input: &mut impl BufRead, number: u64) -> Result<Option<Bytes>> {
+fn one_line(input: &mut impl BufRead, end: u8, number: u64) -> Result<Option<Bytes>> {
     let mut line = Vec::new();
-    let read = input
-        .take(MAX_LINE_BYTES as u64 + 2)
-        .read_until(b'\n', &mut line)?;
+    let read = input.take(MAX_LINE_BYTES as u64 + 2).read_until(end, &mut line)?;
     if read == 0 {
         return Ok(None);
     }
-    if line.last() == Some(&b'\n') {
+    if line.last() == Some(&end) {
         line.pop();
         if line.last() == Some(&b'\r') {
             line.pop();
@@ -207,6 +227,18 @@ mod tests {
             .collect();
         assert_eq!(lines, ["one", "two", "", "last"].map(Bytes::from));
         assert!(all(b"").is_empty());
+    }
+
+    #[test]
+    fn carriage_returns_end_lines_only_without_line_feeds() {
+        let split = |input| {
+            all(input)
+                .into_iter()
+                .flat_map(Result::unwrap)
+                .map(|line| line.bytes)
+        };
+        assert!(split(b"one\rtwo\r\rlast\r").eq(["one", "two", "", "last"]));
+        assert!(split(b"one\rtwo\nla\rst").eq(["one\rtwo", "la\rst"]));
     }
 
     #[test]

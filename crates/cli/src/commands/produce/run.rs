@@ -161,6 +161,7 @@ impl<'a> Run<'a> {
     }
 
     async fn drain(&mut self) -> Result<()> {
+        let mut has_key = false;
         while let Some(source) = self.settings.sources.front_mut() {
             let name = source.name.clone();
             while let Some(lines) = self.next_lines().await? {
@@ -173,12 +174,27 @@ impl<'a> Run<'a> {
                         Failure::new(Exit::Failed, text)
                     })?;
                     match record {
-                        Some(record) => self.send(record).await?,
+                        Some(record) => {
+                            has_key |= record.key.is_some();
+                            self.send(record).await?;
+                        }
                         None => self.unsent -= 1,
                     }
                 }
             }
             self.settings.sources.pop_front();
+        }
+        if let Some(delimiter) = self
+            .settings
+            .input
+            .key_delimiter
+            .as_ref()
+            .filter(|_| !has_key && self.sent > 0)
+        {
+            report!(
+                "tidelog: warning: no record has a key; does the input use the delimiter '{}'?",
+                delimiter.escape_ascii()
+            );
         }
         Ok(())
     }

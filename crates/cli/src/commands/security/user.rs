@@ -9,6 +9,7 @@ use tidelog_client::{Admin, IssuedSecret, Password};
 use tidelog_types::UserName;
 
 use super::common::{CommonFlags, warn};
+use crate::args::BYTE_ORDER_MARK;
 use crate::commands::delete::DeleteFlags;
 use crate::commands::each::Undo;
 use crate::commands::{Effect, run_interruptible};
@@ -87,7 +88,13 @@ fn read_password() -> Result<String> {
     }
     let mut text = String::new();
     let read = io::stdin().take(MAX_INPUT_BYTES).read_to_string(&mut text);
-    read.context("cannot read the password from standard input")?;
+    read.context("cannot read the password from standard input as UTF-8")?;
+    // Dropping the mark would make this very file fail as a password in other clients.
+    if text.starts_with(BYTE_ORDER_MARK) {
+        let text =
+            "the password begins with an invisible byte order mark; save its file as UTF-8 without one";
+        return Err(Failure::usage(text).into());
+    }
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
