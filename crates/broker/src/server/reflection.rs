@@ -8,15 +8,35 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use tidelog_proto::FILE_DESCRIPTOR_SET;
+use tidelog_proto::v1::{admin_server, groups_server, log_server, security_server};
 use tonic::codegen::http::Request;
 use tonic::codegen::{Body, Service};
 use tonic::server::NamedService;
 use tonic::service::Routes;
+use tonic_reflection::pb::{v1, v1alpha};
 use tonic_reflection::server::Builder;
+
+/// The services of a client listener. The descriptors also hold those of the peer listener.
+const SERVICES: [&str; 7] = [
+    admin_server::SERVICE_NAME,
+    groups_server::SERVICE_NAME,
+    log_server::SERVICE_NAME,
+    security_server::SERVICE_NAME,
+    tonic_health::pb::health_server::SERVICE_NAME,
+    v1::server_reflection_server::SERVICE_NAME,
+    v1alpha::server_reflection_server::SERVICE_NAME,
+];
 
 /// Adds both versions of gRPC reflection, v1 and v1alpha. Tools from before 2023 use only v1alpha.
 pub(super) fn with_reflection(services: Routes) -> Routes {
-    let builder = || Builder::configure().register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET);
+    let builder = || {
+        let builder = Builder::configure()
+            .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(v1::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(v1alpha::FILE_DESCRIPTOR_SET);
+        SERVICES.into_iter().fold(builder, Builder::with_service_name)
+    };
     let can_be_read = "the descriptors are those that this program was built with";
     services
         .add_service(LazyService::by(move || builder().build_v1().expect(can_be_read)))

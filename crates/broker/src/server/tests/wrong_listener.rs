@@ -85,7 +85,11 @@ async fn reflection_serves_both_versions() {
         .unwrap()
         .into_inner();
     let answer = format!("{:?}", answers.next().await.unwrap().unwrap());
-    assert!(answer.contains("tidelog.v1.Groups"), "{answer}");
+    assert!(
+        answer.contains("tidelog.v1.Groups") && answer.contains("grpc.health.v1.Health"),
+        "{answer}"
+    );
+    assert!(!answer.contains("tidelog.internal"), "{answer}");
 
     let before = older::ServerReflectionRequest {
         host: String::new(),
@@ -100,7 +104,11 @@ async fn reflection_serves_both_versions() {
         .unwrap()
         .into_inner();
     let answer = format!("{:?}", answers.next().await.unwrap().unwrap());
-    assert!(answer.contains("tidelog.v1.Groups"), "{answer}");
+    assert!(
+        answer.contains("tidelog.v1.Groups") && answer.contains("grpc.health.v1.Health"),
+        "{answer}"
+    );
+    assert!(!answer.contains("tidelog.internal"), "{answer}");
     server.shutdown().await;
 }
 
