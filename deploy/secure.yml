@@ -1,12 +1,17 @@
 # Three brokers that need TLS and a login. Their certificates are made at the first start.
 #
 #   cargo xtask image
-#   docker-compose -f deploy/secure.yml up -d
-#   docker-compose -f deploy/secure.yml run --rm admin topic list                    any command, as the super user
-#   docker-compose -f deploy/secure.yml exec -T tidelog-1 cat /certs/ca.crt > ca.crt   for your programs
+#   docker-compose -f deploy/secure/compose.yml up -d
+#   docker-compose -f deploy/secure/compose.yml run --rm -T admin topic list       any command, as the super user
 #
-# The addresses are those of docker-compose.yml. To serve other hosts, set TIDELOG_HOST to this host's name, and
-# TIDELOG_PUBLISH to 0.0.0.0.
+# docs/security.md goes on to a first service and a console login.
+#
+# WARNING: Compose names volumes after the file's folder. deploy/secure/compose.yml is a link to this file, and has volumes of
+# its own. As deploy/secure.yml, it shares containers and volumes with deploy/docker-compose.yml, and `down --volumes` deletes
+# that cluster's data. Keep to the path that you began with.
+#
+# The addresses are those of docker-compose.yml. To run both, set TIDELOG_PORT_PREFIX=2, which makes 17171 into 27171 and so on.
+# To serve other hosts, set TIDELOG_HOST to this host's name, and TIDELOG_PUBLISH to 0.0.0.0.
 version: "3.8"
 
 x-confined: &confined
@@ -47,7 +52,7 @@ x-settings: &settings
   TIDELOG_STAY_WHEN_UNUSABLE: "true"
 
 services:
-  # Runs at every `up`, and renews the certificates that have less than 30 days left. It alone sees the CA's key.
+  # Runs at every `up`, and renews the certificates that have less than 30 days left. No broker sees the CA's key.
   certs:
     <<: *confined
     network_mode: none
@@ -68,9 +73,38 @@ services:
       - certs-3:/certs/broker-3
       - certs-admin:/certs/admin
 
+  # Makes a user's certificate, and writes its folder as an archive: run --rm -T user-cert NAME | tar -x
+  user-cert:
+    <<: *confined
+    profiles: ["admin"]
+    network_mode: none
+    user: "0:0"
+    cap_add: ["DAC_OVERRIDE"]
+    entrypoint: ["sh", "-c", 'tidelog cert /certs --user "$$@" >&2 && tar -C /certs -c -- "$$1"', "user-cert"]
+    logging: {driver: none}
+    volumes: ["ca:/certs"]
+
   admin:
     <<: *confined
     profiles: ["admin"]
+    tmpfs: ["/tmp"]
+    # Without -T, Compose joins both output streams in a terminal, even if they are redirected. A new secret is then written
+    # alone and without a carriage return, so that a file gets nothing else.
+    entrypoint:
+      - sh
+      - -c
+      - |
+        case "$$*" in
+          cert*--user*)
+            echo "this service has no CA key; use: run --rm -T user-cert NAME | tar -x" >&2; exit 2 ;;
+          "user create "* | "user password "* | "token create "*)
+            [ -t 1 ] || exec tidelog "$$@"
+            tidelog "$$@" > /tmp/out 2> /tmp/err; code=$$?
+            if [ "$$(wc -l < /tmp/out)" = 1 ]; then stty -onlcr <&1; else cat /tmp/err; fi
+            cat /tmp/out; exit $$code ;;
+        esac
+        exec tidelog "$$@"
+      - admin
     command: ["cluster", "status"]
     environment:
       TIDELOG_BOOTSTRAP: tidelog-1:7171,tidelog-2:7171,tidelog-3:7171
@@ -85,12 +119,12 @@ services:
     environment:
       <<: *settings
       TIDELOG__BROKER__ID: "1"
-      TIDELOG__LISTENERS__CLIENT: "inside=0.0.0.0:7171@tidelog-1:7171,host=0.0.0.0:17171@${TIDELOG_HOST:-localhost}:17171"
-      TIDELOG__LISTENERS__KAFKA: "kafka=0.0.0.0:9092@tidelog-1:9092,kafka-host=0.0.0.0:19092@${TIDELOG_HOST:-localhost}:19092"
+      TIDELOG__LISTENERS__CLIENT: "inside=0.0.0.0:7171@tidelog-1:7171,host=0.0.0.0:17171@${TIDELOG_HOST:-localhost}:${TIDELOG_PORT_PREFIX:-1}7171"
+      TIDELOG__LISTENERS__KAFKA: "kafka=0.0.0.0:9092@tidelog-1:9092,kafka-host=0.0.0.0:19092@${TIDELOG_HOST:-localhost}:${TIDELOG_PORT_PREFIX:-1}9092"
     ports:
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:17171:17171"
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:19092:19092"
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:17173:7173"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7171:17171"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9092:19092"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7173:7173"
     volumes: ["tidelog-1:/var/lib/tidelog", "certs-1:/certs:ro"]
 
   tidelog-2:
@@ -99,12 +133,12 @@ services:
     environment:
       <<: *settings
       TIDELOG__BROKER__ID: "2"
-      TIDELOG__LISTENERS__CLIENT: "inside=0.0.0.0:7171@tidelog-2:7171,host=0.0.0.0:17271@${TIDELOG_HOST:-localhost}:17271"
-      TIDELOG__LISTENERS__KAFKA: "kafka=0.0.0.0:9092@tidelog-2:9092,kafka-host=0.0.0.0:19192@${TIDELOG_HOST:-localhost}:19192"
+      TIDELOG__LISTENERS__CLIENT: "inside=0.0.0.0:7171@tidelog-2:7171,host=0.0.0.0:17271@${TIDELOG_HOST:-localhost}:${TIDELOG_PORT_PREFIX:-1}7271"
+      TIDELOG__LISTENERS__KAFKA: "kafka=0.0.0.0:9092@tidelog-2:9092,kafka-host=0.0.0.0:19192@${TIDELOG_HOST:-localhost}:${TIDELOG_PORT_PREFIX:-1}9192"
     ports:
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:17271:17271"
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:19192:19192"
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:17273:7173"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7271:17271"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9192:19192"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7273:7173"
     volumes: ["tidelog-2:/var/lib/tidelog", "certs-2:/certs:ro"]
 
   tidelog-3:
@@ -113,12 +147,12 @@ services:
     environment:
       <<: *settings
       TIDELOG__BROKER__ID: "3"
-      TIDELOG__LISTENERS__CLIENT: "inside=0.0.0.0:7171@tidelog-3:7171,host=0.0.0.0:17371@${TIDELOG_HOST:-localhost}:17371"
-      TIDELOG__LISTENERS__KAFKA: "kafka=0.0.0.0:9092@tidelog-3:9092,kafka-host=0.0.0.0:19292@${TIDELOG_HOST:-localhost}:19292"
+      TIDELOG__LISTENERS__CLIENT: "inside=0.0.0.0:7171@tidelog-3:7171,host=0.0.0.0:17371@${TIDELOG_HOST:-localhost}:${TIDELOG_PORT_PREFIX:-1}7371"
+      TIDELOG__LISTENERS__KAFKA: "kafka=0.0.0.0:9092@tidelog-3:9092,kafka-host=0.0.0.0:19292@${TIDELOG_HOST:-localhost}:${TIDELOG_PORT_PREFIX:-1}9292"
     ports:
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:17371:17371"
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:19292:19292"
-      - "${TIDELOG_PUBLISH:-127.0.0.1}:17373:7173"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7371:17371"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9292:19292"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7373:7173"
     volumes: ["tidelog-3:/var/lib/tidelog", "certs-3:/certs:ro"]
 
 volumes:

@@ -54,7 +54,7 @@ async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
             .await
             .context("producing with two of three")?;
     }
-    let read = read_all(&client, 200).await?;
+    let read = read_all(&client, "inventory", 200).await?;
     assert_eq!(read, (0..200).collect::<Vec<u32>>());
 
     compose.start("tidelog-2")?;
@@ -114,9 +114,9 @@ fn record(number: u32) -> Record {
 }
 
 /// Reads `enough` records as a group, and returns their numbers, sorted.
-async fn read_all(client: &Client, enough: usize) -> Result<Vec<u32>> {
+async fn read_all(client: &Client, group: &str, enough: usize) -> Result<Vec<u32>> {
     let mut consumer = client
-        .group("inventory")
+        .group(group)
         .topics([TOPIC])
         .auto_offset_reset(OffsetReset::Earliest)
         .build()

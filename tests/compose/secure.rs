@@ -3,8 +3,10 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 
 use tidelog_client::ErrorKind;
+use tidelog_tests::documented::Document;
 
 use super::*;
 
@@ -13,8 +15,9 @@ const METADATA_REQUEST: &[u8] = b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x01\0\0\0\0\0\0";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
     let Some(image) = image() else { return Ok(()) };
-    let compose = Compose::up_from("deploy/secure.yml", &image)?;
-    compose.wait_healthy(&SERVICES, TIMEOUT).await?;
+    let compose = Compose::of("deploy/secure/compose.yml", &image)?;
+    let folder = tempfile::tempdir()?;
+    let password = follow_the_page(&compose, folder.path())?;
     for service in SERVICES {
         let files = compose.exec(
             service,
@@ -26,14 +29,8 @@ async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
         )?;
         ensure!(files == "10001\nca.crt\ntls.crt\ntls.key\nro", "{files}");
     }
-    let admin = |words: &[&str]| compose.run_once("admin", words);
-    admin(&["topic", "create", TOPIC])?;
-    let password = admin(&["user", "create", "inventory"])?;
-    admin(&["acl", "add", "inventory", "read,write", "topic:orders"])?;
-    admin(&["acl", "add", "inventory", "read", "group:inventory"])?;
-    let ca = compose.exec(SERVICES[0], &["cat", "/certs/ca.crt"])?;
-    let certs = tempfile::tempdir()?;
-    std::fs::write(certs.path().join("ca.crt"), &ca)?;
+    let certs = folder.path().join("ca");
+    let ca = std::fs::read_to_string(certs.join("ca.crt"))?;
 
     ensure!(plain_text(BOOTSTRAP[0], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?.is_empty());
     ensure!(plain_text("localhost:19092", METADATA_REQUEST)?.is_empty());
@@ -51,25 +48,25 @@ async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
         .await
         .unwrap_err();
     ensure!(without_tls.message().contains("needs TLS"), "{without_tls}");
-    let without_login = builder().certs(certs.path()).connect().await.unwrap_err();
+    let without_login = builder().certs(&certs).connect().await.unwrap_err();
     ensure!(without_login.kind() == ErrorKind::Denied, "{without_login}");
 
     let client = builder()
-        .certs(certs.path())
-        .password("inventory", &password)
+        .certs(&certs)
+        .password("billing", &password)
         .connect()
         .await?;
     let producer = client.producer().build().await?;
     for number in 0..100 {
         producer.send(record(number)).await?;
     }
-    assert_eq!(read_all(&client, 100).await?, (0..100).collect::<Vec<u32>>());
-    let (ca_file, login) = (
-        certs.path().join("ca.crt"),
-        format!("inventory:{}", password.trim()),
+    assert_eq!(
+        read_all(&client, "billing", 100).await?,
+        (0..100).collect::<Vec<u32>>()
     );
+    let (ca_file, login) = (certs.join("ca.crt"), format!("billing:{}", password.trim()));
     console_shows(
-        100,
+        101,
         "https",
         &["--cacert", &ca_file.to_string_lossy(), "--user", &login],
     )
@@ -77,9 +74,37 @@ async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
 
     // A second run keeps the CA, and a renewal may replace files that the brokers' user owns.
     compose.run_once("certs", &["--broker=1=tidelog-1"])?;
-    ensure!(compose.exec(SERVICES[0], &["cat", "/certs/ca.crt"])? == ca);
+    ensure!(compose.exec(SERVICES[0], &["cat", "/certs/ca.crt"])? == ca.trim());
     compose.exec(SERVICES[0], &["tidelog", "server", "--check-config"])?;
     compose.down()
+}
+
+/// Runs the commands of docs/security.md, and then what its list promises. Returns the contents of
+/// the service's password file.
+fn follow_the_page(compose: &Compose, folder: &Path) -> Result<String> {
+    const AFTERWARDS: &str = r#"
+        admin cert --revoke /dev/stdin < billing/tls.crt
+        tidelog topic list --certs billing 2>&1 || true
+        TIDELOG_PORT_PREFIX=2 secure config > moved.yml
+        mkfifo keyboard
+        script -qec 'docker-compose -f deploy/secure/compose.yml run --rm admin user password billing > billing.password' /dev/null <> keyboard
+    "#;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    std::os::unix::fs::symlink(root.join("deploy"), folder.join("deploy"))?;
+    let page = Document::read_marked(&root, "docs/security.md", "sh compose")?;
+    let output = compose.shell(folder, &(page.script() + AFTERWARDS))?;
+    for part in ["\npaid\n", "\"name\":\"billing\"", "revoked"] {
+        ensure!(output.contains(part), "{part:?} is not in: {output}");
+    }
+    let moved = std::fs::read_to_string(folder.join("moved.yml"))?;
+    ensure!(
+        moved.contains("@localhost:27171") && moved.contains("27373") && !moved.contains("localhost:1"),
+        "{moved}"
+    );
+    // `script` gave the last command a terminal.
+    let password = std::fs::read_to_string(folder.join("billing.password"))?;
+    ensure!(password.len() == 33 && password.ends_with('\n'), "{password:?}");
+    Ok(password)
 }
 
 /// Sends bytes without TLS, and returns all that arrives until the broker closes the connection.

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::cluster::binary;
 use crate::wait;
 
 /// The services of brokers 1, 2 and 3.
@@ -16,6 +17,9 @@ pub const SERVICES: [&str; 3] = ["tidelog-1", "tidelog-2", "tidelog-3"];
 pub const BOOTSTRAP: [&str; 3] = ["localhost:17171", "localhost:17271", "localhost:17371"];
 /// The brokers' Kafka addresses on the host.
 pub const KAFKA_BOOTSTRAP: &str = "localhost:19092,localhost:19192,localhost:19292";
+
+/// Timeout for a script, in seconds.
+const SCRIPT_TIMEOUT_S: &str = "300";
 
 /// A Compose project. Dropping it removes its containers and their volumes.
 pub struct Compose {
@@ -32,22 +36,41 @@ impl Compose {
     /// Starts the shipped compose file under a unique project name, from the path that the README
     /// uses.
     pub fn up(image: &OsStr) -> Result<Self> {
-        Self::up_from("docker-compose.yml", image)
+        let compose = Self::of("docker-compose.yml", image)?;
+        compose.run(&["up", "-d"])?;
+        Ok(compose)
     }
 
-    /// Starts the compose file at this path in the repository.
-    pub fn up_from(file: &str, image: &OsStr) -> Result<Self> {
+    /// Prepares a project for the compose file at this path in the repository, and starts nothing.
+    pub fn of(file: &str, image: &OsStr) -> Result<Self> {
         let ports = File::create(std::env::temp_dir().join("tidelog-compose.lock"))?;
         ports.lock().context("waiting for another test's containers")?;
-        let compose = Self {
+        Ok(Self {
             _ports: ports,
             program: program()?,
             file: Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file),
             project: format!("tidelog-test-{}", std::process::id()),
             image: image.to_owned(),
-        };
-        compose.run(&["up", "-d"])?;
-        Ok(compose)
+        })
+    }
+
+    /// Runs a bash script in `folder`, and returns its output. In it, `docker-compose` acts on this
+    /// project, and `tidelog` is the program under test.
+    pub fn shell(&self, folder: &Path, script: &str) -> Result<String> {
+        let program = self.program.join(OsStr::new(" "));
+        let functions = format!(
+            "docker-compose() {{ command {} \"$@\"; }}; export -f docker-compose\ntidelog() {{ \"$PROGRAM\" \"$@\"; }}\n",
+            program.display()
+        );
+        let mut bash = Command::new("timeout");
+        bash.args([SCRIPT_TIMEOUT_S, "bash", "-c", &(functions + script)])
+            .current_dir(folder)
+            .env("PROGRAM", binary()?)
+            .env("SHELL", "/bin/bash")
+            .env("no_proxy", "localhost")
+            .env("COMPOSE_PROJECT_NAME", &self.project)
+            .env("TIDELOG_IMAGE", &self.image);
+        Ok(text(&finish(bash)?))
     }
 
     /// Removes all containers and volumes.

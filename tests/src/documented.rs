@@ -2,7 +2,8 @@
 //!
 //! A fenced block marked `sh` is run. A block marked `sh config-only` is for brokers on hosts that
 //! a test does not have: `tidelog server` only checks its configuration, and other `tidelog`
-//! commands are only parsed (`--help`). All other blocks are output, code or configuration.
+//! commands are only parsed (`--help`). A block marked `sh compose` needs Docker, and
+//! `tests/compose` runs it. All other blocks are output, code or configuration.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -27,8 +28,13 @@ struct Block {
 impl Document {
     /// Reads a document of the repository.
     pub fn read(root: &Path, name: &str) -> Result<Self> {
+        Self::read_marked(root, name, "sh")
+    }
+
+    /// Reads the blocks of a document that have this mark, such as `sh compose`.
+    pub fn read_marked(root: &Path, name: &str, mark: &str) -> Result<Self> {
         let text = std::fs::read_to_string(root.join(name)).with_context(|| format!("reading {name}"))?;
-        let blocks = blocks(&text).with_context(|| format!("in {name}"))?;
+        let blocks = blocks(&text, mark).with_context(|| format!("in {name}"))?;
         ensure!(!blocks.is_empty(), "{name} has no block of commands");
         Ok(Self {
             name: name.to_owned(),
@@ -69,7 +75,7 @@ fn runs_in_background(line: &str) -> bool {
     command.ends_with('&') && !command.ends_with("&&")
 }
 
-fn blocks(text: &str) -> Result<Vec<Block>> {
+fn blocks(text: &str, mark: &str) -> Result<Vec<Block>> {
     let mut blocks = Vec::new();
     let mut open: Option<(usize, &str, String)> = None;
     for (at, line) in text.lines().enumerate() {
@@ -77,7 +83,7 @@ fn blocks(text: &str) -> Result<Vec<Block>> {
             (None, Some(info)) => open = Some((at + 2, info.trim(), String::new())),
             (Some(_), Some("")) => {
                 if let Some((line, info, text)) = open.take() {
-                    blocks.extend(block(line, info, text)?);
+                    blocks.extend(block(line, info, mark, text)?);
                 }
             }
             (Some((_, _, text)), _) => {
@@ -91,10 +97,10 @@ fn blocks(text: &str) -> Result<Vec<Block>> {
     Ok(blocks)
 }
 
-fn block(line: usize, info: &str, text: String) -> Result<Option<Block>> {
+fn block(line: usize, info: &str, mark: &str, text: String) -> Result<Option<Block>> {
     let checks_only = match info {
-        "sh" => false,
-        "sh config-only" => true,
+        _ if info == mark => false,
+        _ if info.strip_suffix(" config-only") == Some(mark) => true,
         "" => bail!("the block at line {line} does not say what it is: sh, text, rust, …"),
         _ => return Ok(None),
     };
@@ -113,7 +119,7 @@ mod tests {
     fn only_command_blocks_run_in_order() {
         let text =
             "# T\n```sh\none\ntwo &\n```\nprose\n```text\nout\n```\n```sh config-only\ntidelog server\n```\n";
-        let found = blocks(text).unwrap();
+        let found = blocks(text, "sh").unwrap();
         assert_eq!(found.len(), 2);
         assert_eq!((found[0].line, found[0].text.as_str()), (3, "one\ntwo &\n"));
         assert_eq!((found[1].line, found[1].checks_only), (11, true));
@@ -138,8 +144,8 @@ mod tests {
 
     #[test]
     fn block_without_language_is_error() {
-        assert!(blocks("```\nwhat\n```\n").is_err());
-        assert!(blocks("```sh\nwhat\n").is_err());
+        assert!(blocks("```\nwhat\n```\n", "sh").is_err());
+        assert!(blocks("```sh\nwhat\n", "sh").is_err());
     }
 
     #[test]

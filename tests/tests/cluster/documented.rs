@@ -53,13 +53,8 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "packages.rs, which runs the unit's command",
     ),
     ("docker-compose up -d", "tests/compose"),
-    ("docker-compose -f deploy/secure.yml up -d", "tests/compose"),
     (
-        "docker-compose -f deploy/secure.yml run --rm admin topic list",
-        "tests/compose",
-    ),
-    (
-        "docker-compose -f deploy/secure.yml exec -T tidelog-1 cat /certs/ca.crt",
+        "docker-compose -f deploy/secure/compose.yml up -d",
         "tests/compose",
     ),
 ];

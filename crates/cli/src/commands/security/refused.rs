@@ -124,7 +124,16 @@ fn command(user: &str, user_exists: bool, operation: &str, resource: &str) -> St
         (Some((kind, name)), _) if !is_plain(name) => format!("{kind}:NAME"),
         _ => resource.to_owned(),
     };
-    format!("tidelog acl add {user} {operation} {argument}")
+    // A secure broker refuses a client's first call, which only looks its group or topic up.
+    match (operation, resource.split_once(':')) {
+        ("describe", Some(("group", _))) => {
+            format!("tidelog acl add {user} read {argument}  # describe suffices if it is no member")
+        }
+        ("describe", Some(("topic", _))) => {
+            format!("tidelog acl add {user} describe {argument}  # read to consume, write to produce")
+        }
+        _ => format!("tidelog acl add {user} {operation} {argument}"),
+    }
 }
 
 fn columns(refusals: &[ShownRefusal], wide: bool) -> Columns {
@@ -159,6 +168,15 @@ fn columns(refusals: &[ShownRefusal], wide: bool) -> Columns {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn member_that_cannot_find_its_coordinator_is_advised_to_read() {
+        let advice = command("ada", true, "describe", "group:g");
+        assert!(
+            advice.starts_with("tidelog acl add ada read group:g  # describe"),
+            "{advice}"
+        );
+    }
 
     #[test]
     fn suggested_command_never_repeats_unusual_name() {
