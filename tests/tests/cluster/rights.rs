@@ -48,6 +48,13 @@ async fn commands_name_each_missing_right_and_need_no_other() -> Result<()> {
     )?;
     admin.ok(&["acl", "add", "reader", "read", "group:shipping"])?;
     assert_eq!(reader.ok(&consume)?.trim(), "one");
+    admin.ok(&["acl", "add", "writer", "describe", "cluster"])?;
+    ensure!(writer.ok(&["group", "list"])?.contains("shipping"));
+    let lag = writer.run(&["group", "lag"])?;
+    ensure!(
+        lag.status.success() && stderr(&lag).contains("describe group:shipping"),
+        "{lag:?}"
+    );
     let everything = ["consume", "--topic-regex", ".*", "--group", "shipping"];
     refused(&reader.run(&everything)?, NOT_ALLOWED, &["describe 'topic:*'"])?;
     refused(

@@ -112,6 +112,7 @@ impl LogService {
         caller: &Caller,
         query: &PartitionEpochQuery,
     ) -> Result<Option<(LeaderEpoch, Offset)>, Refusal> {
+        let caller = &caller.by_cluster_right(Operation::ClusterAction);
         let target = self.resolve(caller, Operation::Describe, &query.topic, query.partition)?;
         let partition = self.shared.replicas.target(target.id)?;
         partition.end_of_epoch(query.leader_epoch, query.epoch)

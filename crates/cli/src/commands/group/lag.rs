@@ -74,6 +74,10 @@ async fn described(admin: &Admin, names: &[String]) -> Result<Vec<GroupDescripti
             Ok(group) => groups.push(group),
             // The group was deleted after it was listed.
             Err(error) if all && error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+            // Describe on the cluster lists groups whose offsets the caller may not see.
+            Err(error) if all && error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                crate::report!("left out: {}", error.message());
+            }
             Err(error) => return Err(suggest::group_error(admin, &name, error).await),
         }
     }
