@@ -149,6 +149,12 @@ async fn filters_select_acls_as_in_kafka() -> Result<()> {
     assert_eq!(delete(client, filters).await?, [(0, 2), (42, 0), (0, 2)]);
     assert_eq!(describe(client, all()).await?, "ab=2");
 
+    let network = || all().with_host_filter(Some("10.1.2.3/8".into()));
+    let hosts = ["10.1.2.3/8", "10.1.2.3/33"].map(|host| acl(LITERAL, "n").with_host(host.into()));
+    assert_eq!(create(client, hosts.into()).await?, [0, 42]);
+    assert_eq!(describe(client, network()).await?, "n=1");
+    assert_eq!(delete(client, vec![network()]).await?, [(0, 1)]);
+
     // These take several metadata commands.
     let many = (0..1200).map(|number| acl(LITERAL, &number.to_string()));
     assert_eq!(create(client, many.collect()).await?, [0; 1200]);

@@ -127,6 +127,14 @@ async fn kafka_w22_configs_are_described_and_altered_individually() -> Result<()
             .with_config_operation(operation)
             .with_value(value.map(text))
     };
+    for (operation, value, source) in [(0, Some("604800000"), 1), (1, None, 5)] {
+        ensure!(alter(&mut client, vec![change("retention.ms", operation, value)]).await? == 0);
+        let week = &describe(&mut client, None).await?["retention.ms"];
+        ensure!(
+            (week.value.as_deref(), week.config_source) == (Some("604800000"), source),
+            "{week:?}"
+        );
+    }
     let policy = "cleanup.policy";
     ensure!(alter(&mut client, vec![change(policy, 2, Some("compact"))]).await? == 0);
     let both = &describe(&mut client, None).await?[policy];

@@ -313,6 +313,54 @@ async fn every_broker_elects_leaders_and_lists_producers() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn election_of_one_partition_reports_and_moves_it() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    Program::of(&cluster).ok(&["topic", "create", "t", "-p", "6"])?;
+    cluster.broker(3).stop().await?;
+    cluster.start_all()?;
+    let mut client = KafkaClient::connect(&kafka::address(cluster.broker(1))?).await?;
+    let named = MetadataRequestTopic::default().with_name(Some(topic("t")));
+    let metadata = MetadataRequest::default().with_topics(Some(vec![named]));
+    let first = wait::until("broker 3 to be in sync", READY, async || {
+        let partitions = client.call(9, &metadata).await?.topics.remove(0).partitions;
+        ensure!(partitions.iter().all(|one| one.isr_nodes.len() == 3));
+        let mut own = partitions.into_iter().filter(|one| one.replica_nodes[0].0 == 3);
+        Ok(own.next().context("a partition of broker 3")?.partition_index)
+    });
+    let first = first.await?;
+    let wanted = TopicPartitions::default()
+        .with_topic(topic("t"))
+        .with_partitions(vec![first, 99]);
+    let elect = ElectLeadersRequest::default()
+        .with_topic_partitions(Some(vec![wanted]))
+        .with_timeout_ms(10_000);
+    let results = client
+        .call(2, &elect)
+        .await?
+        .replica_election_results
+        .remove(0)
+        .partition_result;
+    // The cluster's own election may have come first, so the count is taken from the broker's log.
+    let moved = u64::from(results[0].error_code == 0);
+    ensure!(
+        [0, ELECTION_NOT_NEEDED].contains(&results[0].error_code),
+        "{results:?}"
+    );
+    assert_eq!(results[1].error_code, UNKNOWN_TOPIC);
+    let logged = wait::until("the election's log line", TIMEOUT, async || {
+        let mut lines = cluster.broker(1).log_lines()?.into_iter();
+        let line = lines.find(|line| line["caller"].is_string() && line["moved"].is_u64());
+        line.and_then(|line| line["moved"].as_u64()).context("none")
+    });
+    ensure!(logged.await? <= moved, "another partition was moved");
+    let partitions = client.call(9, &metadata).await?.topics.remove(0).partitions;
+    assert_eq!(partitions[first as usize].leader_id.0, 3);
+    Ok(())
+}
+
 fn producers_of(partitions: &[i32]) -> DescribeProducersRequest {
     let wanted = describe_producers_request::TopicRequest::default()
         .with_name(topic("t"))
