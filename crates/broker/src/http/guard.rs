@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
 
 use super::hosts::Hosts;
+use super::linger::lingering;
 
 /// Maximum length of path and query, in bytes.
 const MAX_URI_BYTES: usize = 2 * 1024;
@@ -46,6 +47,7 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
         let hosts = Arc::clone(&hosts);
         async move {
             let is_api = request.uri().path().starts_with(API);
+            let request = if is_api { lingering(request) } else { request };
             let mut response = match check(&request, &hosts) {
                 Ok(()) => tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request))
                     .await
@@ -71,7 +73,11 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
 
 fn check(request: &Request, hosts: &Hosts) -> Result<(), (StatusCode, String)> {
     let refuse = |code: StatusCode, text: &str| Err((code, text.to_owned()));
-    hosts.check(request.uri(), request.headers())?;
+    // HAProxy's check names no host, which HTTP/1.0 allows. A browser always names one.
+    let is_nameless = request.uri().authority().is_none() && !request.headers().contains_key(header::HOST);
+    if !(is_nameless && request.version() == Version::HTTP_10) {
+        hosts.check(request.uri(), request.headers())?;
+    }
     let (target, is_api) = (
         request.uri().path_and_query(),
         request.uri().path().starts_with(API),

@@ -7,6 +7,7 @@ mod access;
 mod console;
 mod guard;
 mod hosts;
+mod linger;
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Version};
 use tonic::codegen::Service;
 
 use super::*;
@@ -110,6 +110,11 @@ async fn invalid_requests_are_refused() {
     let large = (header::CONTENT_LENGTH, "1073741824");
     for (request, status) in [
         (Request::get("/livez"), 400),
+        (Request::get("/livez").version(Version::HTTP_10), 200),
+        (
+            Request::get("http://evil.example/livez").version(Version::HTTP_10),
+            421,
+        ),
         (Request::get("/livez").header(header::HOST, "evil.example"), 421),
         (Request::get(&long).header(host.0.clone(), host.1), 414),
         (Request::post("/livez").header(host.0.clone(), host.1), 405),
