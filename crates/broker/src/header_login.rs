@@ -1,9 +1,10 @@
 //! Logins of gRPC and HTTP requests: by the `authorization` header, or else by the connection's
 //! certificate.
 
+use std::string::FromUtf8Error;
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use tidelog_cluster::security::Digest;
@@ -62,7 +63,7 @@ pub(crate) async fn session(
         SecurityMode::Secure => true,
     };
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
-    let value = values.next().map(header::HeaderValue::as_bytes);
+    let value = values.next().map(HeaderValue::as_bytes);
     if values.next().is_some() {
         return Err(LoginError::Malformed("there is more than one authorization header").into());
     }
@@ -99,23 +100,47 @@ pub(crate) async fn session(
     Ok(Some(session))
 }
 
+/// The contents of an `authorization` header.
+enum Proof<'a> {
+    Token(&'a str),
+    /// `USER:PASSWORD`.
+    Password(String),
+}
+
+impl<'a> Proof<'a> {
+    fn parse(value: &'a [u8]) -> Option<Self> {
+        let (scheme, rest) = std::str::from_utf8(value).ok()?.split_once(' ')?;
+        match scheme.to_ascii_lowercase().as_str() {
+            "bearer" => Some(Self::Token(rest.trim())),
+            "basic" => {
+                // Python's requests sends Latin-1, which RFC 7617 mentions for older clients.
+                let latin_1 =
+                    |error: FromUtf8Error| error.as_bytes().iter().copied().map(char::from).collect();
+                let text = String::from_utf8(BASE64.decode(rest.trim()).ok()?);
+                Some(Self::Password(text.unwrap_or_else(latin_1)))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Returns an `authorization` header in its one usual spelling, with a password in UTF-8.
+pub(crate) fn normalized(value: &HeaderValue) -> Option<HeaderValue> {
+    let text = match Proof::parse(value.as_bytes())? {
+        Proof::Token(token) => format!("Bearer {token}"),
+        Proof::Password(text) => format!("Basic {}", BASE64.encode(text)),
+    };
+    text.try_into().ok()
+}
+
 async fn by_header(logins: &Logins, value: &[u8], attempt: Attempt<'_>) -> Result<Login, LoginError> {
     let malformed = || LoginError::Malformed("write `Bearer TOKEN`, or `Basic` and USER:PASSWORD in base64");
-    let parts = std::str::from_utf8(value)
-        .ok()
-        .and_then(|value| value.split_once(' '));
-    match parts.map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest.trim())) {
-        Some((scheme, token)) if scheme == "bearer" => logins.by_token(token.as_bytes(), attempt),
-        Some((scheme, encoded)) if scheme == "basic" => {
-            let decoded = BASE64.decode(encoded).map_err(|_| malformed())?;
-            let colon = decoded
-                .iter()
-                .position(|byte| *byte == b':')
-                .ok_or_else(malformed)?;
-            let name = String::from_utf8_lossy(&decoded[..colon]);
-            logins.by_password(&name, &decoded[colon + 1..], attempt).await
+    match Proof::parse(value).ok_or_else(malformed)? {
+        Proof::Token(token) => logins.by_token(token.as_bytes(), attempt),
+        Proof::Password(text) => {
+            let (name, password) = text.split_once(':').ok_or_else(malformed)?;
+            logins.by_password(name, password.as_bytes(), attempt).await
         }
-        _ => Err(malformed()),
     }
 }
 

@@ -8,7 +8,8 @@ export const keepToken = (token) => (token ? localStorage.setItem(TOKEN, token) 
 
 // Returns the response. An error has `status` 0 if the broker did not answer.
 export const send = async (method, path, { query, body, signal, authorization } = {}) => {
-  const token = localStorage.getItem(TOKEN), headers = {};
+  // The header keeps the broker from asking the browser for its own password dialog.
+  const token = localStorage.getItem(TOKEN), headers = { 'x-requested-with': 'tidelog-console' };
   if (authorization || token) headers.authorization = authorization ?? 'Bearer ' + token;
   if (method !== 'GET') headers['content-type'] = 'application/json';
   const timeout = AbortSignal.timeout(method === 'GET' ? 15000 : 35000);

@@ -10,7 +10,7 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::{any_service, get};
 use axum::{Json, Router};
 use futures::FutureExt;
@@ -22,6 +22,7 @@ use super::access::HttpRefusal;
 use super::guard::{self, API};
 use super::{Hosts, StartProgress};
 use crate::config::SecurityMode;
+use crate::header_login;
 use crate::service::login::{Login, Logins};
 
 const LOGIN: &str = "/api/v1/login";
@@ -65,7 +66,7 @@ async fn admit(State(progress): State<Arc<StartProgress>>, request: Request, nex
         match intercept(&progress, &mut head).await {
             Ok(None) => {}
             Ok(Some(response)) => return response,
-            Err(refusal) => return refusal.into_response(),
+            Err(refusal) => return refusal.into_response(&head),
         }
     }
     next.run(Request::from_parts(head, body)).await
@@ -132,12 +133,17 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
 }
 
 fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), ApiRefusal> {
-    if !head.headers.contains_key(header::AUTHORIZATION) {
+    let Some(proof) = head
+        .headers
+        .get(header::AUTHORIZATION)
+        .and_then(header_login::normalized)
+    else {
         let text = format!(
             "a certificate cannot be passed on to other brokers: POST {LOGIN}, and send its token as Bearer"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
-    }
+    };
+    head.headers.insert(header::AUTHORIZATION, proof);
     head.extensions.insert(login.user.clone());
     let logins = Arc::clone(logins);
     let end = async move { logins.invalidated(&login).await };
@@ -158,12 +164,19 @@ impl From<HttpRefusal> for ApiRefusal {
     }
 }
 
-impl IntoResponse for ApiRefusal {
-    fn into_response(self) -> Response {
+impl ApiRefusal {
+    fn into_response(self, request: &Parts) -> Response {
         let Self(status, Refusal { code, message, .. }) = self;
-        // For `Basic`, a browser would open a dialog of its own.
-        let challenge =
-            (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Bearer")]);
+        // wget sends a password only after `Basic`. A browser would open a dialog of its own.
+        let is_browser = ["sec-fetch-mode", "x-requested-with"]
+            .iter()
+            .any(|name| request.headers.contains_key(*name));
+        let schemes: &[&str] = match status {
+            StatusCode::UNAUTHORIZED if is_browser => &["Bearer"],
+            StatusCode::UNAUTHORIZED => &["Bearer", r#"Basic realm="tidelog", charset="UTF-8""#],
+            _ => &[],
+        };
+        let challenge = AppendHeaders(schemes.iter().map(|scheme| (header::WWW_AUTHENTICATE, *scheme)));
         let retriable = status == StatusCode::SERVICE_UNAVAILABLE;
         let error =
             json!({"code": code.number(), "name": code.name(), "message": message, "retriable": retriable});

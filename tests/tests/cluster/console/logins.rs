@@ -48,3 +48,24 @@ async fn logout_closes_the_consoles_client() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test]
+async fn password_works_as_usual_clients_send_it() -> Result<()> {
+    let cluster = secure::start(1, &[]).await?;
+    let created = secure::admin(&cluster).run_with_input(
+        &["user", "create", "anna", "--password-stdin"],
+        "Grüße-vom-Rhein-7",
+    )?;
+    ensure!(created.status.success(), "{created:?}");
+    let api = Api::of(&cluster.brokers()[0]);
+    let offers_basic = |api: &Api| {
+        anyhow::Ok(
+            api.call("GET", "topics", "")?
+                .head
+                .contains("authenticate: basic"),
+        )
+    };
+    assert!(offers_basic(&api)? && !offers_basic(&api.with("Sec-Fetch-Mode", "cors"))?);
+    let latin_1 = "Basic YW5uYTpHcvzfZS12b20tUmhlaW4tNw==";
+    api.with("Authorization", latin_1).get("topics").map(drop)
+}
