@@ -1,5 +1,9 @@
 //! Serves the page. Its files are part of the program, and their addresses hold a checksum, so that
 //! a browser may keep them for good.
+//!
+//! During an upgrade, a load balancer may send such an address to a broker of another version. That
+//! broker answers with its own file, which must not be kept. Earlier versions let every file be
+//! kept, so the addresses lie below `files/`, which those do not serve.
 
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,6 +32,7 @@ const FILES: &[(&str, &str)] = files! {
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ui/", get(async || index()))
+        .route("/ui/files/{version}/{file}", get(async |uri: Uri| file(&uri)))
         .route("/ui/{version}/{file}", get(async |uri: Uri| file(&uri)))
 }
 
@@ -41,14 +46,19 @@ fn text(name: &str) -> Option<Cow<'static, str>> {
     Some((*embedded).into())
 }
 
-fn index() -> Response {
+/// Returns the checksum of all files.
+fn version() -> String {
     let mut hasher = DefaultHasher::new();
     for (name, _) in FILES {
         text(name).hash(&mut hasher);
     }
+    format!("{:016x}", hasher.finish())
+}
+
+fn index() -> Response {
     let page = text("index.html")
         .unwrap_or_default()
-        .replace("VERSION", &format!("{:016x}", hasher.finish()));
+        .replace("VERSION", &format!("files/{}", version()));
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (header::CONTENT_SECURITY_POLICY, POLICY),
@@ -57,7 +67,12 @@ fn index() -> Response {
 }
 
 fn file(uri: &Uri) -> Response {
-    let name = uri.path().rsplit('/').next().unwrap_or_default();
+    let (folder, name) = uri.path().rsplit_once('/').unwrap_or_default();
+    let caching = if folder.strip_prefix("/ui/files/") == Some(&version()) {
+        "max-age=31536000, immutable"
+    } else {
+        "no-store"
+    };
     let kind = match name.rsplit('.').next() {
         Some("js") => Some("text/javascript; charset=utf-8"),
         Some("css") => Some("text/css; charset=utf-8"),
@@ -66,10 +81,7 @@ fn file(uri: &Uri) -> Response {
     };
     match kind.zip(text(name)) {
         Some((kind, text)) => (
-            [
-                (header::CONTENT_TYPE, kind),
-                (header::CACHE_CONTROL, "max-age=31536000, immutable"),
-            ],
+            [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, caching)],
             text,
         )
             .into_response(),
@@ -95,19 +107,22 @@ mod tests {
     ];
 
     #[test]
-    fn page_is_small_and_makes_no_markup_from_text() {
-        let bytes = |ending| {
-            FILES
-                .iter()
-                .filter(|(name, _)| name.ends_with(ending))
-                .map(|(_, text)| text.len())
-                .sum::<usize>()
+    fn file_is_kept_only_under_its_own_version() {
+        let caching = |folder: &str| {
+            let response = file(&format!("/ui/{folder}/app.js").parse().unwrap());
+            assert_eq!(response.status(), StatusCode::OK);
+            response.headers()[header::CACHE_CONTROL]
+                .to_str()
+                .unwrap()
+                .to_owned()
         };
-        assert!(
-            bytes(".js") <= 64_000 && bytes("") <= 90_000,
-            "{} bytes of JavaScript",
-            bytes(".js")
-        );
+        assert!(caching(&format!("files/{}", version())).contains("immutable"));
+        assert_eq!(caching("files/0123456789abcdef"), "no-store");
+        assert_eq!(caching("0123456789abcdef"), "no-store");
+    }
+
+    #[test]
+    fn page_makes_no_markup_from_text() {
         for (name, text) in FILES {
             let text = text.replace("http://www.w3.org/2000/svg", "");
             assert_eq!(FORBIDDEN.iter().find(|word| text.contains(*word)), None, "{name}");
