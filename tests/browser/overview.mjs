@@ -98,7 +98,11 @@ await sees(page, 'Partition 5');
 await audit(page, 'partitions');
 
 // The page outlives its own broker.
+const watcher = await open('#/');
+await sees(watcher, 'All is well.');
 await ask('kill 1');
+await watcher.getByRole('heading', { name: 'Broker 1 does not answer.' }).waitFor();
+assert.equal(await watcher.getByText('All is well.').count(), 0);
 await sees(page, /Broker 1 does not answer. Last answer: \d+ seconds? ago/);
 await sees(page, 'Partition 5');
 await ask('start');

@@ -1,7 +1,8 @@
 // Chooses the screen by the address, loads its data, and keeps that fresh.
 //
 // A screen is a function of the page and the address's parts. It returns `draw(data)`, and may
-// return `load()`, which is repeated every few seconds.
+// return `load()`, which is repeated every few seconds. While that fails, `draw` gets the last data,
+// and the failure's headline.
 
 import { call, keepToken } from './api.js';
 import { brokers } from './brokers.js';
@@ -70,7 +71,7 @@ const show = (forced) => {
   message = null;
 
   const content = () => {
-    if (data !== undefined) return screen.draw(data);
+    if (data !== undefined) return screen.draw(data, error && trouble(error)[0]);
     if (!error) return isSlow && h('p', { class: 'notice quiet' }, 'Waiting for the brokers.');
     const [headline, more] = trouble(error);
     return [h('h1', {}, headline), h('p', { class: 'quiet' }, more)];

@@ -21,7 +21,14 @@ const short = (title, columns, rows) => h('section', {}, h('h2', {}, title),
 
 export const overview = (page) => ({
   load: () => Promise.all([page.get(['overview']), page.get(['history', 'cluster'], span(page))]),
-  draw([data, history]) {
+  draw([data, history], failure) {
+    // The last verdict and findings are no longer known to be true.
+    if (failure) {
+      return [
+        h('h1', { 'aria-live': 'polite' }, failure),
+        h('p', {}, 'The state of the cluster is not known. Check that its brokers run, for example with ', h('code', {}, 'tidelog cluster health'), '.'),
+      ];
+    }
     if (!data.topics && !data.findings.length) {
       return history.may_describe_cluster ? [
         h('h1', {}, 'The cluster is ready and has no topics.'),

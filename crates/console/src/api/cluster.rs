@@ -62,8 +62,12 @@ pub(super) async fn overview(session: Session, query: Query) -> Answer {
             .get(&broker.broker_id)
             .map_or(u64::MAX, |own| own.disk_free_bytes)
     });
+    let verdict = match snapshot.brokers_missing.first() {
+        Some(broker) if findings.is_empty() => format!("Broker {broker} does not answer in full."),
+        _ => headline(&snapshot.cluster, &findings),
+    };
     Ok(Json(json!({
-        "verdict": headline(&snapshot.cluster, &findings),
+        "verdict": verdict,
         "findings": findings,
         "brokers": brokers.len(),
         "topics": topics.len(),
