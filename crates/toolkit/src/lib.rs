@@ -6,6 +6,7 @@
 //! - [`filter`]: selects records by regular expressions
 //! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
 //! - [`verdict`]: decides whether a cluster is well
+//! - [`units`]: durations and sizes in topic configs
 //! - [`suggest`]: finds the name that was probably meant
 
 pub mod filter;
@@ -16,4 +17,5 @@ pub mod record_input;
 pub mod record_output;
 pub mod reset;
 pub mod suggest;
+pub mod units;
 pub mod verdict;

@@ -9,6 +9,7 @@ use tidelog_client::{
     ConfigChange, ConfigSource, HistoryQuery, NewTopic, PartitionDescription, TopicId, TopicKey,
 };
 use tidelog_toolkit::suggest::near;
+use tidelog_toolkit::units::without_unit;
 
 use super::input::{MAX_ROWS, Object, PathParts, Query};
 use super::{Answer, ApiError};
@@ -156,10 +157,10 @@ pub(super) struct Creation {
 }
 
 /// Returns a config's value as text, or `None` for null.
-fn config_text(value: Value) -> Option<String> {
+fn config_text(name: &str, value: Value) -> Option<String> {
     match value {
         Value::Null => None,
-        Value::String(text) => Some(text),
+        Value::String(text) => Some(without_unit(name, &text)),
         other => Some(other.to_string()),
     }
 }
@@ -179,7 +180,7 @@ pub(super) async fn create(session: Session, Object(creation): Object<Creation>)
     for (name, value) in creation
         .configs
         .into_iter()
-        .filter_map(|(name, value)| Some((name, config_text(value)?)))
+        .filter_map(|(name, value)| Some((name.clone(), config_text(&name, value)?)))
     {
         topic = topic.config(name, value);
     }
@@ -213,7 +214,7 @@ pub(super) async fn alter(
             let change =
                 configs.into_iter().fold(
                     ConfigChange::default(),
-                    |change, (name, value)| match config_text(value) {
+                    |change, (name, value)| match config_text(&name, value) {
                         Some(value) => change.set(name, value),
                         None => change.remove(name),
                     },

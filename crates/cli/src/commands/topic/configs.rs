@@ -1,22 +1,7 @@
 //! Parses topic configs with units, and finds configs that have no effect.
 
-use jiff::{Span, SpanRelativeTo};
 use tidelog_broker::has_no_effect;
-
-/// Size suffixes and their values in bytes.
-const SIZES: [(&str, u64); 11] = [
-    ("B", 1),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-    ("kB", 1_000),
-    ("KB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-    ("TB", 1_000_000_000_000),
-    ("", 1),
-];
+use tidelog_toolkit::units::without_unit;
 
 /// Parses NAME=VALUE and converts units: `retention.ms=7d` becomes 604800000, and
 /// `max.message.bytes=4MiB` 4194304. A value without a unit is left unchanged.
@@ -26,13 +11,7 @@ pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
         .map(|(name, value)| (name.trim(), value))
         .filter(|(name, _)| !name.is_empty())
         .ok_or_else(|| format!("{text:?} is not NAME=VALUE"))?;
-    let in_units = match name.rsplit_once('.') {
-        Some((_, "ms")) => millis(value),
-        Some((_, "bytes")) => bytes(value),
-        _ => None,
-    };
-    let value = in_units.map_or_else(|| value.to_owned(), |number| number.to_string());
-    Ok((name.to_owned(), value))
+    Ok((name.to_owned(), without_unit(name, value)))
 }
 
 /// Returns the config names in `names` that have no effect under the given `cleanup.policy`.
@@ -51,23 +30,6 @@ pub(super) fn no_effect_note(without_effect: &[&str]) -> String {
         [] => String::new(),
         names => format!("; without effect here: {}", names.join(", ")),
     }
-}
-
-fn millis(value: &str) -> Option<u64> {
-    if value.parse::<i64>().is_ok() {
-        return None;
-    }
-    let span: Span = value.parse().ok()?;
-    // A day counts as 24 hours. Months are rejected, because they have no fixed length.
-    let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    u64::try_from(length.as_millis()).ok()
-}
-
-fn bytes(value: &str) -> Option<u64> {
-    let digits = value.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = value.split_at(digits);
-    let (_, size) = SIZES.iter().find(|(known, _)| *known == unit.trim())?;
-    number.parse::<u64>().ok()?.checked_mul(*size)
 }
 
 #[cfg(test)]

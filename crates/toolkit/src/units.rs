@@ -1,0 +1,46 @@
+//! Units in the values of topic configs, which brokers take only as plain numbers.
+
+use jiff::{Span, SpanRelativeTo};
+
+/// Size suffixes and their values in bytes.
+const SIZES: [(&str, u64); 11] = [
+    ("B", 1),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+    ("TiB", 1 << 40),
+    ("kB", 1_000),
+    ("KB", 1_000),
+    ("MB", 1_000_000),
+    ("GB", 1_000_000_000),
+    ("TB", 1_000_000_000_000),
+    ("", 1),
+];
+
+/// Converts a config's value: `7d` for `retention.ms` becomes 604800000, and `4MiB` for
+/// `max.message.bytes` 4194304. Any other value is left for the broker to judge.
+pub fn without_unit(name: &str, value: &str) -> String {
+    let number = match name.rsplit_once('.') {
+        Some((_, "ms")) => millis(value),
+        Some((_, "bytes")) => bytes(value),
+        _ => None,
+    };
+    number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
+fn millis(value: &str) -> Option<u64> {
+    if value.parse::<i64>().is_ok() {
+        return None;
+    }
+    let span: Span = value.parse().ok()?;
+    // A day counts as 24 hours. Months are rejected, because they have no fixed length.
+    let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    u64::try_from(length.as_millis()).ok()
+}
+
+fn bytes(value: &str) -> Option<u64> {
+    let digits = value.find(|c: char| !c.is_ascii_digit())?;
+    let (number, unit) = value.split_at(digits);
+    let (_, size) = SIZES.iter().find(|(known, _)| *known == unit.trim())?;
+    number.parse::<u64>().ok()?.checked_mul(*size)
+}
