@@ -12,6 +12,14 @@ use axum::response::Response;
 use crate::Settings;
 use crate::api::{ApiError, Console};
 
+/// The types of a body. A browser asks before it sends one of them to another site, and is refused.
+const JSON_TYPES: [&str; 4] = [
+    "application/json",
+    "application/x-ndjson",
+    "application/ndjson",
+    "application/jsonl",
+];
+
 pub(crate) async fn check(
     State(console): State<Arc<Console>>,
     request: Request,
@@ -46,16 +54,24 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
                         .any(|host| origin.host().eq_ignore_ascii_case(host))
             });
         if !is_own {
-            return Err(foreign());
+            return Err(ApiError::forbidden(&format!(
+                "only the console's own page may call this API from a browser; if a proxy serves that page as {:?}, add \
+                 this name to listeners.http.allowed_hosts",
+                origin.host().unwrap_or_default()
+            )));
         }
     }
     if matches!(*request.method(), Method::GET | Method::HEAD) {
         return Ok(());
     }
-    // A browser asks before it sends this type or a DELETE to another site, and is refused.
+    // A browser also asks before it sends a DELETE.
     let kind = text(header::CONTENT_TYPE.as_str()).and_then(|kind| kind.split(';').next());
     if request.method() != Method::DELETE
-        && !kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+        && !kind.is_some_and(|kind| {
+            JSON_TYPES
+                .iter()
+                .any(|json| kind.trim().eq_ignore_ascii_case(json))
+        })
     {
         let text = "a change needs the header Content-Type: application/json; with curl, use --json";
         return Err(ApiError::invalid(text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
@@ -65,7 +81,7 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
         .uri()
         .path()
         .strip_prefix("/api/v1/groups/")
-        .is_some_and(|rest| rest.ends_with("/offsets"));
+        .is_some_and(|rest| rest.ends_with("/offsets") && request.method() == Method::POST);
     if is_offsets { Ok(()) } else { may_change(settings) }
 }
 
