@@ -3,12 +3,13 @@
 //! The console is an ordinary client of the cluster, so any broker or a laptop can serve it. It
 //! keeps no state that a request depends on, so any broker can answer the next one.
 //!
-//! - `routes`: puts the page and the API together, and runs the API on one thread of low priority
+//! - `routes`: puts the page and the API together, and runs the API on threads of low priority
 //! - `files`: the page, which is plain JavaScript in the folder `page`
 //! - `guard`: keeps other sites out, and enforces read-only
 //! - `sessions`: one client for each login
 //! - `snapshot`, `history`: the cluster's figures, now and in the past
 //! - `records`: reads and searches a topic in the order of time
+//! - `limits`: keeps one caller from taking memory or time from the others
 //! - `api`: one file for each kind of resource
 
 #![warn(missing_docs)]
@@ -17,6 +18,7 @@ mod api;
 mod files;
 mod guard;
 mod history;
+mod limits;
 mod records;
 mod routes;
 mod sessions;

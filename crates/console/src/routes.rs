@@ -1,13 +1,15 @@
 //! Puts the page and the API together.
 //!
 //! All work of the API runs on one thread of low priority, so that a broker's producers come first.
-//! That thread starts with the first request.
+//! That thread starts with the first request, and hands long computations to further such threads.
 
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
-use axum::extract::Request;
-use axum::middleware::{from_fn_with_state, map_request};
+use axum::body::{HttpBody, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::Method;
+use axum::middleware::{Next, from_fn_with_state, map_request};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use tidelog_types::UserName;
@@ -16,16 +18,20 @@ use tokio_util::task::AbortOnDropHandle;
 use tower_service::Service;
 
 use crate::api::{self, ApiError, Console};
+use crate::limits::transfer::{self, CHUNK_BYTES};
 use crate::sessions::{LoginEnd, Sessions};
 use crate::{Settings, files, guard};
 
-/// The thread's niceness.
+/// The threads' niceness.
 const NICE: i32 = 10;
+/// More threads than the rooms of [`crate::limits`] admit jobs, so that no job waits for one.
+const MAX_THREADS: usize = 64;
 
 /// Returns the routes below `/ui/` and `/api/`.
 pub fn routes(settings: Settings) -> Router {
     let console = Arc::new(Console::new(settings));
     let api = api::routes()
+        .layer(from_fn_with_state(Arc::clone(&console), count_description))
         .layer(from_fn_with_state(Arc::clone(&console), guard::check))
         .with_state(Arc::clone(&console));
     let worker = Arc::new(Worker {
@@ -51,6 +57,32 @@ fn as_if_unrouted(mut request: Request) -> Request {
     request
 }
 
+/// Makes a large response hold room until it is sent. Records have taken theirs already, and their
+/// bodies have no known size.
+async fn count_description(
+    State(console): State<Arc<Console>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let (user, is_get) = (
+        request.extensions().get().cloned(),
+        request.method() == Method::GET,
+    );
+    let (head, body) = next.run(request).await.into_parts();
+    let size = body.size_hint().exact().unwrap_or(0) as usize;
+    if size <= CHUNK_BYTES || !is_get {
+        return Ok(Response::from_parts(head, body));
+    }
+    let busy = || ApiError::unavailable("too many large responses are still being sent; try again");
+    let claim = console
+        .limits
+        .descriptions
+        .try_take(&user, size)
+        .ok_or_else(busy)?;
+    let bytes = to_bytes(body, size).await.map_err(|_| busy())?;
+    Ok(Response::from_parts(head, transfer::of_parts(claim, vec![bytes])))
+}
+
 struct Worker {
     sessions: Arc<Sessions>,
     runtime: OnceLock<std::io::Result<Runtime>>,
@@ -74,7 +106,7 @@ impl Worker {
     fn start(&self) -> std::io::Result<Runtime> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
-            .max_blocking_threads(4)
+            .max_blocking_threads(MAX_THREADS)
             .thread_name("tidelog-console")
             .on_thread_start(|| {
                 // On Linux this affects only the calling thread. The console also works without it.

@@ -16,9 +16,11 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::Logins;
 use crate::api::{ApiError, Console, Publisher};
+use crate::limits::Limits;
+use crate::limits::room::User;
 use crate::snapshot::{Snapshot, Snapshots};
-use crate::{Logins, Settings};
 
 /// Maximum number of clients. The one that has been idle longest makes room.
 const MAX_SESSIONS: usize = 64;
@@ -52,10 +54,13 @@ pub(crate) struct Session {
     pub(crate) client: Client,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) publisher: Arc<Publisher>,
+    pub(crate) user: User,
+    pub(crate) limits: Arc<Limits>,
 }
 
 impl Sessions {
-    async fn get(self: &Arc<Self>, settings: &Settings, head: &Parts) -> Result<Session, ApiError> {
+    async fn get(self: &Arc<Self>, console: &Console, head: &Parts) -> Result<Session, ApiError> {
+        let settings = &console.settings;
         let authorization = head.headers.get(header::AUTHORIZATION);
         let (authorization, builder) = match (&settings.logins, authorization) {
             (Logins::PerRequest { ca }, Some(value)) => (
@@ -70,6 +75,8 @@ impl Sessions {
                 client: builder.connect_timeout(READ_TIMEOUT).connect().await?,
                 snapshots: Arc::default(),
                 publisher: Arc::default(),
+                user: head.extensions.get().cloned(),
+                limits: Arc::clone(&console.limits),
             })
         };
         state.get_or_try_init(connect).await.cloned()
@@ -134,7 +141,7 @@ impl FromRequestParts<Arc<Console>> for Session {
     type Rejection = ApiError;
 
     async fn from_request_parts(head: &mut Parts, console: &Arc<Console>) -> Result<Self, ApiError> {
-        console.sessions.get(&console.settings, head).await
+        console.sessions.get(console, head).await
     }
 }
 

@@ -1,19 +1,20 @@
 //! Selects records by regular expressions, which run in linear time.
 
-use regex::bytes::Regex;
 use tidelog_client::ConsumedRecord;
 
+pub use self::pattern::Pattern;
 use self::unescape::unescaped;
 
+mod pattern;
 mod unescape;
 
 /// The conditions that a record must all meet.
 #[derive(Debug, Default)]
 pub struct Filter {
-    pub value: Vec<Regex>,
-    pub key: Vec<Regex>,
+    pub value: Vec<Pattern>,
+    pub key: Vec<Pattern>,
     /// A header's name, and the expression for its value.
-    pub header: Vec<(String, Regex)>,
+    pub header: Vec<(String, Pattern)>,
 }
 
 /// Splits `NAME=REGEX`.
@@ -31,23 +32,42 @@ impl Filter {
     /// True if the record meets all conditions. A null key or value matches nothing. JSON
     /// matches as it is written, and also with its escapes resolved.
     pub fn matches(&self, record: &ConsumedRecord) -> bool {
-        let finds = |filter: &Regex, bytes: &[u8]| {
-            filter.is_match(bytes) || unescaped(bytes).is_some_and(|plain| filter.is_match(&plain))
-        };
-        let all = |filters: &[Regex], bytes: Option<&[u8]>| {
-            filters
-                .iter()
-                .all(|filter| bytes.is_some_and(|bytes| finds(filter, bytes)))
-        };
-        let header = |name: &str, filter: &Regex| {
-            record.headers.iter().any(|header| {
-                header.key == name.as_bytes() && header.value.is_some_and(|value| finds(filter, value))
-            })
-        };
-        all(&self.value, record.value.as_deref())
-            && all(&self.key, record.key.as_deref())
-            && self.header.iter().all(|(name, filter)| header(name, filter))
+        self.matches_unless(record, &|| false) == Some(true)
     }
+
+    /// Like [`Self::matches`], but returns `None` soon after `is_stopped` returns true.
+    pub fn matches_unless(&self, record: &ConsumedRecord, is_stopped: &dyn Fn() -> bool) -> Option<bool> {
+        let find = |pattern: &Pattern, bytes: Option<&[u8]>| {
+            let Some(bytes) = bytes else { return Some(false) };
+            if pattern.find(bytes, is_stopped)? {
+                return Some(true);
+            }
+            unescaped(bytes).map_or(Some(false), |plain| pattern.find(&plain, is_stopped))
+        };
+        let values = self
+            .value
+            .iter()
+            .map(|pattern| find(pattern, record.value.as_deref()));
+        let keys = self
+            .key
+            .iter()
+            .map(|pattern| find(pattern, record.key.as_deref()));
+        let headers = self.header.iter().map(|(name, pattern)| {
+            let named = record
+                .headers
+                .iter()
+                .filter(|header| header.key == name.as_bytes());
+            first_other(false, named.map(|header| find(pattern, header.value)))
+        });
+        first_other(true, values.chain(keys).chain(headers))
+    }
+}
+
+/// Returns the first verdict other than `usual`, or else that.
+fn first_other(usual: bool, mut verdicts: impl Iterator<Item = Option<bool>>) -> Option<bool> {
+    verdicts
+        .find(|verdict| *verdict != Some(usual))
+        .unwrap_or(Some(usual))
 }
 
 #[cfg(test)]
@@ -58,7 +78,7 @@ mod tests {
 
     fn finds(pattern: &str, value: &str) -> bool {
         let filter = Filter {
-            value: vec![pattern.parse().unwrap()],
+            value: vec![regex::bytes::Regex::new(pattern).unwrap().into()],
             ..Filter::default()
         };
         filter.matches(&ConsumedRecord {

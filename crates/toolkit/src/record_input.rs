@@ -7,9 +7,15 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use tidelog_client::{Header, Record};
 
 use crate::moment::{is_in_seconds, moment};
+
+/// Maximum number of a record's headers. Each takes a hundred bytes of memory, but few in JSON.
+const MAX_HEADERS: usize = 100_000;
+/// The year 5138 in milliseconds since 1970. A larger number is meant in a smaller unit.
+const MAX_TIMESTAMP_MS: i64 = 100_000_000_000_000;
 
 /// Error for input that is not a valid record.
 #[derive(Debug)]
@@ -37,6 +43,9 @@ pub struct JsonRecord {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<Header>,
+    /// True if a header's name was not UTF-8. Its invalid bytes became U+FFFD, as in Kafka's Java
+    /// client, because a producer takes only text.
+    pub has_altered_header: bool,
 }
 
 /// The fields of a JSON input record. Unknown fields are an error, because otherwise a misspelt
@@ -49,15 +58,15 @@ struct Line {
     #[serde(default)]
     timestamp: Option<Timestamp>,
     #[serde(default)]
-    key: Option<String>,
+    key: Option<Text>,
     #[serde(default)]
     key_base64: Option<String>,
     #[serde(default)]
-    value: Option<String>,
+    value: Option<Text>,
     #[serde(default)]
     value_base64: Option<String>,
     #[serde(default)]
-    headers: Headers,
+    headers: Option<Headers>,
     #[serde(default, rename = "topic")]
     _topic: IgnoredAny,
     #[serde(default)]
@@ -67,11 +76,28 @@ struct Line {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LineHeader {
-    key: String,
     #[serde(default)]
-    value: Option<String>,
+    key: Option<String>,
+    #[serde(default)]
+    key_base64: Option<String>,
+    #[serde(default)]
+    value: Option<Text>,
     #[serde(default)]
     value_base64: Option<String>,
+}
+
+/// The contents of a string, or any other JSON exactly as it is written.
+struct Text(String);
+
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = <&RawValue>::deserialize(deserializer)?.get();
+        if !json.starts_with('"') {
+            return Ok(Self(json.to_owned()));
+        }
+        let text = serde_json::from_str(json).map_err(|error| D::Error::custom(misread(&error).why))?;
+        Ok(Self(text))
+    }
 }
 
 /// A timestamp given as a number or as a string.
@@ -113,6 +139,16 @@ impl<'de> Deserialize<'de> for Timestamp {
 #[derive(Default)]
 struct Headers(Vec<LineHeader>);
 
+impl Headers {
+    fn push<E: Error>(&mut self, header: LineHeader) -> Result<(), E> {
+        if self.0.len() == MAX_HEADERS {
+            return Err(E::custom(format!("it has more than {MAX_HEADERS} headers")));
+        }
+        self.0.push(header);
+        Ok(())
+    }
+}
+
 impl<'de> Deserialize<'de> for Headers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Any;
@@ -125,23 +161,24 @@ impl<'de> Deserialize<'de> for Headers {
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Headers, A::Error> {
-                let mut headers = Vec::new();
+                let mut headers = Headers::default();
                 while let Some(header) = list.next_element()? {
-                    headers.push(header);
+                    headers.push(header)?;
                 }
-                Ok(Headers(headers))
+                Ok(headers)
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Headers, A::Error> {
-                let mut headers = Vec::new();
+                let mut headers = Headers::default();
                 while let Some((key, value)) = map.next_entry()? {
                     headers.push(LineHeader {
-                        key,
+                        key: Some(key),
+                        key_base64: None,
                         value,
                         value_base64: None,
-                    });
+                    })?;
                 }
-                Ok(Headers(headers))
+                Ok(headers)
             }
         }
 
@@ -168,8 +205,8 @@ fn misread(error: &serde_json::Error) -> InvalidRecord {
 impl Line {
     /// Returns the timestamp in milliseconds since 1970. A number that looks like seconds is
     /// rejected, because many programs write seconds, and as milliseconds it would be a date in
-    /// January 1970. The exception is a record with an `offset` field, which shows that it was
-    /// copied from a log.
+    /// January 1970. So is one in microseconds, which retention would never reach. The exception is
+    /// a record with an `offset` field, which shows that it was copied from a log.
     fn timestamp_ms(&self) -> Result<Option<i64>, String> {
         let Some(Timestamp { ms, is_number }) = self.timestamp else {
             return Ok(None);
@@ -177,6 +214,11 @@ impl Line {
         if is_number && is_in_seconds(ms) && self.offset.is_none() {
             return Err(format!(
                 "its timestamp {ms} seems to be in seconds: write milliseconds since 1970, {ms}000"
+            ));
+        }
+        if is_number && ms >= MAX_TIMESTAMP_MS && self.offset.is_none() {
+            return Err(format!(
+                "its timestamp {ms} seems to be in microseconds or nanoseconds: write milliseconds since 1970"
             ));
         }
         Ok(Some(ms))
@@ -200,10 +242,14 @@ impl JsonRecord {
     pub fn parse(line: &[u8]) -> Result<Self, InvalidRecord> {
         let line: Line = serde_json::from_slice(line).map_err(|error| misread(&error))?;
         let timestamp_ms = line.timestamp_ms()?;
+        let mut has_altered_header = false;
         let header = |header: LineHeader| {
+            let name = bytes("a header's key", header.key.map(Text), header.key_base64)?;
+            let name = name.ok_or("a header has no key")?;
+            has_altered_header |= std::str::from_utf8(&name).is_err();
             Ok(Header {
                 value: bytes("a header's value", header.value, header.value_base64)?,
-                key: header.key,
+                key: String::from_utf8_lossy(&name).into_owned(),
             })
         };
         Ok(Self {
@@ -213,19 +259,21 @@ impl JsonRecord {
             value: bytes("value", line.value, line.value_base64)?,
             headers: line
                 .headers
+                .unwrap_or_default()
                 .0
                 .into_iter()
                 .map(header)
                 .collect::<Result<_, String>>()?,
+            has_altered_header,
         })
     }
 }
 
 /// Decodes a field that is given as text, as base64, or as null.
-fn bytes(what: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>, String> {
+fn bytes(what: &str, text: Option<Text>, base64: Option<String>) -> Result<Option<Bytes>, String> {
     match (text, base64) {
         (Some(_), Some(_)) => Err(format!("{what} is given as text and as base64")),
-        (Some(text), None) => Ok(Some(text.into())),
+        (Some(Text(text)), None) => Ok(Some(text.into())),
         (None, Some(base64)) => {
             let bytes = STANDARD
                 .decode(base64)
@@ -282,6 +330,7 @@ mod tests {
                     .into_iter()
                     .map(|(key, value)| Header { key, value: value.map(Bytes::from) })
                     .collect(),
+                has_altered_header: false,
             };
             prop_assert_eq!(read, expected);
         }
@@ -307,8 +356,25 @@ mod tests {
     }
 
     #[test]
+    fn json_other_than_a_string_is_kept_as_written() {
+        let line = br#"{"key":7,"value":{"b": 19.90,"a":9007199254740993},"headers":null}"#;
+        let read = JsonRecord::parse(line).unwrap();
+        assert_eq!(read.key.unwrap(), "7");
+        assert_eq!(read.value.unwrap(), r#"{"b": 19.90,"a":9007199254740993}"#);
+    }
+
+    #[test]
+    fn header_name_that_is_no_text_is_marked() {
+        let read = JsonRecord::parse(br#"{"headers":[{"key_base64":"Yf8=","value":1}]}"#).unwrap();
+        assert_eq!(
+            (read.headers[0].key.as_str(), read.has_altered_header),
+            ("a\u{fffd}", true)
+        );
+    }
+
+    #[test]
     fn parse_error_reports_its_line() {
-        let error = JsonRecord::parse(b"{\n\"value\":\n3}").unwrap_err();
+        let error = JsonRecord::parse(b"{\n\"value\":\n?}").unwrap_err();
         assert_eq!(error.after, 2);
     }
 
@@ -318,7 +384,8 @@ mod tests {
             (r#"{"valeu":"v"}"#, "valeu"),
             (r#"{"value":"v","value_base64":"dg=="}"#, "text and as base64"),
             (r#"{"key_base64":"?"}"#, "no base64"),
-            (r#"{"value":3}"#, "string"),
+            (r#"{"value":"\ud83d"}"#, "escape"),
+            (r#"{"timestamp":1796047200000000}"#, "microseconds"),
             (r#"{"timestamp":1796047200}"#, "1796047200000"),
             (r#"{"timestamp":1796047200.5}"#, "milliseconds"),
             (r#"{"timestamp":"yesterday"}"#, "no moment"),

@@ -1,11 +1,11 @@
 //! The JSON form of a record. Bytes are shown as text if they are valid UTF-8, and as base64
 //! otherwise.
 
-use base64::Engine;
+use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
-use tidelog_client::ConsumedRecord;
+use tidelog_client::{ConsumedRecord, Headers};
 
 /// A record to show, borrowed from wherever it was read.
 #[derive(Debug, Clone)]
@@ -32,8 +32,24 @@ pub struct ShownHeader<'a> {
     pub value: Option<&'a [u8]>,
 }
 
+/// Serializes like [`ShownRecord`], but takes no memory, however many headers the record has.
+#[derive(Debug, Clone, Copy)]
+pub struct WholeRecord<'a>(pub &'a ConsumedRecord);
+
+struct HeaderList<'a>(&'a Headers);
+
 impl<'a> From<&'a ConsumedRecord> for ShownRecord<'a> {
     fn from(record: &'a ConsumedRecord) -> Self {
+        Self {
+            headers: shown_headers(&record.headers).collect(),
+            ..Self::without_headers(record)
+        }
+    }
+}
+
+impl<'a> ShownRecord<'a> {
+    /// Returns all of a record but its headers.
+    pub fn without_headers(record: &'a ConsumedRecord) -> Self {
         Self {
             topic: record.topic.as_str(),
             partition: record.partition,
@@ -42,16 +58,32 @@ impl<'a> From<&'a ConsumedRecord> for ShownRecord<'a> {
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_deref(),
             value: record.value.as_deref(),
-            headers: record
-                .headers
-                .iter()
-                .map(|header| ShownHeader {
-                    key: header.key,
-                    value: header.value,
-                })
-                .collect(),
+            headers: Vec::new(),
         }
     }
+
+    fn serialize_with<S: Serializer>(
+        &self,
+        headers: &impl Serialize,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("topic", self.topic)?;
+        map.serialize_entry("partition", &self.partition)?;
+        map.serialize_entry("offset", &self.offset)?;
+        map.serialize_entry("timestamp", &self.timestamp_ms)?;
+        entry(&mut map, KEY, self.key)?;
+        entry(&mut map, VALUE, self.value)?;
+        map.serialize_entry("headers", headers)?;
+        map.end()
+    }
+}
+
+fn shown_headers(headers: &Headers) -> impl Iterator<Item = ShownHeader<'_>> {
+    headers.iter().map(|header| ShownHeader {
+        key: header.key,
+        value: header.value,
+    })
 }
 
 /// Writes a `name` entry with text or null, or a `name_base64` entry for bytes that are not UTF-8.
@@ -63,7 +95,9 @@ fn entry<M: SerializeMap>(
     match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
         None => map.serialize_entry(name[0], &None::<&str>),
         Some(Ok(text)) => map.serialize_entry(name[0], text),
-        Some(Err(bytes)) => map.serialize_entry(name[1], &STANDARD.encode(bytes)),
+        Some(Err(bytes)) => {
+            map.serialize_entry(name[1], &format_args!("{}", Base64Display::new(bytes, &STANDARD)))
+        }
     }
 }
 
@@ -72,15 +106,19 @@ const VALUE: [&str; 2] = ["value", "value_base64"];
 
 impl Serialize for ShownRecord<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("topic", self.topic)?;
-        map.serialize_entry("partition", &self.partition)?;
-        map.serialize_entry("offset", &self.offset)?;
-        map.serialize_entry("timestamp", &self.timestamp_ms)?;
-        entry(&mut map, KEY, self.key)?;
-        entry(&mut map, VALUE, self.value)?;
-        map.serialize_entry("headers", &self.headers)?;
-        map.end()
+        self.serialize_with(&self.headers, serializer)
+    }
+}
+
+impl Serialize for WholeRecord<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        ShownRecord::without_headers(self.0).serialize_with(&HeaderList(&self.0.headers), serializer)
+    }
+}
+
+impl Serialize for HeaderList<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(shown_headers(self.0))
     }
 }
 

@@ -131,6 +131,10 @@ impl From<ReadError> for ApiError {
                 ErrorCode::RequestTimedOut,
                 "the leader holds the record back for now, as under a fetch quota; try again",
             ),
+            ReadError::Interrupted { partition, offset } => Self::invalid(format!(
+                "the filter takes too long for offset {offset} of partition {partition}: simplify it, above all its \
+                 repetitions"
+            )),
             ReadError::Cluster(error) => error.into(),
         }
     }

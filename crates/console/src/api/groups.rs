@@ -10,8 +10,10 @@ use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId};
 use tidelog_toolkit::lag::{self, partitions_of, readable};
 
 use super::input::{PathParts, Query};
+use super::records::TopicSource;
 use super::{Answer, ApiError};
 use crate::history::{Histories, tenths};
+use crate::records::sweep::first_from;
 use crate::sessions::Session;
 use crate::snapshot::{BROKER_TIMEOUT, lag_of};
 
@@ -157,21 +159,16 @@ async fn oldest_unread(session: &Session, partitions: &[Progress<'_>]) -> Option
         .filter(|partition| partition.offsets.lag > Some(0))
         .collect();
     lagging.sort_by_key(|partition| std::cmp::Reverse(partition.offsets.lag));
-    let (admin, mut lookups) = (&session.client.admin().timeout(BROKER_TIMEOUT), Vec::new());
+    let mut lookups = Vec::new();
     for progress in lagging.into_iter().take(OLDEST_LOOKUPS) {
         lookups.push(async move {
             let next = progress.offsets.end? - progress.offsets.lag?;
-            let batch = admin
-                .read(&progress.offsets.partition, progress.topic_id?, next, 1)
-                .await
-                .ok()?
-                .next()?
-                .ok()?;
-            batch
-                .records
-                .iter()
-                .find(|record| record.offset >= next)
-                .map(|record| record.timestamp_ms)
+            let partition = &progress.offsets.partition;
+            let source = TopicSource::new(session, partition.topic.clone(), progress.topic_id?);
+            let reading = first_from(&source, (partition.partition.0, next), |record, _| {
+                Some(record.timestamp_ms)
+            });
+            tokio::time::timeout(BROKER_TIMEOUT, reading).await.ok()?.ok()?
         });
     }
     join_all(lookups)
@@ -180,6 +177,16 @@ async fn oldest_unread(session: &Session, partitions: &[Progress<'_>]) -> Option
         .flatten()
         .filter(|ms| *ms >= 0)
         .min()
+}
+
+/// Deletes a group without members, and its offsets.
+pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
+    query.allow(&[])?;
+    let group = find(&session, &name).await?.group_id;
+    session
+        .change(async move |admin| admin.delete_group(&group).await)
+        .await?;
+    Ok(Json(json!({ "name": name })))
 }
 
 pub(super) async fn history(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {

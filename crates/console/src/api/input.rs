@@ -201,7 +201,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
     }
 }
 
-pub(super) async fn body(body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
+async fn body(body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
     axum::body::to_bytes(body, max_bytes)
         .await
         .map_err(|_| too_large(max_bytes))

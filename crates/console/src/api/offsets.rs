@@ -160,6 +160,6 @@ async fn partitions_of(
             partition: PartitionIndex(number),
         })
         .collect();
-    let source = TopicSource::new(session, &described, None)?;
+    let source = TopicSource::of(session, &described)?;
     Ok((partitions, source.offsets(cursor.unwrap_or_default()).await?))
 }

@@ -1,32 +1,43 @@
-//! Publishes records: one JSON object, or several after each other.
+//! Publishes records.
+
+mod lines;
+mod upload;
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
-use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
-use serde::de::IgnoredAny;
-use serde_json::{Value, json};
-use tidelog_client::{ErrorKind, Producer, Record};
-use tidelog_toolkit::record_input::JsonRecord;
+use serde::Serialize;
+use tidelog_client::{ErrorKind, Producer};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tokio::time::{Instant, timeout_at};
 
-use super::input::{self, PathParts, Query};
-use super::{ApiError, Console, records};
+use self::lines::Lines;
+use self::upload::Upload;
+use super::input::{PathParts, Query};
+use super::{ApiError, records};
+use crate::limits::transfer;
 use crate::sessions::{CHANGE_TIMEOUT, Session};
 
-/// Maximum size of a body in bytes, and its most records.
-pub(super) const MAX_BODY_BYTES: usize = 16 * 1024 * 1024;
-const MAX_RECORDS: usize = 10_000;
 /// Time for which a topic is taken to exist.
 const KNOWN_FOR: Duration = Duration::from_secs(5);
 /// Time after which every record has its line, because the HTTP listener allows 30 s.
 const TIMEOUT: Duration = Duration::from_secs(25);
+/// The part of that time within which the body must have come.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(23);
+
+/// The place of a stored record.
+#[derive(Default, Serialize)]
+struct Receipt {
+    offset: u64,
+    partition: u32,
+    timestamp: i64,
+}
+
+type Outcome = Result<Receipt, ApiError>;
 
 /// The producer of one login.
 #[derive(Default)]
@@ -88,57 +99,75 @@ impl Publisher {
     }
 }
 
-/// Answers with one line for each record. The status is that of the first failure.
+/// Answers with one line or element for each record. The status is that of the first failure.
 pub(super) async fn publish(
-    State(console): State<Arc<Console>>,
     session: Session,
     PathParts(topic): PathParts<String>,
     query: Query,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
-    let deadline = Instant::now() + TIMEOUT;
-    let announced = body.size_hint().exact().unwrap_or(MAX_BODY_BYTES as u64);
-    if announced > MAX_BODY_BYTES as u64 {
-        return Err(input::too_large(MAX_BODY_BYTES));
-    }
-    let _room = console.publishing.acquire_many(announced as u32).await;
-    let records = parse(&topic, &input::body(body, MAX_BODY_BYTES).await?)?;
-    let highest = records.iter().filter_map(|record| record.partition).max();
-    session
-        .publisher
-        .check(&session, &topic, highest.unwrap_or(0))
-        .await?;
-    let producer = session.publisher.producer(&session).await?;
-    let outcomes = send(&producer, records, deadline).await;
-    let status = status(&outcomes);
-    let line =
-        |outcome: Result<Value, ApiError>| format!("{}\n", outcome.unwrap_or_else(|error| error.to_json()));
-    let lines: Vec<_> = outcomes.into_iter().map(line).collect();
-    if status.is_some() {
-        session.publisher.reset().await;
-    }
-    let kind = if lines.len() == 1 {
-        "application/json"
-    } else {
-        "application/x-ndjson"
+    let began = Instant::now();
+    // A caller who may not even see the topic gets no room.
+    session.publisher.check(&session, &topic, 0).await?;
+    let upload = timeout_at(began + UPLOAD_TIMEOUT, Upload::receive(&session, &headers, body))
+        .await
+        .map_err(|_| ApiError::unavailable("the body did not come in time; nothing was published"))??;
+    let highest = upload.lines.highest_partition;
+    session.publisher.check(&session, &topic, highest).await?;
+    let (producer, has_room) = (
+        session.publisher.producer(&session).await?,
+        upload.claim.is_some(),
+    );
+    let sending = async move {
+        let outcomes = send(&producer, &topic, &upload.lines, began + TIMEOUT).await;
+        if outcomes.iter().any(Result::is_err) {
+            session.publisher.reset().await;
+        }
+        respond(&outcomes, upload)
     };
-    Ok((
-        status.unwrap_or(StatusCode::OK),
-        [(header::CONTENT_TYPE, kind)],
-        lines.concat(),
-    )
-        .into_response())
+    if !has_room {
+        return Ok(sending.await);
+    }
+    // The producer keeps the records even if their caller leaves, so the room must stay taken.
+    tokio::spawn(sending)
+        .await
+        .map_err(|_| ApiError::unavailable("the console is stopping"))
+}
+
+fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
+    let (kind, [first, between, last]) = match outcomes.len() {
+        _ if lines.is_array => ("application/json", ["[", ",\n", "]\n"]),
+        1 => ("application/json", ["", "", "\n"]),
+        _ => ("application/x-ndjson", ["", "\n", "\n"]),
+    };
+    let text = |outcome: &Outcome| match outcome {
+        Ok(receipt) => serde_json::to_string(receipt).expect("it has only numbers"),
+        Err(error) => error.to_json().to_string(),
+    };
+    let texts: Vec<_> = outcomes.iter().map(text).collect();
+    let text = [first, &texts.join(between), last].concat();
+    let body = match claim {
+        Some(mut claim) => {
+            claim.keep(text.len());
+            transfer::of_parts(claim, vec![text.into()])
+        }
+        None => text.into(),
+    };
+    let status = status(outcomes).unwrap_or(StatusCode::OK);
+    (status, [(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
 /// Returns each record's place or error, by the deadline.
-async fn send(producer: &Producer, records: Vec<Record>, deadline: Instant) -> Vec<Result<Value, ApiError>> {
-    let (mut deliveries, mut obstacle) = (Vec::with_capacity(records.len()), None);
-    for record in records {
+async fn send(producer: &Producer, topic: &str, lines: &Lines, deadline: Instant) -> Vec<Outcome> {
+    let (mut deliveries, mut obstacle) = (Vec::with_capacity(lines.count()), None);
+    for index in 0..lines.count() {
         if let Some(error) = &obstacle {
             deliveries.push(Err(ApiError::clone(error)));
             continue;
         }
+        let record = lines.record(index, topic);
         deliveries.push(match timeout_at(deadline, producer.enqueue(record)).await {
             Ok(Ok(delivery)) => Ok(delivery),
             Ok(Err(error)) if is_about_one_record(&error) => Err(error.into()),
@@ -157,11 +186,11 @@ async fn send(producer: &Producer, records: Vec<Record>, deadline: Instant) -> V
                     .with_status(StatusCode::GATEWAY_TIMEOUT)
                     .with_detail("maybe_written", true)
             })??;
-            Ok(json!({
-                "partition": stored.partition,
-                "offset": stored.offset,
-                "timestamp": stored.timestamp_ms,
-            }))
+            Ok(Receipt {
+                offset: stored.offset,
+                partition: stored.partition,
+                timestamp: stored.timestamp_ms,
+            })
         };
         outcomes.push(outcome.await);
     }
@@ -177,7 +206,7 @@ fn is_about_one_record(error: &tidelog_client::Error) -> bool {
 
 /// Returns the first failure's status. 503 invites sending the whole body again, so it is given
 /// only if nothing can have been stored.
-fn status(outcomes: &[Result<Value, ApiError>]) -> Option<StatusCode> {
+fn status(outcomes: &[Outcome]) -> Option<StatusCode> {
     let statuses = || {
         outcomes
             .iter()
@@ -192,60 +221,13 @@ fn status(outcomes: &[Result<Value, ApiError>]) -> Option<StatusCode> {
     })
 }
 
-/// Reads all records before any is sent, so that a mistake publishes nothing.
-fn parse(topic: &str, body: &[u8]) -> Result<Vec<Record>, ApiError> {
-    let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    let (mut values, mut records, mut from) = (
-        serde_json::Deserializer::from_slice(body).into_iter::<IgnoredAny>(),
-        Vec::new(),
-        0,
-    );
-    while let Some(value) = values.next() {
-        let invalid = |why: String| {
-            ApiError::invalid(format!(
-                "record {}: {why}; nothing was published",
-                records.len() + 1
-            ))
-        };
-        value.map_err(|error| invalid(error.to_string()))?;
-        let text = body[from..values.byte_offset()].trim_ascii_start();
-        if !text.starts_with(b"{") {
-            return Err(invalid(
-                r#"write an object such as {"key":"ada","value":"paid"}, and several without a list"#
-                    .to_owned(),
-            ));
-        }
-        if records.len() == MAX_RECORDS {
-            return Err(invalid(format!("a request holds at most {MAX_RECORDS}"))
-                .with_status(StatusCode::PAYLOAD_TOO_LARGE));
-        }
-        let record = JsonRecord::parse(text).map_err(|error| {
-            let is_json = error.why.contains("expected a string");
-            let hint = if is_json {
-                " (JSON goes into a string, with \\\" for its quotes)"
-            } else {
-                ""
-            };
-            invalid(error.why + hint)
-        })?;
-        records.push(record.to(topic));
-        from = values.byte_offset();
-    }
-    if records.is_empty() {
-        return Err(ApiError::invalid(
-            r#"the body has no record; write {"value":"…"}"#,
-        ));
-    }
-    Ok(records)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn partly_stored_body_is_not_invited_again() {
-        let (stored, unavailable) = (|| Ok(Value::Null), || Err(ApiError::unavailable("")));
+        let (stored, unavailable) = (|| Ok(Receipt::default()), || Err(ApiError::unavailable("")));
         assert_eq!(status(&[stored()]), None);
         assert_eq!(
             status(&[unavailable(), unavailable()]),
@@ -255,29 +237,5 @@ mod tests {
             status(&[unavailable(), stored()]),
             Some(StatusCode::GATEWAY_TIMEOUT)
         );
-    }
-
-    #[test]
-    fn body_is_a_series_of_objects() {
-        let values = |body: &str| {
-            parse("t", body.as_bytes())
-                .map(|all| all.into_iter().map(|record| record.value).collect::<Vec<_>>())
-                .ok()
-        };
-        assert_eq!(
-            values("\u{feff}{\"value\":\"a\"}\r\n{\n\"value\": null\n}\n"),
-            Some(vec![Some("a".into()), None])
-        );
-        for bad in [
-            "",
-            "[]",
-            "[1]",
-            "{\"value\":\"a\"} x",
-            "{\"valeu\":\"a\"}",
-            "{\"value\":{}}",
-            &"[".repeat(100_000),
-        ] {
-            assert_eq!(values(bad), None, "{bad:.20}");
-        }
     }
 }

@@ -5,13 +5,11 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::future::join_all;
 use serde_json::json;
-use tidelog_client::{ConsumedRecord, ErrorCode};
-use tidelog_toolkit::record_output::ShownRecord;
+use tidelog_client::ErrorCode;
 
 use super::input::{PathParts, Query};
-use super::records::TopicSource;
+use super::records::{SingleRecord, whole};
 use super::{Answer, ApiError};
-use crate::records::lane::record_at;
 use crate::sessions::Session;
 
 /// Maximum number of groups whose offsets are looked up for one record.
@@ -26,7 +24,8 @@ pub(super) async fn describe(
     query: Query,
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
-    Ok(Json(ShownRecord::from(&read(&session, place).await?)).into_response())
+    let body = read(&session, place).await?.json(whole, Default::default()).await;
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 /// A browser must save these bytes, and never show them as a page of this origin.
@@ -36,20 +35,23 @@ pub(super) async fn value(
     query: Query,
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
-    let record = read(&session, place).await?;
+    let single = read(&session, place).await?;
+    let record = &single.record;
     let name = format!(
         "attachment; filename=\"{}-{}-{}\"",
         record.topic, record.partition, record.offset
     );
-    let Some(value) = record.value else {
+    let Some(value) = &record.value else {
         return Ok(axum::http::StatusCode::NO_CONTENT.into_response());
     };
     Ok((
         [
             (header::CONTENT_TYPE, "application/octet-stream"),
             (header::CONTENT_DISPOSITION, &name),
+            // Without it, a caller by HTTP/1.0 could not notice that the response broke off.
+            (header::CONTENT_LENGTH, &value.len().to_string()),
         ],
-        value,
+        single.value(),
     )
         .into_response())
 }
@@ -86,9 +88,8 @@ pub(super) async fn groups(
     Ok(Json(json!({"groups": groups, "total": readers.len()})))
 }
 
-async fn read(session: &Session, (name, partition, offset): Place) -> Result<ConsumedRecord, ApiError> {
+async fn read(session: &Session, (name, partition, offset): Place) -> Result<SingleRecord, ApiError> {
     let topic = session.topic(&name).await?;
-    let source = TopicSource::new(session, &topic, None)?;
     let bounds = super::records::partition(&topic, partition)?;
     let Some((start, end)) = bounds.log_start.zip(bounds.high_watermark) else {
         return Err(ApiError::unavailable(format!(
@@ -111,7 +112,7 @@ async fn read(session: &Session, (name, partition, offset): Place) -> Result<Con
             deleted
         });
     }
-    let record = record_at(&source, partition, offset).await?;
+    let record = SingleRecord::read(session, &topic, (partition, offset)).await?;
     record.ok_or_else(|| {
         gone(format!(
             "offset {offset} holds no record: compaction has removed it"

@@ -4,28 +4,37 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use serde_json::json;
-use tidelog_client::ConsumedRecord;
+use bytes::Bytes;
+use serde_json::{Value, json};
+use tidelog_client::TopicDescription;
+use tidelog_toolkit::filter::Filter;
 use tidelog_toolkit::position::Position;
-use tidelog_toolkit::record_output::ShownRecord;
 use tokio::time::Instant;
 
+pub(super) use self::render::whole;
 use self::scan::Scan;
 pub(super) use self::scan::partition;
+use self::single::MAX_DELAY;
+pub(super) use self::single::SingleRecord;
 pub(super) use self::source::TopicSource;
+#[cfg(test)]
+pub(super) use self::wish::PARAMETERS;
 use self::wish::{Start, Wish};
+use super::ApiError;
 use super::input::{PathParts, Query};
-use super::{ApiError, Console};
-use crate::records::cursor;
+use crate::limits::room::Claim;
+use crate::limits::{transfer, work};
 use crate::records::lane::Lane;
-use crate::records::merge::{Budget, Page, merge};
+use crate::records::merge::{Budget, MERGE_BYTES, Page, merge};
+use crate::records::{Selection, cursor};
 use crate::sessions::Session;
 
+mod render;
 mod scan;
+mod single;
 mod source;
 mod wish;
 
@@ -34,122 +43,137 @@ const BUDGET: Budget = Budget {
     time: Duration::from_secs(1),
     bytes: 64 * 1024 * 1024,
 };
-/// Time after which a request is answered although the leaders hold all its records back.
-const MAX_DELAY: Duration = Duration::from_secs(10);
 /// Interval at which a waiting request looks for new records.
 const POLL: Duration = Duration::from_millis(200);
-/// Number of bytes of a key or value in a preview.
-const PREVIEW_BYTES: usize = 300;
+
+/// One attempt to find records. A request that waits makes several, and holds nothing in between.
+struct Round {
+    topic: TopicDescription,
+    scan: Scan,
+    page: Page,
+    claim: Claim,
+}
 
 pub(super) async fn list(
-    State(console): State<Arc<Console>>,
     session: Session,
     PathParts(name): PathParts<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let mut wish = Wish::read(&query)?;
-    let (deadline, is_search) = (Instant::now() + wish.wait, !wish.wanted.filter.is_empty());
+    let (began, mut previous) = (Instant::now(), None);
     let (mut searched_records, mut searched_bytes) = (0, 0);
-    let (mut is_delayed, delayed_until) = (false, Instant::now() + MAX_DELAY);
     loop {
-        let turns = if is_search {
-            &console.pace.searches
-        } else {
-            &console.pace.reads
-        };
-        let turn = turns.acquire().await;
-        let topic = session.topic(&name).await?;
-        let source = TopicSource::new(&session, &topic, is_search.then_some(&console.pace))?;
-        let mut scan = Scan::plan(&source, &topic, &wish).await?;
-        if is_delayed {
-            scan.lanes.iter_mut().for_each(Lane::shorten);
-        }
-        let page = merge(&source, &mut scan.lanes, &wish.wanted, BUDGET).await?;
-        drop(turn);
-        let (before, after) = scan.cursors(wish.wanted.order);
-        let (before, after) = (
-            cursor::encode(source.id, &before),
-            cursor::encode(source.id, &after),
-        );
-        let remaining = count(scan.lanes.iter().map(|lane| lane.rest(wish.wanted.order)));
+        let round = Round::run(&session, &name, &wish, previous).await?;
+        let Round { scan, page, .. } = &round;
+        let [before, after] =
+            <[_; 2]>::from(scan.cursors(wish.order)).map(|one| cursor::encode(round.topic.topic_id, &one));
+        let remaining = count(scan.lanes.iter().map(|lane| lane.rest(wish.order)));
         searched_records += count(scan.planned.iter().cloned()) - remaining;
         searched_bytes += page.read_bytes;
         let delayed = scan.lanes.iter().filter(|lane| lane.is_delayed);
         let delayed: Vec<_> = delayed.map(|lane| lane.partition).collect();
-        is_delayed = !delayed.is_empty();
-        if is_delayed && searched_records == 0 && Instant::now() < delayed_until {
+        if !delayed.is_empty() && searched_records == 0 && began.elapsed() < MAX_DELAY {
+            previous = Some(Outcome::Delay);
             continue;
         }
-        let is_idle = page.records.is_empty() && remaining == 0 && !scan.gaps.is_passing();
-        if is_idle && Instant::now() + POLL < deadline {
+        let is_idle = page.records.is_empty() && page.single.is_none() && remaining == 0;
+        if is_idle && !scan.gaps.is_passing() && began.elapsed() + POLL < wish.wait {
             // A time that no record has reached yet is not a place in the log.
             if searched_records > 0 || !matches!(wish.start, Start::At(Position::Time(_))) {
                 wish.start = Start::After(after);
             }
+            drop(round);
+            previous = Some(Outcome::Idle);
             tokio::time::sleep(POLL).await;
             continue;
         }
         let mut rest = json!(scan.gaps);
         (rest["before"], rest["after"]) = (before.into(), after.into());
         (rest["more"], rest["remaining"]) = ((remaining > 0).into(), remaining.into());
-        if is_search {
+        if !wish.filters.is_empty() {
             rest["searched"] =
                 json!({"records": searched_records, "bytes": searched_bytes, "reached": page.reached_ms});
         }
-        if is_delayed {
+        if !delayed.is_empty() {
             rest["partitions_delayed"] = json!(delayed);
         }
-        return Ok(respond(&page, &rest.to_string()));
+        let body = round.into_body(&session, &wish, &rest).await?;
+        return Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response());
+    }
+}
+
+/// The reason why a round is followed by another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Idle,
+    Delay,
+}
+
+impl Round {
+    async fn run(
+        session: &Session,
+        name: &str,
+        wish: &Wish,
+        previous: Option<Outcome>,
+    ) -> Result<Self, ApiError> {
+        let (limits, is_search) = (&session.limits, !wish.filters.is_empty());
+        let turn = if is_search {
+            Some(limits.searches.take(&session.user, 1).await)
+        } else {
+            None
+        };
+        let claim = limits.downloads.take(&session.user, MERGE_BYTES).await;
+        let topic = session.topic(name).await?;
+        let mut source = TopicSource::of(session, &topic)?;
+        let mut scan = Scan::plan(&source, &topic, wish).await?;
+        if previous == Some(Outcome::Delay) {
+            scan.lanes.iter_mut().for_each(Lane::shorten);
+        }
+        let mut filter = Filter::default();
+        // Compiled filters are large, so they last for one round. The first one reports mistakes.
+        if let Some(turn) = turn.filter(|_| previous.is_none() || scan.lanes.iter().any(Lane::needs_step)) {
+            let filters = wish.filters.clone();
+            let (compiled, turn) = work(move |_| (filters.compile(), turn)).await;
+            filter = compiled?;
+            source.search_in(turn);
+        }
+        let wanted = Arc::new(Selection {
+            order: wish.order,
+            filter,
+            limit: wish.limit,
+            render: wish.render,
+        });
+        let page = merge(&source, &mut scan.lanes, &wanted, BUDGET).await?;
+        Ok(Self {
+            topic,
+            scan,
+            page,
+            claim,
+        })
+    }
+
+    /// Puts the records in front of the fields of the object `rest`.
+    async fn into_body(mut self, session: &Session, wish: &Wish, rest: &Value) -> Result<Body, ApiError> {
+        drop(self.scan);
+        let head = Bytes::from_static(br#"{"records":["#);
+        let tail = Bytes::from(format!("],{}", &rest.to_string()[1..]));
+        if let Some(place) = self.page.single {
+            drop(self.claim);
+            return Ok(match SingleRecord::read(session, &self.topic, place).await? {
+                Some(single) => single.json(wish.render, [head, tail]).await,
+                None => [head, tail].concat().into(),
+            });
+        }
+        let records = self.page.records.into_iter();
+        let records = records
+            .flat_map(|json| [Bytes::from_static(b","), json.into()])
+            .skip(1);
+        let parts: Vec<_> = [head].into_iter().chain(records).chain([tail]).collect();
+        self.claim.keep(parts.iter().map(Bytes::len).sum());
+        Ok(transfer::of_parts(self.claim, parts))
     }
 }
 
 fn count(ranges: impl Iterator<Item = Range<u64>>) -> u64 {
     ranges.map(|range| range.end - range.start).sum()
-}
-
-/// Puts the records in front of the fields of the object `rest`.
-fn respond(page: &Page, rest: &str) -> Response {
-    let body = [
-        br#"{"records":["#,
-        &page.records.join(&b',')[..],
-        b"],",
-        &rest.as_bytes()[1..],
-    ]
-    .concat();
-    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
-}
-
-fn whole(record: &ConsumedRecord) -> Vec<u8> {
-    serde_json::to_vec(&ShownRecord::from(record)).expect("a record's keys are texts")
-}
-
-/// Returns the beginnings of a record's key and value, without its headers.
-fn preview(record: &ConsumedRecord) -> Vec<u8> {
-    #[derive(Serialize)]
-    struct Preview<'a> {
-        #[serde(flatten)]
-        record: ShownRecord<'a>,
-        value_bytes: Option<usize>,
-    }
-    fn beginning(bytes: &[u8]) -> &[u8] {
-        let cut = &bytes[..bytes.len().min(PREVIEW_BYTES)];
-        match std::str::from_utf8(cut) {
-            // A character that the cut has split must not turn a text into bytes.
-            Err(error) if error.error_len().is_none() && cut.len() < bytes.len() => {
-                &cut[..error.valid_up_to()]
-            }
-            _ => cut,
-        }
-    }
-    let shown = ShownRecord::from(record);
-    let preview = Preview {
-        value_bytes: shown.value.map(<[u8]>::len),
-        record: ShownRecord {
-            key: shown.key.map(beginning),
-            value: shown.value.map(beginning),
-            headers: Vec::new(),
-            ..shown
-        },
-    };
-    serde_json::to_vec(&preview).expect("a record's keys are texts")
 }

@@ -1,9 +1,8 @@
-//! Limits the work that reading records gives the brokers.
+//! Limits the work that searches give the brokers.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// The rate of all searches of one console, in bytes per second.
@@ -11,11 +10,8 @@ const BYTES_PER_SECOND: f64 = 64.0 * 1024.0 * 1024.0;
 /// Time that the searches may catch up after a slow read.
 const SLACK: Duration = Duration::from_millis(100);
 
-/// The limits that all requests of one console share.
+/// The rate that all searches of one console share.
 pub(crate) struct Pace {
-    /// Permits for requests with a filter, and for those without. Others wait.
-    pub(crate) searches: Semaphore,
-    pub(crate) reads: Semaphore,
     /// The time at which the bytes read so far are paid for.
     paid_at: Mutex<Instant>,
 }
@@ -23,8 +19,6 @@ pub(crate) struct Pace {
 impl Pace {
     pub(crate) fn new() -> Self {
         Self {
-            searches: Semaphore::new(2),
-            reads: Semaphore::new(4),
             paid_at: Mutex::new(Instant::now()),
         }
     }

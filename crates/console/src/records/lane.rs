@@ -1,19 +1,18 @@
 //! Reads one partition in growing steps.
 //!
 //! A log can be fetched only forwards. So a step backwards picks an earlier offset, reads up to
-//! what is already read, and keeps the last matches.
+//! what is already read, and keeps the last matches. If it does not get that far, it is repeated
+//! over fewer offsets.
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
-use tidelog_client::{ConsumedRecord, ExcerptBatch};
-
+use super::sweep::{Match, Sweep};
 use super::{Order, ReadError, Result, Selection, Source};
 
 /// The sizes of one fetch, in bytes. Steps grow until they reach the larger one.
 const FETCH_BYTES: Range<u64> = 16 * 1024..2 * 1024 * 1024;
-/// A step backwards is given up beyond this many bytes, and repeated over fewer offsets.
-const MAX_STEP_BYTES: u64 = 16 * 1024 * 1024;
 /// Factor by which a step is larger than the one before.
 const GROWTH: u64 = 4;
 
@@ -26,20 +25,14 @@ pub(crate) struct Lane {
     pub(super) found: VecDeque<Match>,
     /// The timestamp up to which the partition has been read.
     pub(super) reached_ms: Option<i64>,
-    /// True if the leader has held records back, so that this request reads no further here.
+    /// True if this request reads no further here, although there is more.
     pub(crate) is_delayed: bool,
+    /// True if the filter is too slow for whole batches, so a step backwards may begin within one.
+    splits_batches: bool,
     /// Number of offsets in the next step.
     span: u64,
     /// An estimate, from the last step.
     bytes_per_offset: u64,
-}
-
-/// A record that passes the filter.
-pub(super) struct Match {
-    pub(super) offset: u64,
-    pub(super) timestamp_ms: i64,
-    /// `None` if it was dropped to save memory.
-    pub(super) json: Option<Vec<u8>>,
 }
 
 impl Lane {
@@ -51,6 +44,7 @@ impl Lane {
             found: VecDeque::new(),
             reached_ms: None,
             is_delayed: false,
+            splits_batches: false,
             span: span.max(1),
             bytes_per_offset: bytes_per_offset.max(1),
         }
@@ -71,96 +65,78 @@ impl Lane {
     }
 
     /// True if the lane has no match at hand, but may have more.
-    pub(super) fn needs_step(&self) -> bool {
+    pub(crate) fn needs_step(&self) -> bool {
         self.found.is_empty() && !self.unread.is_empty() && !self.is_delayed
     }
 
-    /// Reads on, and returns the number of bytes that it took.
-    pub(super) async fn step(&mut self, source: &impl Source, wanted: &Selection) -> Result<u64> {
+    /// Reads on, and returns the number of bytes that it took. The matches may take `room_bytes`.
+    pub(super) async fn step(
+        &mut self,
+        source: &impl Source,
+        wanted: &Arc<Selection>,
+        room_bytes: usize,
+    ) -> Result<u64> {
         let stepped = match wanted.order {
-            Order::OldestFirst => self.forwards(source, wanted).await,
-            Order::NewestFirst => self.backwards(source, wanted).await,
+            Order::OldestFirst => self.forwards(source, wanted, room_bytes).await,
+            Order::NewestFirst => self.backwards(source, wanted, room_bytes).await,
         };
         self.is_delayed = matches!(stepped, Err(ReadError::Withheld));
         if self.is_delayed { Ok(0) } else { stepped }
     }
 
-    async fn forwards(&mut self, source: &impl Source, wanted: &Selection) -> Result<u64> {
-        let (from, mut bytes) = (self.unread.start, 0);
-        'batches: for batch in source
-            .read(self.partition, from, self.fetch_bytes(self.span))
-            .await?
-        {
-            let batch = batch?;
-            bytes += weight(&batch);
-            let unread = self.unread.clone();
-            for record in batch
-                .records
-                .iter()
-                .filter(|record| unread.contains(&record.offset))
-            {
-                (self.unread.start, self.reached_ms) = (record.offset + 1, Some(record.timestamp_ms));
-                if wanted.filter.matches(record) {
-                    self.found.push_back(Match::of(record, wanted));
-                }
-                if self.found.len() == wanted.limit {
-                    break 'batches;
-                }
-            }
-            self.unread.start = batch.offsets.end.clamp(self.unread.start, self.unread.end);
-            if self.unread.is_empty() || bytes > MAX_STEP_BYTES {
-                break;
-            }
-        }
-        self.grow(self.unread.start - from, bytes);
-        Ok(bytes)
+    async fn forwards(
+        &mut self,
+        source: &impl Source,
+        wanted: &Arc<Selection>,
+        room_bytes: usize,
+    ) -> Result<u64> {
+        let from = self.unread.start;
+        let sweep = Sweep::new(wanted, self.unread.clone(), from, room_bytes);
+        let sweep = source
+            .read(self.partition, from, self.fetch_bytes(self.span), sweep)
+            .await?;
+        self.unread.start = sweep.seen.end;
+        self.reached_ms = sweep.seen_ms.map(|(_, last_ms)| last_ms).or(self.reached_ms);
+        self.found = sweep.found;
+        self.grow(self.unread.start - from, sweep.read_bytes);
+        Ok(sweep.read_bytes)
     }
 
-    async fn backwards(&mut self, source: &impl Source, wanted: &Selection) -> Result<u64> {
+    async fn backwards(
+        &mut self,
+        source: &impl Source,
+        wanted: &Arc<Selection>,
+        room_bytes: usize,
+    ) -> Result<u64> {
         let Range { start, end } = self.unread;
         let from = end.saturating_sub(self.span).max(start);
-        let (mut at, mut lowest, mut bytes) = (from, from, 0);
-        let (mut kept, mut oldest_ms, mut has_dropped) = (VecDeque::new(), None, false);
-        while at < end {
-            for batch in source
-                .read(self.partition, at, self.fetch_bytes(end - at))
-                .await?
-            {
-                if bytes > MAX_STEP_BYTES {
-                    self.span = ((at - from) / GROWTH).max(1);
-                    return Ok(bytes);
-                }
-                let batch = batch?;
-                bytes += weight(&batch);
-                (lowest, at) = (
-                    lowest.min(batch.offsets.start.max(start)),
-                    at.max(batch.offsets.end),
-                );
-                for record in batch
-                    .records
-                    .into_iter()
-                    .filter(|record| (start..end).contains(&record.offset))
-                {
-                    oldest_ms.get_or_insert(record.timestamp_ms);
-                    if wanted.filter.matches(&record) {
-                        has_dropped |= kept.len() == wanted.limit && kept.pop_front().is_some();
-                        kept.push_back(record);
-                    }
-                }
-                if at >= end {
-                    break;
-                }
-            }
+        let lowest = if self.splits_batches { from } else { start };
+        let mut sweep = Sweep::new(wanted, lowest..end, from, room_bytes);
+        while !sweep.is_over() {
+            let at = sweep.seen.end;
+            sweep = source
+                .read(self.partition, at, self.fetch_bytes(end - at), sweep)
+                .await?;
         }
-        (self.unread.end, self.reached_ms) = match kept.front() {
-            Some(first) if has_dropped => (first.offset, Some(first.timestamp_ms)),
-            _ => (lowest, oldest_ms.or(self.reached_ms)),
+        if sweep.seen.end < end {
+            self.splits_batches |= sweep.is_out_of_time();
+            let lowest = if self.splits_batches {
+                sweep.seen.start
+            } else {
+                from
+            };
+            self.span = ((sweep.seen.end - lowest) / GROWTH).max(1);
+            return Ok(sweep.read_bytes);
+        }
+        let oldest_ms = sweep.seen_ms.map(|(first_ms, _)| first_ms);
+        (self.unread.end, self.reached_ms) = match sweep.found.back() {
+            Some(oldest) if sweep.has_dropped => (oldest.offset, Some(oldest.timestamp_ms)),
+            _ => (sweep.seen.start, oldest_ms.or(self.reached_ms)),
         };
-        self.found
-            .extend(kept.iter().rev().map(|record| Match::of(record, wanted)));
+        self.found = sweep.found;
         // A batch from beyond a gap says nothing about the size of what lies in the gap.
-        self.grow(end - lowest, if oldest_ms.is_some() { bytes } else { 0 });
-        Ok(bytes)
+        self.grow(end - sweep.seen.start, oldest_ms.map_or(0, |_| sweep.read_bytes));
+        Ok(sweep.read_bytes)
     }
 
     fn grow(&mut self, offsets: u64, bytes: u64) {
@@ -177,34 +153,4 @@ impl Lane {
             .saturating_mul(self.bytes_per_offset + 1)
             .clamp(FETCH_BYTES.start, FETCH_BYTES.end) as u32
     }
-}
-
-impl Match {
-    fn of(record: &ConsumedRecord, wanted: &Selection) -> Self {
-        Self {
-            offset: record.offset,
-            timestamp_ms: record.timestamp_ms,
-            json: Some((wanted.render)(record)),
-        }
-    }
-}
-
-/// Returns a batch's size, or that of its keys and values if they were compressed.
-fn weight(batch: &ExcerptBatch) -> u64 {
-    let parts = batch
-        .records
-        .iter()
-        .flat_map(|record| [&record.key, &record.value])
-        .flatten();
-    parts.map(bytes::Bytes::len).sum::<usize>().max(batch.size_bytes) as u64
-}
-
-/// Reads the record at one offset, if there is one.
-pub(crate) async fn record_at(
-    source: &impl Source,
-    partition: u32,
-    offset: u64,
-) -> Result<Option<ConsumedRecord>> {
-    let batch = source.read(partition, offset, 1).await?.next().transpose()?;
-    Ok(batch.and_then(|batch| batch.records.into_iter().find(|record| record.offset == offset)))
 }

@@ -10,20 +10,26 @@
 //! A lane whose leader holds records back is left behind. Under a quota, waiting for the first
 //! steps of all lanes could outlast every request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use tokio::time::Instant;
 
-use super::lane::{Lane, record_at};
+use super::lane::Lane;
+use super::sweep::{first_from, rendered};
 use super::{Order, ReadError, Result, Selection, Source};
 
 /// Number of lanes that take their first step at once.
 const CONCURRENT_LANES: usize = 8;
-/// Maximum size of the matches at hand, in bytes. Further ones are read again when they are due.
+/// Time after which the lanes that have not taken their first step are left behind.
+const MAX_FIRST_STEPS: Duration = Duration::from_secs(8);
+/// Maximum size of the matches at hand, in bytes. Larger ones are read again when they are due.
 const MAX_HELD_BYTES: usize = 8 * 1024 * 1024;
-/// A response ends with the record that exceeds this size, in bytes.
+/// A response ends with the record that exceeds this size, in bytes, or before it.
 const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
+/// The memory that a merge takes, besides the batches that it is looking at.
+pub(crate) const MERGE_BYTES: usize = MAX_HELD_BYTES + MAX_RESPONSE_BYTES;
 
 /// The work that one request may do after its first steps.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +43,8 @@ pub(crate) struct Budget {
 pub(crate) struct Page {
     /// Each record as JSON.
     pub(crate) records: Vec<Vec<u8>>,
+    /// The partition and offset of the page's only record, if the caller must read that itself.
+    pub(crate) single: Option<(u32, u64)>,
     pub(crate) read_bytes: u64,
     /// The timestamp up to which all partitions have been read.
     pub(crate) reached_ms: Option<i64>,
@@ -45,87 +53,105 @@ pub(crate) struct Page {
 pub(crate) async fn merge(
     source: &impl Source,
     lanes: &mut [Lane],
-    wanted: &Selection,
+    wanted: &Arc<Selection>,
     budget: Budget,
 ) -> Result<Page> {
+    let room_bytes = MAX_HELD_BYTES / lanes.iter().filter(|lane| lane.needs_step()).count().max(1);
     let (mut page, mut response_bytes) = (Page::default(), 0);
-    for at in (0..lanes.len()).step_by(CONCURRENT_LANES) {
-        let mut steps = Vec::new();
-        for lane in lanes
-            .iter_mut()
-            .skip(at)
-            .take(CONCURRENT_LANES)
-            .filter(|lane| lane.needs_step())
-        {
-            steps.push(lane.step(source, wanted));
-        }
-        page.read_bytes += try_join_all(steps).await?.into_iter().sum::<u64>();
-        shed(lanes);
-        if lanes.iter().any(|lane| lane.is_delayed) {
-            for later in lanes.iter_mut().skip(at + CONCURRENT_LANES) {
-                later.is_delayed = later.needs_step();
-            }
-            break;
-        }
-    }
-    let (deadline, mut has_stepped) = (Instant::now() + budget.time, false);
-    // The greater rank comes first, and a lane that has shown no timestamp yet could have any.
-    let rank = |ms: Option<i64>| match (ms, wanted.order) {
-        (None, _) => i128::MAX,
-        (Some(ms), Order::NewestFirst) => i128::from(ms),
-        (Some(ms), Order::OldestFirst) => -i128::from(ms),
-    };
+    page.read_bytes = first_steps(source, lanes, wanted, room_bytes).await?;
+    let deadline = Instant::now() + budget.time;
+    let mut has_stepped = false;
     while page.records.len() < wanted.limit && response_bytes < MAX_RESPONSE_BYTES {
-        let standing = |lane: &Lane| match lane.found.front() {
-            Some(next) => Some((rank(Some(next.timestamp_ms)), true)),
-            None => lane.needs_step().then(|| (rank(lane.reached_ms), false)),
-        };
-        let Some(lane) = lanes
-            .iter_mut()
-            .filter(|lane| standing(lane).is_some())
-            .max_by_key(|lane| standing(lane))
-        else {
+        let Some(lane) = next_lane(lanes, wanted.order) else {
             break;
         };
-        if let Some(next) = lane.found.pop_front() {
-            page.reached_ms = Some(next.timestamp_ms);
-            let json = match next.json {
-                Some(json) => Some(json),
-                None => match record_at(source, lane.partition, next.offset).await {
-                    Err(ReadError::Withheld) => {
-                        lane.found.push_front(next);
-                        lane.is_delayed = true;
-                        break;
-                    }
-                    found => found?.as_ref().map(wanted.render),
-                },
-            };
-            response_bytes += json.as_ref().map_or(0, Vec::len);
-            page.records.extend(json);
+        let is_spent = page.read_bytes >= budget.bytes || Instant::now() >= deadline;
+        let Some(mut next) = lane.found.pop_front() else {
+            page.reached_ms = lane.reached_ms.or(page.reached_ms);
+            if has_stepped && is_spent {
+                break;
+            }
+            let unread = lane.unread.clone();
+            page.read_bytes += lane.step(source, wanted, room_bytes).await?;
+            if lane.is_delayed && !page.records.is_empty() {
+                break;
+            }
+            has_stepped |= lane.unread != unread;
             continue;
+        };
+        let place = (lane.partition, next.offset);
+        if next.json.is_none() && (page.records.is_empty() || !is_spent) {
+            next.json = read_again(source, place, wanted, MAX_RESPONSE_BYTES - response_bytes).await?;
         }
-        page.reached_ms = lane.reached_ms.or(page.reached_ms);
-        if has_stepped && (page.read_bytes >= budget.bytes || Instant::now() >= deadline) {
+        if next.json.is_none() && !page.records.is_empty() {
+            lane.found.push_front(next);
             break;
         }
-        let unread = lane.unread.clone();
-        page.read_bytes += lane.step(source, wanted).await?;
-        if lane.is_delayed && !page.records.is_empty() {
+        page.reached_ms = Some(next.timestamp_ms);
+        let Some(json) = next.json else {
+            page.single = Some(place);
             break;
-        }
-        has_stepped |= lane.unread != unread;
-        shed(lanes);
+        };
+        response_bytes += json.len();
+        page.records.push(json);
     }
     Ok(page)
 }
 
-/// Drops the texts of matches beyond the limit of memory.
-fn shed(lanes: &mut [Lane]) {
-    let mut held = 0;
-    for found in lanes.iter_mut().flat_map(|lane| &mut lane.found) {
-        held += found.json.as_ref().map_or(0, Vec::len);
-        if held > MAX_HELD_BYTES {
-            found.json = None;
+/// Returns the number of bytes that were read.
+async fn first_steps(
+    source: &impl Source,
+    lanes: &mut [Lane],
+    wanted: &Arc<Selection>,
+    room_bytes: usize,
+) -> Result<u64> {
+    let (deadline, mut bytes, mut is_late) = (Instant::now() + MAX_FIRST_STEPS, 0, false);
+    for some in lanes.chunks_mut(CONCURRENT_LANES) {
+        let mut steps = Vec::new();
+        for lane in some.iter_mut().filter(|lane| lane.needs_step()) {
+            if is_late {
+                lane.is_delayed = true;
+            } else {
+                steps.push(lane.step(source, wanted, room_bytes));
+            }
         }
+        bytes += try_join_all(steps).await?.into_iter().sum::<u64>();
+        is_late |= some.iter().any(|lane| lane.is_delayed) || Instant::now() >= deadline;
+    }
+    Ok(bytes)
+}
+
+/// Returns the lane whose match is due, or else the one that must take a step first.
+fn next_lane(lanes: &mut [Lane], order: Order) -> Option<&mut Lane> {
+    // The greater rank comes first, and a lane that has shown no timestamp yet could have any.
+    let rank = |ms: Option<i64>| match (ms, order) {
+        (None, _) => i128::MAX,
+        (Some(ms), Order::NewestFirst) => i128::from(ms),
+        (Some(ms), Order::OldestFirst) => -i128::from(ms),
+    };
+    let standing = |lane: &Lane| match lane.found.front() {
+        Some(next) => Some((rank(Some(next.timestamp_ms)), true)),
+        None => lane.needs_step().then(|| (rank(lane.reached_ms), false)),
+    };
+    lanes
+        .iter_mut()
+        .filter(|lane| standing(lane).is_some())
+        .max_by_key(|lane| standing(lane))
+}
+
+/// Returns a match's JSON, unless it exceeds `max_bytes`, is held back or is gone.
+async fn read_again(
+    source: &impl Source,
+    place: (u32, u64),
+    wanted: &Selection,
+    max_bytes: usize,
+) -> Result<Option<Vec<u8>>> {
+    let render = wanted.render;
+    let read = first_from(source, place, move |record, _| {
+        (record.offset == place.1).then(|| rendered(render, &record, max_bytes))?
+    });
+    match read.await {
+        Err(ReadError::Withheld) => Ok(None),
+        result => result,
     }
 }

@@ -1,19 +1,23 @@
 //! Reads a topic in the order of time, forwards or backwards, over all its partitions.
 //!
 //! - `cursor`: a place in each partition, as text
+//! - `sweep`: looks through the batches of one step, or for one record
 //! - `lane`: reads one partition in growing steps
 //! - `merge`: merges the lanes by timestamp, within a budget
-//! - `pace`: limits the rate of all searches
 
 pub(crate) mod cursor;
 pub(crate) mod lane;
 pub(crate) mod merge;
-pub(crate) mod pace;
+pub(crate) mod sweep;
 #[cfg(test)]
 mod tests;
 
-use tidelog_client::{ConsumedRecord, Error, ExcerptBatch};
+use std::io::{self, Write};
+use std::ops::{ControlFlow, Range};
+
+use tidelog_client::{ConsumedRecord, Error};
 use tidelog_toolkit::filter::Filter;
+use tokio_util::sync::CancellationToken;
 
 /// The order in which records are returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +31,11 @@ pub(crate) enum Order {
 pub(crate) enum ReadError {
     /// The leader holds the records back for now, as under a fetch quota.
     Withheld,
+    /// Looking at this record was given up: the filter took too long, or the caller has left.
+    Interrupted {
+        partition: u32,
+        offset: u64,
+    },
     Cluster(Error),
 }
 
@@ -36,19 +45,43 @@ impl From<Error> for ReadError {
     }
 }
 
-type Result<T, E = ReadError> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = ReadError> = std::result::Result<T, E>;
 
 /// The partitions of one topic.
 pub(crate) trait Source: Sync {
-    /// Returns about `max_bytes` of batches, and at least one. The first holds
-    /// `offset`, or is the next after a gap.
-    fn read(
+    /// Shows `visitor` about `max_bytes` of batches, and at least one. The first holds `offset`, or
+    /// is the next after a gap. Only one of the batches is decompressed at a time.
+    fn read<V: Visitor>(
         &self,
         partition: u32,
         offset: u64,
         max_bytes: u32,
-    ) -> impl Future<Output = Result<impl Iterator<Item = Result<ExcerptBatch, Error>> + Send>> + Send;
+        visitor: V,
+    ) -> impl Future<Output = Result<V>> + Send;
 }
+
+/// Looks at batches, on a thread that may be busy for long.
+pub(crate) trait Visitor: Send + 'static {
+    /// Takes what it needs from a batch, and decides whether to see the next. A record keeps the
+    /// memory of its whole batch alive. Must return soon after `stop` is cancelled.
+    fn visit(
+        &mut self,
+        batch: Batch<impl Iterator<Item = Result<ConsumedRecord, Error>>>,
+        stop: &CancellationToken,
+    ) -> Result<ControlFlow<()>>;
+}
+
+/// One batch of a partition.
+pub(crate) struct Batch<R> {
+    /// In a compacted topic, some of these have no record.
+    pub(crate) offsets: Range<u64>,
+    /// Its size as it is stored or decompressed, whichever is larger.
+    pub(crate) size_bytes: usize,
+    pub(crate) records: R,
+}
+
+/// Writes a record as JSON.
+pub(crate) type Render = fn(&ConsumedRecord, &mut dyn Write) -> io::Result<()>;
 
 /// The records that a request wants, and their form.
 pub(crate) struct Selection {
@@ -56,6 +89,5 @@ pub(crate) struct Selection {
     pub(crate) filter: Filter,
     /// Maximum number of records.
     pub(crate) limit: usize,
-    /// Turns a record into JSON.
-    pub(crate) render: fn(&ConsumedRecord) -> Vec<u8>,
+    pub(crate) render: Render,
 }

@@ -1,17 +1,19 @@
 //! Pages through logs in memory, and compares the result with a plain sort.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_client::{Headers, TopicId};
+use tidelog_client::{ExcerptBatch, Headers, TopicId};
+
+use regex::bytes::Regex;
 
 use super::cursor::Place;
 use super::lane::Lane;
-use super::merge::{Budget, merge};
+use super::merge::{Budget, MERGE_BYTES, merge};
 use super::*;
 
 /// The smallest budget, with which a request stops as early as it may.
@@ -22,6 +24,23 @@ const NONE: Budget = Budget {
 
 fn topic_id(byte: u8) -> TopicId {
     TopicId::from_slice(&[byte; 16]).unwrap()
+}
+
+/// Renders a record as its timestamp. The value `large` makes it take three megabytes.
+fn selection(order: Order, word: &str, limit: usize) -> Arc<Selection> {
+    Arc::new(Selection {
+        order,
+        filter: Filter {
+            value: vec![Regex::new(word).unwrap().into()],
+            ..Filter::default()
+        },
+        limit,
+        render: |record, out| {
+            let is_large = record.value.as_deref() == Some(b"large");
+            out.write_all(&record.timestamp_ms.to_be_bytes())?;
+            out.write_all(&vec![0; 3_000_000 * usize::from(is_large)])
+        },
+    })
 }
 
 #[derive(Default)]
@@ -64,15 +83,7 @@ impl Logs {
 
     /// Requests one page after another, each with new lanes, and returns all timestamps.
     fn page_through(&self, order: Order, word: &str, limit: usize) -> Vec<i64> {
-        let wanted = Selection {
-            order,
-            filter: Filter {
-                value: vec![word.parse().unwrap()],
-                ..Filter::default()
-            },
-            limit,
-            render: |record| record.timestamp_ms.to_be_bytes().to_vec(),
-        };
+        let wanted = selection(order, word, limit);
         let whole = |log: &Vec<ExcerptBatch>| 0..log.last().map_or(0, |last| last.offsets.end);
         let (mut rests, mut all): (Vec<Range<u64>>, _) =
             (self.partitions.iter().map(whole).collect(), Vec::new());
@@ -87,11 +98,12 @@ impl Logs {
                 lanes.iter_mut().for_each(Lane::shorten);
             }
             let page = runtime.block_on(merge(self, &mut lanes, &wanted, NONE)).unwrap();
-            assert!(page.records.len() <= limit);
+            assert!(page.records.len() <= limit && page.single.is_none());
+            assert!(page.records.iter().map(Vec::len).sum::<usize>() <= MERGE_BYTES);
             all.extend(
                 page.records
                     .into_iter()
-                    .map(|json| i64::from_be_bytes(json.try_into().unwrap())),
+                    .map(|json| i64::from_be_bytes(json[..8].try_into().unwrap())),
             );
             let after: Vec<_> = lanes.iter().map(|lane| lane.rest(order)).collect();
             assert_ne!(after, rests, "the request made no progress");
@@ -102,29 +114,36 @@ impl Logs {
 }
 
 impl Source for Logs {
-    async fn read(
+    async fn read<V: Visitor>(
         &self,
         partition: u32,
         offset: u64,
         max_bytes: u32,
-    ) -> Result<impl Iterator<Item = Result<ExcerptBatch, Error>> + Send> {
+        mut visitor: V,
+    ) -> Result<V> {
         if self
             .quota
             .is_some_and(|quota| self.reads.fetch_add(1, Ordering::Relaxed) >= quota)
         {
             return Err(ReadError::Withheld);
         }
-        let mut bytes = 0;
-        let later = self.partitions[partition as usize]
-            .iter()
-            .filter(move |batch| batch.offsets.end > offset);
-        Ok(later.map_while(move |batch| {
-            let fits = bytes == 0 || bytes + batch.size_bytes <= max_bytes as usize;
+        let (log, mut bytes) = (&self.partitions[partition as usize], 0);
+        for batch in log.iter().filter(|batch| batch.offsets.end > offset) {
+            if bytes > 0 && bytes + batch.size_bytes > max_bytes as usize {
+                break;
+            }
             bytes += batch.size_bytes;
-            self.read_bytes
-                .fetch_add(batch.size_bytes as u64 * u64::from(fits), Ordering::Relaxed);
-            fits.then(|| Ok(batch.clone()))
-        }))
+            let batch = Batch {
+                offsets: batch.offsets.clone(),
+                size_bytes: batch.size_bytes,
+                records: batch.records.iter().cloned().map(Ok),
+            };
+            if visitor.visit(batch, &CancellationToken::new())?.is_break() {
+                break;
+            }
+        }
+        self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        Ok(visitor)
     }
 }
 
@@ -168,6 +187,23 @@ fn offsets_keep_their_order_when_timestamps_do_not() {
 }
 
 #[test]
+fn matches_that_do_not_fit_are_read_again() {
+    let mut logs = Logs::default();
+    for number in 0..8 {
+        let records = [0, 1, 2].map(|at| (3 * number + at, if at == number % 3 { "a" } else { "large" }));
+        logs.append(number as usize % 3, 0, 100, &records);
+    }
+    assert_eq!(
+        logs.page_through(Order::OldestFirst, "", 50),
+        Vec::from_iter(0..24)
+    );
+    assert_eq!(
+        logs.page_through(Order::NewestFirst, "", 50),
+        Vec::from_iter((0..24).rev())
+    );
+}
+
+#[test]
 fn reader_under_a_quota_gets_every_record_once() {
     let mut logs = Logs {
         quota: Some(1),
@@ -189,15 +225,7 @@ async fn search_backwards_reads_each_byte_about_once() {
     for number in 0..2_000 {
         logs.append(number % 3, 0, 100_000, &[(number as i64, "miss"); 100]);
     }
-    let wanted = Selection {
-        order: Order::NewestFirst,
-        filter: Filter {
-            value: vec!["hit".parse().unwrap()],
-            ..Filter::default()
-        },
-        limit: 50,
-        render: |_| Vec::new(),
-    };
+    let wanted = selection(Order::NewestFirst, "hit", 50);
     let mut lanes: Vec<_> = (0..3)
         .map(|partition| Lane::new(partition, 0..66_600, 18, 1_000))
         .collect();

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use regex::bytes::Regex;
-use tidelog_toolkit::filter::{Filter, split_header};
+use tidelog_toolkit::filter::{Filter, Pattern, split_header};
 
 /// Flags that select the records to show. All of them must match.
 #[derive(Debug, Args)]
@@ -27,9 +27,13 @@ fn of_header(text: &str) -> Result<(String, Regex), String> {
 impl FilterFlags {
     pub(super) fn to_filter(&self) -> Filter {
         Filter {
-            value: self.filter.clone(),
-            key: self.filter_key.clone(),
-            header: self.filter_header.clone(),
+            value: self.filter.iter().cloned().map(Pattern::from).collect(),
+            key: self.filter_key.iter().cloned().map(Pattern::from).collect(),
+            header: self
+                .filter_header
+                .iter()
+                .map(|(name, regex)| (name.clone(), regex.clone().into()))
+                .collect(),
         }
     }
 }

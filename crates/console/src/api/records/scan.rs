@@ -104,7 +104,7 @@ impl Scan {
             let start = starts.get(partition).copied().unwrap_or(0).max(offsets.start);
             start..ends.fold(offsets.end, u64::min).max(start)
         };
-        let unread = match (wish.wanted.order, before) {
+        let unread = match (wish.order, before) {
             (Order::OldestFirst, _) => (lower.clone(), lower),
             (Order::NewestFirst, Some(before)) => (before.clone(), before),
             (Order::NewestFirst, None) => {
@@ -119,7 +119,7 @@ impl Scan {
                 (before, after)
             }
         };
-        let span = (wish.wanted.limit / readable.len() + 2) as u64;
+        let span = (wish.limit / readable.len() + 2) as u64;
         let lane =
             |one @ (key, own): (&u32, &Readable)| Lane::new(*key, range(one), span, own.bytes_per_offset);
         gaps.partitions_missing = missing;

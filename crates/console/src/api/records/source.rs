@@ -1,47 +1,72 @@
 //! A topic in the cluster, as a source of records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_client::{
-    Admin, ExcerptBatch, OffsetAt, PartitionIndex, TopicDescription, TopicId, TopicName, TopicPartition,
+    Admin, Excerpt, OffsetAt, PartitionIndex, StoredBatch, TopicDescription, TopicId, TopicName,
+    TopicPartition,
 };
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::api::ApiError;
+use crate::limits::room::{Claim, Room};
+use crate::limits::{MIB, work};
 use crate::records::cursor::Place;
-use crate::records::pace::Pace;
-use crate::records::{ReadError, Source};
+use crate::records::{Batch, ReadError, Source, Visitor};
 use crate::sessions::Session;
 
 /// Time for which a source waits for a leader that holds records back, and its pause meanwhile.
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
+/// A batch that decompresses to more than this counts as large.
+const USUAL_BATCH_BYTES: usize = 4 * MIB;
 
 /// A topic in the cluster.
 pub(in crate::api) struct TopicSource<'a> {
+    session: &'a Session,
     pub(super) admin: Admin,
     pub(super) name: TopicName,
     pub(super) id: TopicId,
-    /// Only searches are paced.
-    pace: Option<&'a Pace>,
+    /// A search's turn, and the single fetch that it may have at a time.
+    search: Option<(Arc<Claim>, Room)>,
     patient_until: Instant,
 }
 
+/// One fetch's batches on their way through a visitor. It holds its room even after its caller has
+/// left, until its thread has noticed that.
+struct Job<V> {
+    visitor: V,
+    next: Option<StoredBatch>,
+    later: Excerpt,
+    read_bytes: usize,
+    large: Option<Claim>,
+    _fetch: Claim,
+    _turn: Option<Arc<Claim>>,
+}
+
 impl<'a> TopicSource<'a> {
-    pub(in crate::api) fn new(
-        session: &Session,
-        topic: &TopicDescription,
-        pace: Option<&'a Pace>,
-    ) -> Result<Self, ApiError> {
-        let name = topic.name.parse().map_err(tidelog_client::Error::from)?;
-        Ok(Self {
+    pub(in crate::api) fn new(session: &'a Session, name: TopicName, id: TopicId) -> Self {
+        Self {
+            session,
             admin: session.admin(),
             name,
-            id: topic.topic_id,
-            pace,
+            id,
+            search: None,
             patient_until: Instant::now() + PATIENCE,
-        })
+        }
+    }
+
+    pub(in crate::api) fn of(session: &'a Session, topic: &TopicDescription) -> Result<Self, ApiError> {
+        let name = topic.name.parse().map_err(tidelog_client::Error::from)?;
+        Ok(Self::new(session, name, topic.topic_id))
+    }
+
+    /// Paces the reads, and keeps them out of the way of requests without a filter.
+    pub(super) fn search_in(&mut self, turn: Claim) {
+        self.search = Some((Arc::new(turn), Room::new(1, 1)));
     }
 
     /// Returns the offset of each place.
@@ -84,35 +109,85 @@ impl<'a> TopicSource<'a> {
             partition: PartitionIndex(number),
         }
     }
-}
 
-impl Source for TopicSource<'_> {
-    async fn read(
+    /// Returns at least one batch, with the room for it. No room is held while a quota delays it.
+    async fn fetch(
         &self,
         partition: u32,
         offset: u64,
         max_bytes: u32,
-    ) -> Result<impl Iterator<Item = tidelog_client::Result<ExcerptBatch>> + Send, ReadError> {
-        if let Some(pace) = self.pace {
-            pace.wait().await;
-        }
-        let partition = self.partition(partition);
-        let excerpt = loop {
+    ) -> Result<(Excerpt, Claim), ReadError> {
+        let (Session { limits, user, .. }, partition) = (self.session, self.partition(partition));
+        let room = self.search.as_ref().map_or(&limits.fetches, |(_, own)| own);
+        loop {
+            let claim = room.take(user, 1).await;
+            if self.search.is_some() {
+                limits.pace.wait().await;
+            }
             let found = self
                 .admin
                 .try_read(&partition, self.id, offset, max_bytes)
                 .await?;
             // The offset lies below the end that was described, so a batch is due.
             match found.filter(|excerpt| !excerpt.is_empty()) {
-                Some(excerpt) => break excerpt,
+                Some(excerpt) => return Ok((excerpt, claim)),
                 None if Instant::now() >= self.patient_until => return Err(ReadError::Withheld),
-                None => tokio::time::sleep(PAUSE).await,
+                None => drop(claim),
             }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+impl Source for TopicSource<'_> {
+    async fn read<V: Visitor>(
+        &self,
+        partition: u32,
+        offset: u64,
+        max_bytes: u32,
+        visitor: V,
+    ) -> Result<V, ReadError> {
+        let (mut later, fetch) = self.fetch(partition, offset, max_bytes).await?;
+        let mut job = Job {
+            visitor,
+            next: later.next_stored(),
+            later,
+            read_bytes: 0,
+            large: None,
+            _fetch: fetch,
+            _turn: self.search.as_ref().map(|(turn, _)| Arc::clone(turn)),
         };
-        Ok(excerpt.inspect(|batch| {
-            if let (Some(pace), Ok(batch)) = (self.pace, batch) {
-                pace.charge(batch.size_bytes);
-            }
-        }))
+        let Session { limits, user, .. } = self.session;
+        job = work(move |stop| job.run(stop)).await?;
+        if job.next.is_some() {
+            job.large = Some(limits.large_batches.take(user, 1).await);
+            job = work(move |stop| job.run(stop)).await?;
+        }
+        if self.search.is_some() {
+            limits.pace.charge(job.read_bytes);
+        }
+        Ok(job.visitor)
+    }
+}
+
+impl<V: Visitor> Job<V> {
+    /// Visits batches up to the end, or up to a large one for which it has no room.
+    fn run(mut self, stop: &CancellationToken) -> Result<Self, ReadError> {
+        while let Some(stored) = &self.next {
+            let records = match self.large {
+                Some(_) => Some(stored.open()?),
+                None => stored.open_within(USUAL_BATCH_BYTES)?,
+            };
+            let Some(records) = records else { break };
+            let batch = Batch {
+                offsets: records.offsets.clone(),
+                size_bytes: records.size_bytes.max(records.opened_bytes),
+                records,
+            };
+            self.read_bytes += batch.size_bytes;
+            let goes_on = self.visitor.visit(batch, stop)?.is_continue();
+            self.next = self.later.next_stored().filter(|_| goes_on);
+        }
+        Ok(self)
     }
 }

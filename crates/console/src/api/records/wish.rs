@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use regex::bytes::{Regex, RegexBuilder};
-use tidelog_toolkit::filter::{Filter, split_header};
+use regex::bytes::RegexBuilder;
+use tidelog_toolkit::filter::{Filter, Pattern, split_header};
 use tidelog_toolkit::moment::moment;
 use tidelog_toolkit::position::Position;
 
+use super::render;
 use crate::api::ApiError;
 use crate::api::input::Query;
-use crate::records::{Order, Selection};
+use crate::records::{Order, Render};
 
-const PARAMETERS: [&str; 13] = [
+pub(in crate::api) const PARAMETERS: [&str; 13] = [
     "limit",
     "partition",
     "from",
@@ -44,7 +45,10 @@ pub(super) enum Start {
 }
 
 pub(super) struct Wish {
-    pub(super) wanted: Selection,
+    pub(super) order: Order,
+    pub(super) filters: FilterTexts,
+    pub(super) limit: usize,
+    pub(super) render: Render,
     pub(super) partition: Option<u32>,
     pub(super) start: Start,
     /// A cursor for the upper end.
@@ -54,11 +58,21 @@ pub(super) struct Wish {
     pub(super) wait: Duration,
 }
 
+/// Filters that are not compiled yet.
+#[derive(Clone)]
+pub(super) struct FilterTexts {
+    value: Vec<String>,
+    key: Vec<String>,
+    header: Vec<String>,
+}
+
 impl Wish {
     pub(super) fn read(query: &Query) -> Result<Self, ApiError> {
         query.allow(&PARAMETERS)?;
         let starts = [
-            query.get("from")?.map(Start::At),
+            query
+                .get_with("from", |text| with_plus(text).parse())?
+                .map(Start::At),
             query.get("after")?.map(Start::After),
             query.get("group")?.map(Start::Group),
         ];
@@ -85,49 +99,60 @@ impl Wish {
             Order::NewestFirst
         };
         Ok(Self {
-            wanted: Selection {
-                order: query.get_with("order", order)?.unwrap_or(usual),
-                filter: filter(query)?,
-                limit: query.limit(DEFAULT_LIMIT)?,
-                render: if query.get("preview")? == Some(true) {
-                    super::preview
-                } else {
-                    super::whole
-                },
+            order: query.get_with("order", order)?.unwrap_or(usual),
+            filters: FilterTexts::read(query)?,
+            limit: query.limit(DEFAULT_LIMIT)?,
+            render: if query.get("preview")? == Some(true) {
+                render::preview
+            } else {
+                render::whole
             },
             partition: query.get("partition")?,
             start: start.unwrap_or(Start::At(Position::Beginning)),
             before: query.get("before")?,
-            until_ms: query.get_with("until", moment)?,
+            until_ms: query.get_with("until", |text| moment(&with_plus(text)))?,
             wait: query.get_with("wait", wait)?.unwrap_or_default(),
         })
     }
 }
 
-fn filter(query: &Query) -> Result<Filter, ApiError> {
-    if ["filter", "filter_key", "filter_header"]
-        .into_iter()
-        .flat_map(|name| query.all(name))
-        .count()
-        > MAX_FILTERS
-    {
-        return Err(ApiError::invalid(format!("send at most {MAX_FILTERS} filters")));
+/// Restores the plus of a time zone such as `T15:00+01:00`, which a query turns into a space.
+fn with_plus(time: &str) -> String {
+    match time.rsplit_once(' ') {
+        Some((clock, zone)) if clock.contains(':') => format!("{clock}+{zone}"),
+        _ => time.to_owned(),
     }
-    let header = |text| {
-        let (name, expression) = split_header(text).map_err(ApiError::invalid)?;
-        Ok((name.to_owned(), regex(expression)?))
-    };
-    Ok(Filter {
-        value: query.all("filter").map(regex).collect::<Result<_, _>>()?,
-        key: query.all("filter_key").map(regex).collect::<Result<_, _>>()?,
-        header: query
-            .all("filter_header")
-            .map(header)
-            .collect::<Result<_, ApiError>>()?,
-    })
 }
 
-fn regex(text: &str) -> Result<Regex, ApiError> {
+impl FilterTexts {
+    fn read(query: &Query) -> Result<Self, ApiError> {
+        let [value, key, header] = ["filter", "filter_key", "filter_header"]
+            .map(|name| query.all(name).map(str::to_owned).collect::<Vec<_>>());
+        if value.len() + key.len() + header.len() > MAX_FILTERS {
+            return Err(ApiError::invalid(format!("send at most {MAX_FILTERS} filters")));
+        }
+        Ok(Self { value, key, header })
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.value.is_empty() && self.key.is_empty() && self.header.is_empty()
+    }
+
+    pub(super) fn compile(&self) -> Result<Filter, ApiError> {
+        let all = |texts: &[String]| texts.iter().map(|text| pattern(text)).collect::<Result<_, _>>();
+        let header = |text: &String| {
+            let (name, expression) = split_header(text).map_err(ApiError::invalid)?;
+            Ok((name.to_owned(), pattern(expression)?))
+        };
+        Ok(Filter {
+            value: all(&self.value)?,
+            key: all(&self.key)?,
+            header: self.header.iter().map(header).collect::<Result<_, ApiError>>()?,
+        })
+    }
+}
+
+fn pattern(text: &str) -> Result<Pattern, ApiError> {
     if text.len() > MAX_FILTER_BYTES {
         return Err(ApiError::invalid("a filter is longer than 1 KiB"));
     }
@@ -135,7 +160,7 @@ fn regex(text: &str) -> Result<Regex, ApiError> {
         .size_limit(MAX_COMPILED_BYTES)
         .dfa_size_limit(MAX_COMPILED_BYTES)
         .build();
-    compiled.map_err(|error| {
+    compiled.map(Pattern::from).map_err(|error| {
         let text = error.to_string();
         let why = text
             .lines()

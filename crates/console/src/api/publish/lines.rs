@@ -1,0 +1,136 @@
+//! The records of a body: JSON objects after each other, or in one array.
+
+use std::ops::Range;
+
+use axum::http::StatusCode;
+use serde::de::IgnoredAny;
+use tidelog_client::Record;
+use tidelog_toolkit::record_input::JsonRecord;
+
+use crate::api::ApiError;
+
+/// Maximum number of records in a body.
+pub(super) const MAX_RECORDS: usize = 10_000;
+
+/// A checked body. It keeps the records as text, because parsed headers take twenty times as much.
+pub(super) struct Lines {
+    body: Vec<u8>,
+    records: Vec<Range<usize>>,
+    pub(super) is_array: bool,
+    pub(super) highest_partition: u32,
+}
+
+impl Lines {
+    /// Checks all records before any is sent, so that a mistake publishes nothing.
+    pub(super) fn check(mut body: Vec<u8>) -> Result<Self, ApiError> {
+        body.shrink_to_fit();
+        let text = body
+            .strip_prefix(b"\xef\xbb\xbf")
+            .unwrap_or(&body)
+            .trim_ascii_start();
+        let is_array = text.starts_with(b"[");
+        let mut rest = text[usize::from(is_array)..].trim_ascii_start();
+        let (mut records, mut highest_partition) = (Vec::new(), 0);
+        let end: &[u8] = if is_array { b"]" } else { b"" };
+        while rest.trim_ascii_end() != end {
+            let number = records.len() + 1;
+            let invalid =
+                |why: &str| ApiError::invalid(format!("record {number}: {why}; nothing was published"));
+            if number > MAX_RECORDS {
+                let text = format!("a request holds at most {MAX_RECORDS}");
+                return Err(invalid(&text).with_status(StatusCode::PAYLOAD_TOO_LARGE));
+            }
+            if is_array && number > 1 {
+                let after = rest.strip_prefix(b",");
+                rest = after
+                    .ok_or_else(|| invalid("a comma or the array's end is missing"))?
+                    .trim_ascii_start();
+            }
+            let (length, record) = first_record(rest).map_err(|why| invalid(&why))?;
+            highest_partition = highest_partition.max(record.partition.unwrap_or(0));
+            let start = body.len() - rest.len();
+            records.push(start..start + length);
+            rest = rest[length..].trim_ascii_start();
+        }
+        if records.is_empty() {
+            return Err(ApiError::invalid(
+                r#"the body has no record; write {"value":"…"}"#,
+            ));
+        }
+        Ok(Self {
+            body,
+            records,
+            is_array,
+            highest_partition,
+        })
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(super) const fn size_bytes(&self) -> usize {
+        self.body.len()
+    }
+
+    /// Returns a record by its index.
+    pub(super) fn record(&self, index: usize, topic: &str) -> Record {
+        let record = JsonRecord::parse(&self.body[self.records[index].clone()]);
+        record.expect("the record was checked").to(topic)
+    }
+}
+
+/// Returns the record at the start of `text`, and its length.
+fn first_record(text: &[u8]) -> Result<(usize, JsonRecord), String> {
+    if !text.starts_with(b"{") {
+        return Err(r#"write an object such as {"key":"ada","value":"paid"}"#.to_owned());
+    }
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    values.next().transpose().map_err(|error| error.to_string())?;
+    let record = JsonRecord::parse(&text[..values.byte_offset()]).map_err(|error| error.why)?;
+    if record.has_altered_header {
+        return Err("a header's name is not UTF-8, which only a faulty producer writes".to_owned());
+    }
+    Ok((values.byte_offset(), record))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(body: &str) -> Option<Vec<Option<bytes::Bytes>>> {
+        let lines = Lines::check(body.into()).ok()?;
+        Some(
+            (0..lines.count())
+                .map(|index| lines.record(index, "t").value)
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn body_is_a_series_or_an_array_of_objects() {
+        for good in [
+            "\u{feff}{\"value\":\"a\"}\r\n{\n\"value\": null\n}\n",
+            " [ {\"value\":\"a\"} ,\n{} ]\n",
+        ] {
+            assert_eq!(values(good), Some(vec![Some("a".into()), None]), "{good}");
+        }
+        let nested = format!("{{\"value\":{}", "[".repeat(100_000));
+        for bad in [
+            "",
+            "[]",
+            "[",
+            "[1]",
+            "[{}",
+            "[{},]",
+            "[{}{}]",
+            "[{}][{}]",
+            "{},{}",
+            "{} x",
+            "{\"valeu\":\"a\"}",
+            &nested,
+        ] {
+            assert_eq!(values(bad), None, "{bad:.20}");
+        }
+    }
+}

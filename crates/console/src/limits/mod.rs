@@ -1,0 +1,63 @@
+//! Keeps one caller from taking the console's memory or time from the others.
+//!
+//! - `room`: an amount of something, of which each user may hold only a share
+//! - `transfer`: sends a response that holds room, and gives up a slow one if others wait
+//! - `pace`: limits the rate of all searches
+//!
+//! A request takes from the rooms in the order of the fields of [`Limits`], and from each at most
+//! once at a time, so no two requests wait for each other.
+
+pub(crate) mod pace;
+pub(crate) mod room;
+pub(crate) mod transfer;
+
+use tokio_util::sync::CancellationToken;
+
+use self::pace::Pace;
+use self::room::Room;
+
+pub(crate) const MIB: usize = 1024 * 1024;
+
+/// The limits that all requests of one console share.
+pub(crate) struct Limits {
+    /// Requests with a filter.
+    pub(crate) searches: Room,
+    /// Bytes of the records that are being collected or sent.
+    pub(crate) downloads: Room,
+    /// Fetches of requests without a filter, until their batches are looked through.
+    pub(crate) fetches: Room,
+    /// Batches that decompress to more than a few megabytes.
+    pub(crate) large_batches: Room,
+    /// Bytes for large bodies, from their arrival until their records are acknowledged.
+    pub(crate) uploads: Room,
+    /// Bytes of other large responses that are being sent.
+    pub(crate) descriptions: Room,
+    pub(crate) pace: Pace,
+}
+
+impl Limits {
+    pub(crate) fn new() -> Self {
+        Self {
+            searches: Room::new(3, 2),
+            downloads: Room::new(128 * MIB, 80 * MIB),
+            fetches: Room::new(4, 3),
+            large_batches: Room::new(2, 1),
+            uploads: Room::new(80 * MIB, 42 * MIB),
+            descriptions: Room::new(48 * MIB, 32 * MIB),
+            pace: Pace::new(),
+        }
+    }
+}
+
+/// Runs a job on a thread of its own, so that other requests go on. The job's token is cancelled
+/// when its caller leaves.
+pub(crate) async fn work<T: Send + 'static>(job: impl FnOnce(&CancellationToken) -> T + Send + 'static) -> T {
+    let stop = CancellationToken::new();
+    let _guard = stop.clone().drop_guard();
+    match tokio::task::spawn_blocking(move || job(&stop)).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is stopping, and is about to drop this task.
+        Err(_) => std::future::pending().await,
+    }
+}
