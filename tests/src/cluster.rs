@@ -1,6 +1,7 @@
 //! Runs brokers as real processes, which tests can start, kill, pause and restart.
 
 pub mod api;
+pub mod crowd;
 
 use std::ffi::OsString;
 use std::fs::File;

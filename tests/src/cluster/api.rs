@@ -1,7 +1,7 @@
 //! A caller of the HTTP API. It speaks HTTP/1.0, so a response ends with its connection.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -16,6 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 #[derive(Debug, Clone)]
 pub struct Api {
     address: String,
+    source: Ipv4Addr,
     /// Header lines, each with its CR LF.
     headers: String,
 }
@@ -34,6 +35,7 @@ impl Api {
     pub fn of(broker: &Broker) -> Self {
         Self {
             address: broker.http_address(),
+            source: Ipv4Addr::LOCALHOST,
             headers: String::new(),
         }
     }
@@ -42,8 +44,17 @@ impl Api {
     #[must_use]
     pub fn with(&self, name: &str, value: &str) -> Self {
         Self {
-            address: self.address.clone(),
             headers: format!("{}{name}: {value}\r\n", self.headers),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a caller that connects from another loopback address. It must not be used in a task.
+    #[must_use]
+    pub fn at(&self, source: Ipv4Addr) -> Self {
+        Self {
+            source,
+            ..self.clone()
         }
     }
 
@@ -55,13 +66,17 @@ impl Api {
 
     /// Sends the head of a request for a path below `/api/v1/`, and announces a body of this size.
     pub fn begin(&self, method: &str, path: &str, body_bytes: usize) -> Result<TcpStream> {
-        let Self { address, headers } = self;
+        let Self {
+            address,
+            source,
+            headers,
+        } = self;
         let kind = if headers.contains("Content-Type") {
             ""
         } else {
             "Content-Type: application/json\r\n"
         };
-        let mut stream = TcpStream::connect(address)?;
+        let mut stream = connect(*source, address.parse()?)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
         let head = format!(
@@ -89,6 +104,23 @@ impl Api {
             .ok()
             .context(path.to_owned())
     }
+}
+
+fn connect(source: Ipv4Addr, target: SocketAddr) -> Result<TcpStream> {
+    if source == Ipv4Addr::LOCALHOST {
+        return Ok(TcpStream::connect(target)?);
+    }
+    // The standard library cannot choose the source.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let stream = runtime.block_on(async {
+        let socket = tokio::net::TcpSocket::new_v4()?;
+        socket.bind((source, 0).into())?;
+        socket.connect(target).await?.into_std()
+    })?;
+    stream.set_nonblocking(false)?;
+    Ok(stream)
 }
 
 impl Response {
