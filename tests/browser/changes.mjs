@@ -59,7 +59,7 @@ await press(page, 'link', 'Configs');
 await press(page, 'button', 'Change retention.ms');
 await type(page, 'Value, or empty', 'soon\n');
 await sees(page, /retention.ms.*soon|soon.*retention.ms/i);
-await type(page, 'Value, or empty', '172800000\n');
+await type(page, 'Value, or empty', '2d\n');
 await sees(page, 'kept for 2 days');
 await audit(page, 'configs');
 await press(page, 'button', 'Delete topic');
@@ -96,7 +96,7 @@ assert.equal(await status('topics/orders/records?filter=a', { headers: { 'sec-fe
 
 for (const [method, path, body] of [
   ['POST', 'topics/orders/records', record.body], ['POST', 'topics', { name: 'new' }], ['PATCH', 'topics/orders', { partitions: 2 }],
-  ['DELETE', 'topics/orders'], ['POST', 'topics/orders/restore'], ['POST', 'groups/g/offsets', { topic: 'orders', to: 'end' }],
+  ['DELETE', 'topics/orders'], ['DELETE', 'groups/offsets'], ['POST', 'topics/orders/restore'], ['POST', 'groups/g/offsets', { topic: 'orders', to: 'end' }],
 ]) assert.match((await api(path, { broker: 2, method, body })).error.message, /read-only/);
 assert.equal(await status('groups/g/offsets', { broker: 2, body: { topic: 'orders', to: 'end', preview: true } }), 200);
 const readOnly = await open(`http://${site.http[1]}/ui/#/topics/orders`);
@@ -118,11 +118,11 @@ for (const [path, options, code, text] of [
   ['topics/orders/records', { body: { value: 'x'.repeat(2_000_000) } }, 413, 'bytes'],
   ['topics', { body: { name: 'orders' } }, 409, 'orders'],
   ['topics/orders/records', { body: '{"value":"a"}{"partition":9}' }, 404, 'no partition 9'],
-  ['topics/orders/records', { body: { value: { id: 1 } } }, 400, 'JSON goes into a string'],
+  ['topics/orders/records', { body: ['paid'] }, 400, 'write an object'],
   ['topics/ordrs/records/0/0/groups', {}, 404, 'did you mean orders?'],
   ['topics/orders/records/0/0?x=1', {}, 400, 'takes none'],
   ['topics', { body: ['list', 1, 1] }, 400, 'JSON object'],
-  ['overview', { headers: { origin: 'http://127.0.0.1:1' } }, 403, 'own page'],
+  ['overview', { headers: { origin: 'http://127.0.0.1:1' } }, 403, 'listeners.http.allowed_hosts'],
   ['topics', { method: 'PUT' }, 405, 'takes no PUT'],
   ['groups/g/offsets', { body: { topic: 'orders', to: 0, preveiw: true } }, 400, 'preveiw'],
 ]) {
@@ -158,6 +158,10 @@ await (await tabTo(page.locator('select').last())).press('ArrowDown');
 await press(page, 'button', 'Preview');
 await press(page, 'button', /^Reset 2 partitions/);
 await sees(page, 'The lag is 3 records');
+await press(page, 'button', 'Delete group');
+await press(page, 'button', 'Delete the group');
+await sees(page, 'half was deleted.');
+assert.equal(await status('groups/half'), 404);
 
 // The page reads and publishes below a path of a reverse proxy.
 const proxy = createServer((request, response) => {

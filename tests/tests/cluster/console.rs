@@ -15,6 +15,7 @@ use tidelog_tests::secure;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
+mod calls;
 mod crowds;
 mod cursors;
 mod logins;

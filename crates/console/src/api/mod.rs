@@ -5,6 +5,7 @@ mod error;
 mod groups;
 mod input;
 mod offsets;
+mod openapi;
 mod publish;
 mod record;
 mod records;
@@ -63,6 +64,7 @@ fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
     let no_login =
         async || ApiError::invalid("there is no login here, or the request has no password or certificate");
     vec![
+        ("/openapi.json", get(openapi::file)),
         ("/session", get(cluster::session)),
         ("/login", post(no_login)),
         ("/logout", post(no_login)),
