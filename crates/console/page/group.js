@@ -3,7 +3,7 @@
 import { call } from './api.js';
 import { chart, span } from './chart.js';
 import { button, choice, form, h, link, quiet } from './dom.js';
-import { lag, longTable } from './table.js';
+import { dialog, lag, longTable } from './table.js';
 import { clock, count, counted, duration, localInput, sentence } from './text.js';
 
 const TARGETS = [['time', 'a time'], ['beginning', 'the beginning'], ['end', 'the end'], ['offset', 'an offset'], ['back', 'so many records back']];
@@ -91,6 +91,18 @@ const resetting = (page, name) => {
   ];
 };
 
+const deletion = (page, name, { members }) => {
+  const remove = async () => {
+    await call('DELETE', ['groups', name]);
+    page.go(['groups'], `${name} was deleted.`);
+  };
+  const ask = () => dialog(`Delete ${name}?`, 'Delete the group', remove,
+    h('p', {}, 'Its offsets are deleted for good. If its program starts again, it begins as a new group does.'));
+  return h('div', { class: 'bar' },
+    button('Delete group', ask, { disabled: members.length > 0 }),
+    members.length > 0 && quiet('Only a group without members can be deleted.'));
+};
+
 export const group = (page, name) => {
   const reset = resetting(page, name);
   return {
@@ -104,7 +116,8 @@ export const group = (page, name) => {
         h('div', {}, chart(page, 'Lag', [['records behind', history.lag]], { now: data.lag })),
         longTable(page, 'Partitions of the group', [['Partition'], ['Member', 'wide'], ['Committed offset', 'n'], ['End offset', 'n wide'], ['Lag', 'n']], data.partitions,
           (one) => [link(['topics', one.topic], `${one.topic} ${one.partition}`), quiet(members.get(one.member) ?? 'none'), next(one), count(one.end), lag(one.lag)]),
-        reset(data),
+        h('div', {}, reset(data)),
+        page.mayChange && deletion(page, name, data),
       ];
     },
   };

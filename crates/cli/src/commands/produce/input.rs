@@ -112,7 +112,14 @@ impl InputFlags {
 }
 
 fn of_json(topic: &str, line: &[u8]) -> Result<Record, InvalidRecord> {
-    Ok(JsonRecord::parse(line)?.to(topic))
+    static NOTICE: std::sync::Once = std::sync::Once::new();
+    let record = JsonRecord::parse(line)?;
+    if record.has_altered_header {
+        NOTICE.call_once(|| {
+            crate::report!("tidelog: a header's name is not UTF-8; its invalid bytes are sent as U+FFFD");
+        });
+    }
+    Ok(record.to(topic))
 }
 
 /// Splits a line at the first delimiter. Without a delimiter, the whole line is the second part.
