@@ -3,6 +3,7 @@
 
 mod callers;
 mod check;
+mod vouchers;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
-use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 use tidelog_types::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -73,6 +74,8 @@ struct Configs {
     dialling: Arc<ClientConfig>,
     /// Verifies the chain of a user or a broker.
     verifier: CallerVerifier,
+    /// All entries of `ca.crt`.
+    anchors: Arc<RootCertStore>,
 }
 
 impl BrokerCerts {
@@ -293,6 +296,7 @@ impl Configs {
             for_clients: server(required.optional()),
             for_peers: server(required.clone()),
             verifier: required,
+            anchors: Arc::clone(&trust.all),
             dialling: dialling_config(
                 &folder,
                 ServerVerifier {

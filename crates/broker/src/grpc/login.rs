@@ -17,7 +17,6 @@ use tonic::Status;
 
 use crate::header_login::{self, Session};
 use crate::net::http::HttpConnection;
-use crate::service::Principal;
 use crate::service::login::Logins;
 
 /// The standard health service answers everybody.
@@ -45,8 +44,7 @@ pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request,
         Err(error) if error.is_temporary() => return Status::unavailable(error.to_string()).into_http(),
         Err(error) => return Status::unauthenticated(error.to_string()).into_http(),
     };
-    head.extensions
-        .insert(Principal::User(session.login.user.clone()));
+    head.extensions.insert(session.login.principal());
     head.extensions.insert(logins.checker(session.login.clone()));
     let request = Request::from_parts(head, SessionBody::wrap(body, &session, Direction::Request));
     // The call is left to finish, because a change may be under way. Its response is withheld.

@@ -87,9 +87,7 @@ impl Access {
         let login = session.map(|session| session.login.clone());
         let caller = Caller {
             listener: Listener::for_clients("http", &logins.authorizer),
-            principal: login
-                .as_ref()
-                .map_or(Principal::Anonymous, |login| Principal::User(login.user.clone())),
+            principal: login.as_ref().map_or(Principal::Anonymous, Login::principal),
             login: login.clone().map(|login| logins.checker(login)),
             cluster_right: None,
             sees_internal_topics: true,

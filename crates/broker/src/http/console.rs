@@ -117,7 +117,10 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     match head.uri.path() {
         LOGIN if is_json && head.method == Method::POST => {
-            let (token, expires_ms) = security.log_in(&caller, &login).await.map_err(unavailable)?;
+            let (token, expires_ms) = security
+                .log_in(&caller, &login, logins.note(&login))
+                .await
+                .map_err(unavailable)?;
             let issued = json!({"user": login.user, "token": token.expose(), "expires": expires_ms});
             Ok(Some(Json(issued).into_response()))
         }

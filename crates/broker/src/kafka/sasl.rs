@@ -169,7 +169,7 @@ impl Sasl {
             Some(_) if self.renew_by.is_some_and(|by| Instant::now() > by) => {
                 Err("it did not log in again within kafka.connections_max_reauth_ms")
             }
-            Some(login) => Ok(Principal::User(login.user.clone())),
+            Some(login) => Ok(login.principal()),
         }
     }
 

@@ -38,7 +38,7 @@ pub(super) struct ListenerFactory {
     http: Arc<Gate>,
     times: ConnectionTimes,
     mode: SecurityMode,
-    certs: Option<Arc<BrokerCerts>>,
+    pub(super) certs: Option<Arc<BrokerCerts>>,
     metrics: Arc<Metrics>,
     tasks: TaskTracker,
 }

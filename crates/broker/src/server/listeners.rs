@@ -156,6 +156,7 @@ impl Services {
                 self.settings.clock.clone(),
                 is_caught_up.clone(),
                 Arc::clone(&self.health),
+                self.listener_factory.certs.clone(),
             ),
             is_caught_up,
             log,

@@ -83,6 +83,11 @@ impl Caller {
                 return Err(right.refusal(self.user()));
             }
         }
+        if matches!(self.principal, Principal::ConsoleUser(_)) && operations.contains(&Operation::Alter) {
+            let text = "the token of a console login cannot change users, tokens or rules: log in with a password, a \
+                        certificate or a token from `tidelog token create`";
+            return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text));
+        }
         Ok(())
     }
 
@@ -154,7 +159,7 @@ impl Caller {
 
     fn user(&self) -> Option<&UserName> {
         match &self.principal {
-            Principal::User(user) => Some(user),
+            Principal::User(user) | Principal::ConsoleUser(user) => Some(user),
             Principal::Anonymous | Principal::Broker => None,
         }
     }

@@ -47,6 +47,9 @@ pub enum Principal {
     Anonymous,
     /// A client that has logged in, by certificate, password or token.
     User(UserName),
+    /// A user with the token of a console login. It has the user's rights, but may not change
+    /// users, tokens or rules, because it could then outlast its twelve hours.
+    ConsoleUser(UserName),
     /// A broker of this cluster.
     Broker,
 }
@@ -98,8 +101,10 @@ impl Caller {
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.principal, &*self.client_id) {
-            (Principal::User(user), "") => write!(f, "user {user}")?,
-            (Principal::User(user), id) => write!(f, "user {user} with client {id:?}")?,
+            (Principal::User(user) | Principal::ConsoleUser(user), "") => write!(f, "user {user}")?,
+            (Principal::User(user) | Principal::ConsoleUser(user), id) => {
+                write!(f, "user {user} with client {id:?}")?
+            }
             (Principal::Broker, _) => f.write_str("a broker")?,
             (Principal::Anonymous, "") => f.write_str("a client")?,
             (Principal::Anonymous, id) => write!(f, "client {id:?}")?,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::security::{Digest, Mechanism, SecurityImage, Verifier};
-use tidelog_tls::{Certificate, Holder};
+use tidelog_tls::{BrokerCerts, Certificate, Holder};
 use tidelog_types::{Mutant, Printable, UserName, mutant};
 use tokio::sync::watch;
 
@@ -72,7 +72,12 @@ pub(crate) struct Login {
 enum Credential {
     Certificate,
     Password(Mechanism, Verifier),
-    Token { digest: Digest, expires_ms: i64 },
+    Token {
+        digest: Digest,
+        expires_ms: i64,
+        /// The token's note, if it was given for a login to the console.
+        origin: Option<Arc<str>>,
+    },
 }
 
 /// The connection on which a login is attempted.
@@ -90,6 +95,7 @@ pub(crate) struct Logins {
     /// True once the broker has caught up with the metadata after its start.
     is_caught_up: watch::Receiver<bool>,
     health: Arc<dyn Health>,
+    certs: Option<Arc<BrokerCerts>>,
 }
 
 impl Logins {
@@ -98,6 +104,7 @@ impl Logins {
         clock: WallClock,
         is_caught_up: watch::Receiver<bool>,
         health: Arc<dyn Health>,
+        certs: Option<Arc<BrokerCerts>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             authorizer,
@@ -105,6 +112,7 @@ impl Logins {
             clock,
             is_caught_up,
             health,
+            certs,
         })
     }
 
@@ -242,6 +250,13 @@ impl Logins {
 
     /// Waits until a login is no longer valid.
     pub(crate) async fn invalidated(&self, login: &Login) {
+        tokio::select! {
+            () = self.revoked_or_expired(login) => {}
+            () = self.authority_removed(login) => {}
+        }
+    }
+
+    async fn revoked_or_expired(&self, login: &Login) {
         let mut images = self.authorizer.images.clone();
         loop {
             let known = self.security();
@@ -290,10 +305,12 @@ impl Logins {
                 let is_current = user.and_then(|user| user.verifier(*mechanism)) == Some(verifier);
                 is_current.then_some(()).ok_or(LoginError::Password)
             }
-            Credential::Token { digest, expires_ms } => {
+            Credential::Token {
+                digest, expires_ms, ..
+            } => {
                 let token = security
                     .token(digest)
-                    .filter(|token| !derived::is_orphaned(token, &security));
+                    .filter(|token| !self.is_orphaned(token, &security));
                 let is_current = token.is_some() && self.now_ms() < *expires_ms;
                 is_current.then_some(()).ok_or(LoginError::Token)
             }
@@ -333,6 +350,7 @@ impl Logins {
             Credential::Token {
                 digest,
                 expires_ms: token.expires_ms,
+                origin: derived::is_derived(token).then(|| token.note.as_str().into()),
             },
             attempt,
         )

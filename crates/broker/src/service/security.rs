@@ -123,8 +123,13 @@ impl SecurityService {
     }
 
     /// Gives a user a token for its own password or certificate, which needs no right. Returns the
-    /// token and its end. The user's oldest such tokens make room.
-    pub(crate) async fn log_in(&self, caller: &Caller, login: &Login) -> Result<(Secret, i64), Refusal> {
+    /// token and its end. The user's oldest such tokens make room. `note` names the credential.
+    pub(crate) async fn log_in(
+        &self,
+        caller: &Caller,
+        login: &Login,
+        note: Option<String>,
+    ) -> Result<(Secret, i64), Refusal> {
         let refusal = || {
             Refusal::new(
                 ErrorCode::InvalidRequest,
@@ -137,7 +142,7 @@ impl SecurityService {
             expires_ms: login
                 .certificate_expires_ms()
                 .map_or(end_ms, |expires_ms| expires_ms.min(end_ms)),
-            note: login.note().ok_or_else(refusal)?,
+            note: note.ok_or_else(refusal)?,
         };
         let editor = Editor {
             service: self,
@@ -145,21 +150,7 @@ impl SecurityService {
             needs: &[],
         };
         let current = editor.current();
-        let end_of = |digest: &Digest| {
-            current
-                .token(digest)
-                .filter(|token| is_derived(token))
-                .map(|token| (token.expires_ms, *digest))
-        };
-        let mut earlier: Vec<_> = current.tokens_of(&login.user).filter_map(end_of).collect();
-        earlier.sort_unstable();
-        let mut edits: Vec<_> = earlier
-            .into_iter()
-            .rev()
-            .skip(MAX_LOGINS - 1)
-            .take(MAX_LOGINS)
-            .map(|(_, digest)| Edit::RevokeToken(digest))
-            .collect();
+        let mut edits = oldest_logins(&current, &login.user, None);
         // A super user with a certificate need not exist, but the owner of a token must.
         edits.extend(
             current
@@ -170,7 +161,13 @@ impl SecurityService {
         );
         let ((secret, digest), expires_ms) = (credentials::new_token(), token.expires_ms);
         edits.push(Edit::AddToken(digest, token));
-        editor.apply(edits, Instant::now() + MAX_CHANGE_WAIT).await?;
+        let deadline = Instant::now() + MAX_CHANGE_WAIT;
+        editor.apply(edits, deadline).await?;
+        // Logins at the same moment did not see each other. The last of them sees all.
+        let surplus = oldest_logins(&editor.current(), &login.user, Some(digest));
+        if !surplus.is_empty() {
+            editor.apply(surplus, deadline).await?;
+        }
         Ok((secret, expires_ms))
     }
 
@@ -359,6 +356,21 @@ impl Editor<'_> {
         });
         committing.await.unwrap_or_else(|_| Err(stopping()))
     }
+}
+
+/// Returns the revocations that leave a user room for one new console login, which is spared.
+fn oldest_logins(security: &SecurityImage, user: &UserName, new: Option<Digest>) -> Vec<Edit> {
+    let end_of = |digest: &Digest| {
+        let token = security.token(digest).filter(|token| is_derived(token))?;
+        (Some(*digest) != new).then_some((token.expires_ms, *digest))
+    };
+    let mut earlier: Vec<_> = security.tokens_of(user).filter_map(end_of).collect();
+    earlier.sort_unstable();
+    let surplus = earlier.into_iter().rev().skip(MAX_LOGINS - 1);
+    surplus
+        .take(MAX_EDITS / 2)
+        .map(|(_, digest)| Edit::RevokeToken(digest))
+        .collect()
 }
 
 fn stopping() -> Refusal {
