@@ -1,25 +1,32 @@
 //! Detects failures of RocksDB's background work (flushes and compactions), which do not show up as
-//! a failed write.
+//! a failed write, and files that another program deleted.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rocksdb::DB;
 use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
 
+use super::database_files;
+
 /// Maximum time for which RocksDB may stop accepting writes before that counts as a failure.
 /// RocksDB stops writes while flushes or compactions lag behind.
 const MAX_WRITE_STOP: Duration = Duration::from_mins(1);
+/// Age from which a folder's modification time identifies its state. Timestamps are coarse, so a
+/// later change could get the same time as a recent one.
+const SETTLED: Duration = Duration::from_secs(1);
 
 /// Checks a database for background errors. Both of a broker's databases are watched, and an error
 /// is fatal in either.
 #[derive(Debug, Default)]
 pub struct BackgroundWatch {
     write_stopped_since: Option<Instant>,
+    /// Modification time of the database's folder when it was last found complete.
+    complete_at: Option<SystemTime>,
 }
 
 impl BackgroundWatch {
-    /// Returns an error if background work has failed. Cheap enough to call every second, or on
-    /// every write.
+    /// Returns an error if background work has failed or a file is gone. Cheap enough to call every
+    /// second, or on every write of a small database.
     pub fn check(&mut self, db: &DB) -> Result<(), String> {
         let property = |name| db.property_int_value(name).ok().flatten().unwrap_or(0);
         let errors = property(BACKGROUND_ERRORS);
@@ -40,6 +47,14 @@ impl BackgroundWatch {
             return Err(format!(
                 "RocksDB has refused writes for {waited} s; see its LOG file"
             ));
+        }
+        let changed = std::fs::metadata(db.path())
+            .and_then(|folder| folder.modified())
+            .ok();
+        if changed.is_none() || changed != self.complete_at {
+            let settled = changed.filter(|at| at.elapsed().is_ok_and(|age| age >= SETTLED));
+            database_files::check(db)?;
+            self.complete_at = settled;
         }
         Ok(())
     }

@@ -8,15 +8,19 @@
 //! little free space, it deletes the file. The reclaim thread recreates the file when there is
 //! enough space again. Inodes are reserved in the same way, by a folder with as many empty files as
 //! startup creates.
+//!
+//! A user's quota does not show in a filesystem's free space, so startup also tries to allocate the
+//! space that it needs.
 
 use std::fs::OpenOptions;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate};
 
 const FILE: &str = "ballast";
+const PROBE: &str = "ballast-probe";
 const FOLDER: &str = "ballast-files";
 /// Number of reserved inodes: the files that both databases create when opened, plus a margin.
 const FILES: u64 = 64;
@@ -27,6 +31,9 @@ pub(crate) struct Ballast {
     /// Folder of empty files that reserve inodes.
     folder: PathBuf,
     size_bytes: u64,
+    /// True if the quota left no space for the ballast at startup. The running broker then needs all
+    /// that is left.
+    is_over_quota: bool,
 }
 
 impl Ballast {
@@ -37,6 +44,29 @@ impl Ballast {
             path: dir.join(FILE),
             folder: dir.join(FOLDER),
             size_bytes,
+            is_over_quota: false,
+        }
+    }
+
+    /// Deletes the ballast if a quota denies the space that startup needs. `allocate` is
+    /// [`allocate`], except in tests.
+    pub(crate) fn release_for_quota(
+        &mut self,
+        free_bytes: u64,
+        needed_bytes: u64,
+        allocate: impl FnOnce(&Path, u64) -> io::Result<()>,
+    ) {
+        let missing_bytes = if self.path.exists() { 0 } else { self.size_bytes };
+        // Never fill the disk itself, because other programs may be writing to it.
+        let bytes = (needed_bytes + missing_bytes).min(free_bytes / 2);
+        let probe = self.path.with_file_name(PROBE);
+        let allocated = allocate(&probe, bytes);
+        let is_created = std::fs::remove_file(probe).is_ok();
+        self.is_over_quota = allocated.is_err_and(|error| error.kind() == io::ErrorKind::QuotaExceeded);
+        if self.is_over_quota {
+            tracing::warn!("the disk quota of the broker's user is used up; raise it, or delete topics");
+            self.release(0, needed_bytes);
+            self.release_files((!is_created).then_some(0));
         }
     }
 
@@ -76,7 +106,7 @@ impl Ballast {
 
     /// Creates the empty files that reserve inodes, unless they already exist or inodes are scarce.
     pub(crate) fn reserve_files(&self, free_files: Option<u64>) -> io::Result<()> {
-        if self.folder.exists() || free_files.is_none_or(|free| free < 8 * FILES) {
+        if self.is_over_quota || self.folder.exists() || free_files.is_none_or(|free| free < 8 * FILES) {
             return Ok(());
         }
         std::fs::create_dir(&self.folder)?;
@@ -91,22 +121,24 @@ impl Ballast {
     /// spared.
     pub(crate) fn reserve(&self, spare_bytes: u64) -> io::Result<()> {
         let held_bytes = std::fs::metadata(&self.path).map_or(0, |file| file.len());
-        if held_bytes == self.size_bytes || spare_bytes < self.size_bytes {
+        if self.is_over_quota || held_bytes == self.size_bytes || spare_bytes < self.size_bytes {
             return Ok(());
         }
-        self.make().inspect_err(|_| {
+        allocate(&self.path, self.size_bytes).inspect_err(|_| {
             // Remove a partly allocated file.
             let _ = std::fs::remove_file(&self.path);
         })
     }
+}
 
-    /// Allocates the file's space without writing data.
-    fn make(&self) -> io::Result<()> {
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let file = options.open(&self.path)?;
-        Ok(fallocate(&file, FallocateFlags::empty(), 0, self.size_bytes)?)
-    }
+/// Creates a file and allocates its space, almost without writing data.
+pub(crate) fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(path)?;
+    // A write meets a quota even on a filesystem without `fallocate`.
+    file.write_all(&[0])?;
+    Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes)?)
 }
 
 #[cfg(test)]
@@ -127,6 +159,20 @@ mod tests {
         ballast.release(499, 500);
         assert_eq!(kept(), 0);
         ballast.release(0, 500);
+    }
+
+    #[test]
+    fn used_up_quota_releases_ballast_although_disk_has_room() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut ballast = Ballast::new(folder.path(), 10_000);
+        let files = || std::fs::read_dir(folder.path()).unwrap().count();
+        ballast.reserve(u64::MAX).unwrap();
+        ballast.release_for_quota(u64::MAX, 500, allocate);
+        assert_eq!(files(), 1, "the ballast stays, and the probe is gone");
+        ballast.release_for_quota(u64::MAX, 500, |_, _| Err(rustix::io::Errno::DQUOT.into()));
+        assert_eq!(files(), 0);
+        ballast.reserve(u64::MAX).unwrap();
+        assert_eq!(files(), 0, "the released space is left to the broker");
     }
 
     #[test]

@@ -203,6 +203,7 @@ impl Cleaner {
                 Err(error) if shared.cleaning.is_stopped() => return Err(error),
                 Err(error) => {
                     if matches!(error, StoreError::Corrupt { .. }) {
+                        shared.damage.note(&shared.tails, &error, Offset::ZERO);
                         self.damaged.insert(usage.file);
                     }
                     let (file, error) = (log_files::file_name(usage.file), cause(error));
@@ -360,6 +361,7 @@ fn delete(shared: &SharedState, journal: &Journal, files: &[u32]) -> Result<(), 
         std::thread::sleep(READER_POLL);
     }
     for &file in files {
+        journal.ledger.forget(file);
         let deleted = db.files.delete(file);
         deleted.map_err(|error| io_failed("deleting a log file", &error))?;
         point("crash:storage/clean/deleted");

@@ -219,6 +219,15 @@ pub(crate) fn decode_replaced(value: &[u8]) -> Result<u64, DecodeError> {
     Ok(decode::<pb::ReplacedRecord>("count of replaced bytes", value)?.bytes)
 }
 
+/// Encodes a file's length as the offset of its end.
+pub(crate) fn encode_length(bytes: u32) -> Vec<u8> {
+    encode_offset(Offset(bytes.into()))
+}
+
+pub(crate) fn decode_length(value: &[u8]) -> Result<u64, DecodeError> {
+    Ok(decode_offset("length of a log file", value)?.0)
+}
+
 fn encode(message: &impl Message) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + message.encoded_len());
     value.push(VERSION);

@@ -43,21 +43,56 @@ pub struct DirectoryMeta {
 const REMEDY: &str = "move the directory aside and start with an empty one: the broker then takes its old place under a new \
                       directory id and copies its partitions from the other replicas";
 
-/// Returns the advice to show for a RocksDB open error. Replacing the data directory is advised
-/// only if RocksDB detected corruption.
-fn database_remedy(detail: &str) -> String {
-    if is_corruption(detail) {
-        format!("check the disk and {REMEDY}")
-    } else if detail.contains("No space left on device") {
-        "make room on this filesystem (`df -h`), also for more files (`df -i`), and start again; the directory is whole"
-            .to_owned()
-    } else {
-        "mend what it names and start again; nothing says that the directory is damaged".to_owned()
+/// The remedy for a data directory on a read-only filesystem.
+pub const READ_ONLY_REMEDY: &str = "mount the filesystem for writing; if the kernel made it read-only after errors \
+                                    (`dmesg`), check the disk first";
+
+/// Returns the advice for an error of RocksDB or of the operating system. Replacing the data
+/// directory is advised only if its data is damaged or unreadable.
+fn remedy(detail: &str) -> String {
+    if is_damage(detail) {
+        return format!("check the disk (`dmesg`) and {REMEDY}");
     }
+    let advice = [
+        (
+            "No space left on device",
+            "make room on this filesystem (`df -h`), also for more files (`df -i`), and start again; the directory is whole",
+        ),
+        (
+            "Disk quota exceeded",
+            "raise the quota of the broker's user (`quota -s`), and start again; the directory is whole",
+        ),
+        ("Read-only file system", READ_ONLY_REMEDY),
+        (
+            "Permission denied",
+            "let the broker's user read and write everything in the directory, and start again",
+        ),
+    ];
+    let advice = advice.iter().find(|(error, _)| detail.contains(error));
+    let other = "mend what it names and start again; nothing says that the directory is damaged";
+    advice.map_or(other, |(_, advice)| advice).to_owned()
 }
 
-fn is_corruption(detail: &str) -> bool {
-    detail.contains("Corruption: ")
+/// True if an error's text reports corruption. Filesystems report theirs as `EIO`, `EUCLEAN` or
+/// `EBADMSG`.
+fn is_damage(detail: &str) -> bool {
+    [
+        "Corruption: ",
+        "Input/output error",
+        "Structure needs cleaning",
+        "Bad message",
+    ]
+    .iter()
+    .any(|damage| detail.contains(damage))
+}
+
+/// Returns the advice to append to an error of the operating system. The store's own errors have
+/// their advice already.
+fn io_remedy(error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(_) => format!("; {}", remedy(&error.to_string())),
+        None => String::new(),
+    }
 }
 
 /// Error from opening a data directory. No stored batch was changed.
@@ -138,14 +173,21 @@ pub enum OpenError {
         what: String,
     },
     /// RocksDB cannot open its files.
-    #[error("RocksDB cannot open {dir}: {detail}; {}", database_remedy(detail))]
+    #[error("RocksDB cannot open {dir}: {detail}; {}", remedy(detail))]
     Database {
         dir: PathBuf,
         /// RocksDB's error message.
         detail: String,
     },
+    /// Reading or writing the index or the log files failed.
+    #[error("cannot open {dir}: {detail}; {}", remedy(detail))]
+    Store {
+        dir: PathBuf,
+        /// The failed operation and its error.
+        detail: String,
+    },
     /// An operating system call failed.
-    #[error("{what} failed in {dir}: {source}")]
+    #[error("{what} failed in {dir}: {source}{}", io_remedy(source))]
     Io {
         dir: PathBuf,
         /// The failed operation.
@@ -161,8 +203,10 @@ impl OpenError {
         match self {
             Self::Locked { .. } | Self::Missing { .. } => false,
             // `InvalidData` means that a file's content is damaged.
-            Self::Io { source, .. } => source.kind() == io::ErrorKind::InvalidData,
-            Self::Database { detail, .. } => is_corruption(detail),
+            Self::Io { source, .. } => {
+                source.kind() == io::ErrorKind::InvalidData || is_damage(&source.to_string())
+            }
+            Self::Database { detail, .. } | Self::Store { detail, .. } => is_damage(detail),
             Self::Format { .. }
             | Self::ForeignBroker { .. }
             | Self::ForeignCluster { .. }
@@ -311,7 +355,7 @@ impl Layout {
     }
 
     pub(crate) fn store_error(&self, error: StoreError) -> OpenError {
-        OpenError::Database {
+        OpenError::Store {
             dir: self.dir.clone(),
             detail: cause(error),
         }

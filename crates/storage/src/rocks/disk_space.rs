@@ -1,7 +1,9 @@
 //! Filesystem usage, and how much garbage the store tolerates at the current usage.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use super::directory::Layout;
 
 /// Space is low when the free space is below a tenth of the filesystem or 2 GiB, whichever is
 /// smaller. A configured reserve may raise this threshold.
@@ -36,9 +38,9 @@ pub struct Space {
     pub total_bytes: u64,
 }
 
-/// The filesystem of a data directory.
+/// The filesystems of a data directory. Its large folders may be on disks of their own.
 pub(crate) struct DataDisk {
-    pub(crate) dir: PathBuf,
+    pub(crate) layout: Layout,
     /// See [`super::RocksOptions::reserve_bytes`].
     pub(crate) reserve_bytes: u64,
 }
@@ -50,8 +52,19 @@ pub(crate) struct GarbageLimit {
 }
 
 impl DataDisk {
+    /// Returns the usage of the filesystem with the least free space, and the least number of free
+    /// inodes on any of them.
     pub(crate) fn disk(&self) -> io::Result<Space> {
-        filesystem(&self.dir)
+        let mut fullest = filesystem(&self.layout.dir)?;
+        let folders = [self.layout.database(), self.layout.log_files()];
+        for other in folders.iter().filter_map(|folder| filesystem(folder).ok()) {
+            let free_files = fullest.free_files.into_iter().chain(other.free_files).min();
+            if other.free_bytes < fullest.free_bytes {
+                fullest = other;
+            }
+            fullest.free_files = free_files;
+        }
+        Ok(fullest)
     }
 
     /// True if the filesystem is so full that space must be reclaimed immediately.
@@ -111,7 +124,7 @@ mod tests {
     fn garbage_limit_is_lower_near_reserve() {
         let dir = tempfile::tempdir().unwrap();
         let room = |reserve_bytes| DataDisk {
-            dir: dir.path().to_owned(),
+            layout: Layout::new(dir.path()),
             reserve_bytes,
         };
         let disk = Space {

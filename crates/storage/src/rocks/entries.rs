@@ -163,6 +163,9 @@ impl<'a> Entries<'a> {
         let bytes = read.map_err(|error| match error.kind() {
             ErrorKind::NotFound => self.corrupt(base, format!("{} is gone", name())),
             ErrorKind::UnexpectedEof => self.corrupt(base, format!("{} ends before it", name())),
+            _ if log_files::is_damage(&error) => {
+                self.corrupt(base, format!("{} cannot be read: {error}", name()))
+            }
             _ => StoreError::Failed(format!("reading {} failed: {error}", name())),
         })?;
         if !reference.matches(&bytes) {
@@ -177,8 +180,14 @@ impl<'a> Entries<'a> {
     }
 
     fn failed(&self, error: &rocksdb::Error) -> StoreError {
+        // RocksDB passes on only the text of an operating system's error.
+        let is_shortage = ["Too many open files", "Cannot allocate memory"]
+            .iter()
+            .any(|shortage| error.as_ref().contains(shortage));
         match error.kind() {
-            rocksdb::ErrorKind::Corruption => self.corrupt(self.expected, error.to_string()),
+            rocksdb::ErrorKind::Corruption | rocksdb::ErrorKind::IOError if !is_shortage => {
+                self.corrupt(self.expected, error.to_string())
+            }
             _ => StoreError::Failed(format!("reading {} failed: {error}", self.local)),
         }
     }

@@ -6,20 +6,25 @@
 //! extra hard link in a folder next to the database. Once only that link is left, the file has been
 //! deleted, and this module truncates it step by step.
 //!
+//! If another program deletes a file, the link is its last copy. Nothing is freed before the store
+//! has confirmed that it lacks no file, and the next start puts log files back (`integrity.rs`).
+//!
 //! When space is low, no links are kept, and files are freed immediately. A read-only store may
 //! have deleted files open, so no file is truncated while a read-only store is open.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirEntryExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
+use super::directory::Layout;
 use super::disk_space::filesystem;
+use super::links;
 use super::upkeep::Upkeep;
 
 /// Range of the number of bytes freed in one truncation step. A sync may have to wait for one step.
@@ -50,6 +55,7 @@ const MIB: u64 = 1024 * 1024;
 /// number, so that in a copy of the data directory, old links are not mistaken for links to the
 /// copied files.
 pub(crate) struct GradualDeleter {
+    dir: PathBuf,
     database: PathBuf,
     log_files: PathBuf,
     names: PathBuf,
@@ -57,68 +63,89 @@ pub(crate) struct GradualDeleter {
     /// Latest modification time of the database and log file folders at the last scan. `None` if
     /// that scan may have missed a change.
     seen: Option<SystemTime>,
-    /// Deleted files that are kept alive only by their extra hard link, with their sizes.
-    deleted: BTreeMap<OsString, u64>,
+    /// Deleted files that are kept alive only by their extra hard link, with their sizes, oldest
+    /// first.
+    deleted: VecDeque<(OsString, u64)>,
     /// Deletion times and sizes of the data files deleted in the last minute.
     flow: VecDeque<(Instant, u64)>,
 }
 
 impl GradualDeleter {
     /// Creates the folder of links. It may contain links from an earlier process.
-    pub(crate) fn new(database: PathBuf, log_files: PathBuf, names: PathBuf) -> Self {
+    pub(crate) fn new(layout: &Layout) -> Self {
+        let names = layout.deleted();
         if let Err(error) = std::fs::create_dir_all(&names) {
             tracing::warn!(%error, "deleted files are freed at once");
         }
         Self {
-            database,
-            log_files,
+            dir: layout.dir.clone(),
+            database: layout.database(),
+            log_files: layout.log_files(),
             names,
             min_room_bytes: MIN_ROOM_BYTES,
             seen: None,
-            deleted: BTreeMap::new(),
+            deleted: VecDeque::new(),
             flow: VecDeque::new(),
         }
     }
 
     /// If disk space is low, removes the extra hard links of live files, and then the links of
-    /// deleted files until there is enough space. Returns true if space was low.
-    pub(crate) fn make_room(&mut self) -> bool {
-        let is_short = || {
-            let disk = filesystem(&self.database);
-            disk.is_ok_and(|disk| disk.free_bytes < self.min_room_bytes)
-        };
-        if !is_short() {
-            return false;
+    /// deleted files until there is enough space.
+    pub(crate) fn make_room(&mut self) {
+        if self.is_short() {
+            self.remove(|file| file.nlink() > 1);
+            self.remove(|_| self.is_short());
+            self.forget();
         }
-        self.remove(|file| file.nlink() > 1);
-        self.remove(|_| is_short());
-        self.forget();
-        true
     }
 
-    /// Runs until stopped.
-    pub(crate) fn run(mut self, upkeep: &Upkeep) {
-        // There is no pause while deleted files remain, because `free` limits its own rate.
+    /// Runs until stopped, or until `is_whole` reports that the store has failed or lacks a file.
+    /// In that case all links stay.
+    pub(crate) fn run(mut self, upkeep: &Upkeep, is_whole: impl Fn() -> bool) {
         let mut pause = TICK;
         while !upkeep.wait(pause) {
-            if self.make_room() {
-                pause = TICK;
-                continue;
+            links::remove_abandoned(&self.dir);
+            match self.tick(upkeep, &is_whole) {
+                Some(next) => pause = next,
+                None => return,
             }
-            pause = match self.scan().and_then(|()| self.free(upkeep)) {
-                Ok(()) if self.deleted.is_empty() => TICK,
-                Ok(()) => Duration::ZERO,
-                Err(error) => {
-                    tracing::warn!(%error, "deleted files are freed at once, for a minute");
-                    self.remove(|_| true);
-                    self.forget();
-                    RETRY
-                }
-            };
         }
         // Remove only the links of live files. The next start frees the deleted files, so that
         // shutdown is fast.
-        self.remove(|file| file.nlink() > 1);
+        if is_whole() {
+            self.remove(|file| file.nlink() > 1);
+        }
+    }
+
+    /// Works for about a second. Returns the pause until the next call, or `None` if `is_whole`
+    /// forbids freeing.
+    fn tick(&mut self, upkeep: &Upkeep, is_whole: impl Fn() -> bool) -> Option<Duration> {
+        if self.is_short() {
+            if files(&self.names).is_ok_and(|mut links| links.next().is_some()) {
+                is_whole().then(|| self.make_room())?;
+            }
+            return Some(TICK);
+        }
+        let known = self.deleted.len();
+        let scanned = self.scan();
+        if self.deleted.len() > known && !is_whole() {
+            return None;
+        }
+        match scanned.and_then(|()| self.free(upkeep)) {
+            Ok(()) if self.deleted.is_empty() => Some(TICK),
+            // There is no pause while deleted files remain, because `free` limits its own rate.
+            Ok(()) => Some(Duration::ZERO),
+            Err(error) => is_whole().then(|| {
+                tracing::warn!(%error, "deleted files are freed at once, for a minute");
+                self.remove(|_| true);
+                self.forget();
+                RETRY
+            }),
+        }
+    }
+
+    fn is_short(&self) -> bool {
+        filesystem(&self.dir).is_ok_and(|disk| disk.free_bytes < self.min_room_bytes)
     }
 
     /// Links new files, and detects deleted files.
@@ -142,21 +169,24 @@ impl GradualDeleter {
             living.extend(log_files.map(|(inode, name)| (second(inode), self.log_files.join(name))));
         }
         let named: HashSet<_> = files(&self.names)?.map(|(_, name)| name).collect();
-        for (second, path) in living.iter().filter(|(second, _)| !named.contains(*second)) {
+        let unlinked = living.iter().filter(|(second, _)| !named.contains(*second));
+        for (second, path) in unlinked.filter(|(_, path)| !path.is_symlink()) {
             match std::fs::hard_link(path, self.names.join(second)) {
-                // The file was deleted just now.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                // The file was deleted just now, or its folder is on a disk of its own.
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::CrossesDevices) => {}
                 linked => linked?,
             }
         }
-        for name in named.into_iter().filter(|name| !living.contains_key(name)) {
-            if !self.deleted.contains_key(&name) {
-                let bytes = std::fs::metadata(self.names.join(&name))?.len();
-                if !is_wal(&name) {
-                    self.flow.push_back((Instant::now(), bytes));
-                }
-                self.deleted.insert(name, bytes);
+        let known: HashSet<_> = self.deleted.iter().map(|(name, _)| name.clone()).collect();
+        for name in named
+            .difference(&known)
+            .filter(|name| !living.contains_key(*name))
+        {
+            let bytes = std::fs::symlink_metadata(self.names.join(name))?.len();
+            if !is_wal(name) {
+                self.flow.push_back((Instant::now(), bytes));
             }
+            self.deleted.push_back((name.clone(), bytes));
         }
         // Trust the modification time only if it is old enough. Filesystem timestamps are coarse,
         // so a later change could get the same timestamp.
@@ -201,23 +231,26 @@ impl GradualDeleter {
     /// Truncates one file by about `bytes`, or removes its remainder. Returns the number of bytes
     /// freed.
     fn step(&mut self, bytes: u64) -> io::Result<u64> {
-        let Some(mut file) = self.deleted.first_entry() else {
+        let Some((name, size)) = self.deleted.front_mut() else {
             return Ok(0);
         };
-        let path = self.names.join(file.key());
+        let path = self.names.join(name);
         let folder = File::open(&self.names)?;
         let is_read = flock(&folder, FlockOperation::NonBlockingLockExclusive).is_err();
-        let open = OpenOptions::new().write(true).open(&path)?;
+        let found = std::fs::symlink_metadata(&path)?;
         // Never truncate a file that has another link. A hard-linked copy of the folder must keep
-        // its files intact.
-        if is_read || *file.get() <= bytes || open.metadata()?.nlink() > 1 {
+        // its files intact. Older Tidelog versions also linked symbolic links, whose targets may be
+        // live.
+        if is_read || *size <= bytes || found.nlink() > 1 || !found.is_file() {
             std::fs::remove_file(path)?;
-            return Ok(file.remove());
+            return Ok(self.deleted.pop_front().map_or(0, |(_, size)| size));
         }
+        let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let open = File::from(rustix::fs::open(&path, flags, Mode::empty())?);
         // Truncate at a block boundary. A partial block would have to be rewritten.
-        let left = (*file.get() - bytes) / MIB * MIB;
+        let left = (*size - bytes) / MIB * MIB;
         open.set_len(left)?;
-        Ok(file.insert(left) - left)
+        Ok(std::mem::replace(size, left) - left)
     }
 
     fn forget(&mut self) {
@@ -230,7 +263,7 @@ impl GradualDeleter {
     fn remove(&self, which: impl Fn(&std::fs::Metadata) -> bool) {
         for (_, name) in files(&self.names).into_iter().flatten() {
             let path = self.names.join(name);
-            let removed = std::fs::metadata(&path)
+            let removed = std::fs::symlink_metadata(&path)
                 .ok()
                 .filter(&which)
                 .map(|_| std::fs::remove_file(&path));
@@ -309,11 +342,7 @@ mod tests {
     fn of(dir: &tempfile::TempDir) -> GradualDeleter {
         GradualDeleter {
             min_room_bytes: 0,
-            ..GradualDeleter::new(
-                dir.path().join("db"),
-                dir.path().join("batches"),
-                dir.path().join("deleted"),
-            )
+            ..GradualDeleter::new(&Layout::new(dir.path()))
         }
     }
 
@@ -388,12 +417,39 @@ mod tests {
     }
 
     #[test]
+    fn target_of_symbolic_link_is_never_cut() {
+        let (dir, mut deleter) = two_files();
+        let target = dir.path().join("elsewhere");
+        std::fs::write(&target, vec![7; 5 * MIB as usize]).unwrap();
+        for link in [deleter.database.join("000003.sst"), deleter.names.join("1.data")] {
+            std::os::unix::fs::symlink(&target, link).unwrap();
+        }
+        deleter.forget();
+        deleter.scan().unwrap();
+        deleter.step(2 * MIB).unwrap();
+        assert_eq!(deleter.ends(), ["blob", "log"]);
+        assert_eq!(std::fs::metadata(target).unwrap().len(), 5 * MIB);
+    }
+
+    #[test]
+    fn nothing_is_freed_while_store_lacks_a_file() {
+        for min_room_bytes in [0, u64::MAX] {
+            let (_dir, mut deleter) = two_files();
+            deleter.min_room_bytes = min_room_bytes;
+            std::fs::remove_file(deleter.database.join("000001.blob")).unwrap();
+            deleter.forget();
+            assert_eq!(deleter.tick(&Upkeep::default(), || false), None);
+            assert_eq!(deleter.ends(), ["blob", "log"]);
+        }
+    }
+
+    #[test]
     fn deleted_files_are_left_to_next_process() {
         let (dir, mut deleter) = two_files();
         deleter.delete("000001.blob");
         let upkeep = Upkeep::default();
         upkeep.stop();
-        deleter.run(&upkeep);
+        deleter.run(&upkeep, || true);
         let mut next = of(&dir);
         assert_eq!(next.ends(), ["blob"], "living files have one name again");
         next.scan().unwrap();
@@ -404,9 +460,10 @@ mod tests {
     fn low_space_removes_all_links() {
         let (_dir, mut deleter) = two_files();
         deleter.delete("000001.blob");
-        assert!(!deleter.make_room());
+        deleter.make_room();
+        assert_eq!(deleter.ends(), ["blob", "log"]);
         deleter.min_room_bytes = u64::MAX;
-        assert!(deleter.make_room());
+        deleter.make_room();
         assert_eq!(deleter.ends(), [""; 0]);
         let living = std::fs::metadata(deleter.database.join("000002.log")).unwrap();
         assert_eq!(living.len(), 5 * MIB);

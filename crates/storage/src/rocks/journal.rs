@@ -29,8 +29,8 @@ use super::codec;
 use super::db::{Db, Family};
 use super::engine::failed;
 use super::keys::{self, MetaKind};
-use super::log_files::{Appender, Position, Syncer};
-use super::spans::OpenSpans;
+use super::log_files::{Appender, Ledger, Position, Syncer};
+use super::spans::{self, OpenSpans};
 use super::sync_mark::SyncMark;
 use super::waits::DiskWaits;
 
@@ -42,6 +42,7 @@ const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 pub(crate) struct Journal {
     tail: Mutex<Tail>,
     pub(crate) syncer: Arc<Syncer>,
+    pub(crate) ledger: Arc<Ledger>,
     pending: Mutex<PendingFrames>,
     /// Held during every write to the index.
     applying: Mutex<()>,
@@ -51,6 +52,8 @@ pub(crate) struct Journal {
 struct Tail {
     appender: Appender,
     spans: OpenSpans,
+    /// The end of the last frame.
+    end: Position,
 }
 
 /// Frames that are not applied to the index yet, oldest first.
@@ -67,12 +70,15 @@ struct PendingFrame {
 }
 
 impl Journal {
-    pub(crate) fn new(appender: Appender, mark: SyncMark) -> Self {
+    /// Continues a log whose last frame ends at `end`.
+    pub(crate) fn new(appender: Appender, end: Position, mark: SyncMark) -> Self {
         Self {
             syncer: appender.syncer(),
+            ledger: appender.ledger(),
             tail: Mutex::new(Tail {
                 appender,
                 spans: OpenSpans::default(),
+                end,
             }),
             pending: Mutex::default(),
             applying: Mutex::default(),
@@ -89,8 +95,12 @@ impl Journal {
             .map_err(|error| io_failed("a write", &error))?;
         let (batches, runs) = changes.place(at);
         tail.spans.extend(at.file, &runs, &mut changes);
+        if tail.end.file != at.file {
+            spans::close(&mut changes, tail.end);
+        }
         let written = tail.appender.append(&batches, &changes.encode());
         let bytes = written.map_err(|error| io_failed("a write", &error))?.into();
+        tail.end = self.syncer.end();
         let mut pending = self.pending.lock();
         pending.bytes += bytes;
         pending

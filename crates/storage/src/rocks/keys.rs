@@ -5,7 +5,7 @@
 //! records   local u32 ‖ base offset u64                    → RecordBatch v2, or a reference to one
 //! times     local u32 ‖ timestamp i64 ‖ base offset u64    → version byte ‖ protobuf (earlier: nothing)
 //! state     local u32 ‖ kind u8 [‖ epoch u32 | producer u64] → version byte ‖ protobuf
-//! meta      kind u8 [‖ log file u32 ‖ local u32]           → version byte ‖ protobuf (the format version: u32)
+//! meta      kind u8 [‖ log file u32 [‖ local u32]]         → version byte ‖ protobuf (the format version: u32)
 //! ```
 //!
 //! All numbers are big-endian, and timestamps have their sign bit flipped, so that keys sort
@@ -58,6 +58,8 @@ pub(crate) enum MetaKind {
     Span = 6,
     /// Size of one partition's batches in one log file that log compaction has replaced, in bytes.
     Replaced = 7,
+    /// Length of the frames of one closed log file. See `integrity.rs`.
+    Length = 8,
 }
 
 /// A parsed `state` key.

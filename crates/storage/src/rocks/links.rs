@@ -17,7 +17,7 @@
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -92,12 +92,12 @@ impl Links {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),
                 Ok(()) => {
-                    let in_use = File::open(&folder)?;
-                    flock(&in_use, FlockOperation::NonBlockingLockExclusive)?;
-                    return Ok(Self {
-                        folder,
-                        _in_use: in_use,
-                    });
+                    if let Some(in_use) = lock(&folder)? {
+                        return Ok(Self {
+                            folder,
+                            _in_use: in_use,
+                        });
+                    }
                 }
             }
         }
@@ -117,15 +117,15 @@ impl Links {
                     .iter()
                     .any(|start| text.starts_with(start));
             if !is_own {
-                std::fs::hard_link(database.join(&name), self.folder.join(&name))?;
+                link(&database.join(&name), &self.folder.join(&name))?;
             }
         }
         if let Some(folder) = log_files {
             std::fs::create_dir(self.log_files())?;
             for file in log_files::list(folder)? {
-                std::fs::hard_link(
-                    log_files::path(folder, file),
-                    log_files::path(&self.log_files(), file),
+                link(
+                    &log_files::path(folder, file),
+                    &log_files::path(&self.log_files(), file),
                 )?;
             }
         }
@@ -137,8 +137,30 @@ impl Links {
 
 impl Drop for Links {
     fn drop(&mut self) {
-        // The broker's next start removes any leftovers.
+        // The broker or the next reader removes any leftovers.
         let _ = std::fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Locks a new folder. Returns `None` if another process has removed it as abandoned meanwhile.
+fn lock(folder: &Path) -> io::Result<Option<File>> {
+    let opened = match File::open(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    flock(&opened, FlockOperation::LockExclusive)?;
+    let inode = opened.metadata()?.ino();
+    let is_there = std::fs::metadata(folder).is_ok_and(|found| found.ino() == inode);
+    Ok(is_there.then_some(opened))
+}
+
+/// Hard-links the file that `from` names or points to. A file on another filesystem gets a symbolic
+/// link, which does not keep a broker from deleting it.
+fn link(from: &Path, to: &Path) -> io::Result<()> {
+    let file = std::fs::canonicalize(from)?;
+    match std::fs::hard_link(&file, to) {
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => std::os::unix::fs::symlink(file, to),
+        linked => linked,
     }
 }
 
@@ -152,9 +174,11 @@ pub(crate) fn remove_abandoned(dir: &Path) {
         .filter_map(Result::ok)
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX));
     for folder in folders {
-        let is_abandoned = File::open(folder.path())
-            .is_ok_and(|it| flock(&it, FlockOperation::NonBlockingLockExclusive).is_ok());
-        if is_abandoned && let Err(error) = std::fs::remove_dir_all(folder.path()) {
+        if let Ok(opened) = File::open(folder.path())
+            && flock(&opened, FlockOperation::NonBlockingLockExclusive).is_ok()
+            && let Err(error) = std::fs::remove_dir_all(folder.path())
+            && error.kind() != ErrorKind::NotFound
+        {
             tracing::warn!(%error, path = %folder.path().display(), "an abandoned folder keeps deleted files");
         }
     }

@@ -51,6 +51,10 @@ fn begin_log(shared: &SharedState) -> io::Result<Journal> {
     let leftovers = ["mark", "mark.new", &log_files::file_name(FIRST_FRAME.file)];
     for entry in std::fs::read_dir(&folder)? {
         let entry = entry?;
+        // The folder may be the root of a filesystem.
+        if entry.file_name() == "lost+found" {
+            continue;
+        }
         if !leftovers.iter().any(|name| entry.file_name() == *name) {
             let path = entry.path();
             return Err(io::Error::other(format!(
@@ -66,5 +70,6 @@ fn begin_log(shared: &SharedState) -> io::Result<Journal> {
     let mut appender = Appender::create(&folder, directory, FIRST_FRAME, shared.budget.data_file, waits)?;
     appender.append(&[], &[])?;
     appender.syncer().sync()?;
-    Ok(Journal::new(appender, mark))
+    let end = appender.syncer().end();
+    Ok(Journal::new(appender, end, mark))
 }

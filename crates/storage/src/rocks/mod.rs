@@ -23,6 +23,8 @@ mod blobs;
 mod changes;
 mod cleaner;
 mod codec;
+mod damage;
+mod database_files;
 mod db;
 mod deleted_ranges;
 mod directory;
@@ -33,6 +35,7 @@ mod freeing;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod health;
+mod integrity;
 mod journal;
 mod keys;
 mod links;
@@ -72,7 +75,8 @@ use tidelog_log::{
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 pub use background::BackgroundWatch;
-pub use directory::{DirectoryMeta, OpenError, create_dir_durably};
+pub use damage::Damage;
+pub use directory::{DirectoryMeta, OpenError, READ_ONLY_REMEDY, create_dir_durably};
 pub use disk_space::Space;
 pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
@@ -86,6 +90,7 @@ use self::blobs::BlobGc;
 use self::changes::Changes;
 use self::cleaner::{Cleaner, CleanerSignal};
 use self::codec::DirectoryIdentity;
+use self::damage::DamageList;
 use self::db::{Db, Family};
 use self::deleted_ranges::DeletedRanges;
 use self::directory::Layout;
@@ -173,15 +178,14 @@ impl RocksStore {
 
         layout.make_database_folder()?;
         links::remove_abandoned(dir);
-        let mut freeing = GradualDeleter::new(layout.database(), layout.log_files(), layout.deleted());
+        let mut freeing = GradualDeleter::new(&layout);
         freeing.make_room();
-        let disk = filesystem(dir).map_err(|error| layout.io("asking for free space", error))?;
-        let mut budget = Budget::of(options.memory_budget).on_disk(disk.total_bytes);
-        budget.data_file = budget.data_file.min(options.max_data_file_bytes);
-        let ballast = Ballast::new(dir, budget.start());
-        let unflushed_bytes = layout.wal_bytes() + checked.replay_bytes();
-        ballast.release(disk.free_bytes, unflushed_bytes + budget.wal_ahead());
-        ballast.release_files(disk.free_files);
+        let room = DataDisk {
+            layout: layout.clone(),
+            reserve_bytes: options.reserve_bytes,
+        };
+        let (budget, ballast) = plan_space(&room, &options, checked.replay_bytes())
+            .map_err(|error| layout.io("asking for free space", error))?;
         let database = options::store_options(&budget, options.max_open_files, direct_io_works(dir));
         let inner = DB::open_cf_descriptors(&database, layout.database(), options::families(&budget))
             .map_err(|error| layout.database_error(&error))?;
@@ -205,12 +209,10 @@ impl RocksStore {
         let shared = Arc::new(SharedState {
             layout: layout.clone(),
             budget,
-            room: DataDisk {
-                dir: dir.to_owned(),
-                reserve_bytes: options.reserve_bytes,
-            },
+            room,
             engine,
             health: Health::new(listener),
+            damage: DamageList::default(),
             queue: Queue::default(),
             tickets,
             tails,
@@ -308,6 +310,12 @@ impl RocksStore {
             owed_bytes: memtables + pending + 2 * queued + self.shared.budget.wal_ahead(),
             ..disk
         })
+    }
+
+    /// Returns one damaged batch of each log in which a read has found any since the store was
+    /// opened. Damage is forgotten once it has been trimmed or deleted.
+    pub fn damage(&self) -> Vec<Damage> {
+        self.shared.damage.current(&self.shared.tails)
     }
 
     /// Returns the tracker of this database's pending disk operations.
@@ -427,6 +435,10 @@ impl RocksStore {
         Ok(read)
     }
 
+    fn note_damage(&self, error: &StoreError, from: Offset) {
+        self.shared.damage.note(&self.shared.tails, error, from);
+    }
+
     fn push(&self, command: Command) {
         // After a store failure the command is dropped. The listener has been notified of the
         // failure, so nothing waits for the command's report.
@@ -440,6 +452,26 @@ impl Drop for RocksStore {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// Fits the budget to the disk, and releases the ballast if startup needs its space.
+fn plan_space(
+    room: &DataDisk,
+    options: &RocksOptions,
+    replay_bytes: u64,
+) -> std::io::Result<(Budget, Ballast)> {
+    let layout = &room.layout;
+    let mut budget = Budget::of(options.memory_budget).on_disk(room.disk()?.total_bytes);
+    budget.data_file = budget.data_file.min(options.max_data_file_bytes);
+    let mut ballast = Ballast::new(&layout.dir, budget.start());
+    let disk = filesystem(&layout.dir)?;
+    let needed_bytes = layout.wal_bytes() + replay_bytes + budget.wal_ahead();
+    if options.keeps_ballast && layout.has_database() {
+        ballast.release_for_quota(disk.free_bytes, needed_bytes, ballast::allocate);
+    }
+    ballast.release(disk.free_bytes, needed_bytes);
+    ballast.release_files(disk.free_files);
+    Ok((budget, ballast))
 }
 
 /// Joins a thread, unless it is the current thread. A listener may drop the last handle on one of
@@ -509,7 +541,9 @@ fn spawn(
         cleaner: guarded(shared, "store-clean", |shared| {
             Cleaner::new(shared.budget.records_memtable as u64).run(shared);
         })?,
-        freeing: guarded(shared, "store-free", move |shared| freeing.run(&shared.upkeep))?,
+        freeing: guarded(shared, "store-free", move |shared| {
+            freeing.run(&shared.upkeep, || upkeep::is_whole(shared));
+        })?,
     })
 }
 
@@ -615,7 +649,8 @@ impl LogStore for RocksStore {
             // missing data, so retry.
             let is_missing = read.is_err() && now.start == bounds.start;
             if now.generation == bounds.generation && (read.is_ok() || is_missing) {
-                return self.with_append_time(partition, read?);
+                let read = read.inspect_err(|error| self.note_damage(error, from.max(bounds.start)))?;
+                return self.with_append_time(partition, read);
             }
         }
         Err(StoreError::Failed(format!(
@@ -630,7 +665,10 @@ impl LogStore for RocksStore {
     ) -> Result<Option<Offset>, StoreError> {
         self.shared.health.check()?;
         let bounds = self.shared.tails.get(partition)?.bounds();
-        let search = || reader::offset_for_timestamp(&self.shared.engine.db, partition, bounds, timestamp_ms);
+        let search = || {
+            reader::offset_for_timestamp(&self.shared.engine.db, partition, bounds, timestamp_ms)
+                .inspect_err(|error| self.note_damage(error, bounds.start))
+        };
         self.catch_up_below(partition, bounds.start.next())?;
         match search()? {
             None if self.shared.engine.journal().is_some() => {

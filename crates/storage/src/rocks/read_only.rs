@@ -9,15 +9,16 @@ use tidelog_types::{LocalPartition, Offset, PartitionLog};
 
 use super::db::Db;
 use super::directory::{DirectoryMeta, Layout, OpenError};
+use super::engine::cause;
 use super::entries::Entries;
 use super::freeing;
 use super::keys::FORMAT_WAL;
-use super::links::Links;
+use super::links::{self, Links};
 use super::log_files::Scan;
 use super::options::{self, Budget, MIN_MEMORY_BUDGET_BYTES};
 use super::sync_mark::SyncMark;
 use super::tails::{Bounds, Tails};
-use super::{reader, recovery, replay};
+use super::{integrity, reader, recovery, replay};
 
 /// A data directory opened read-only. It shows the state at the time of opening.
 pub struct ReadOnlyStore {
@@ -61,6 +62,7 @@ impl ReadOnlyStore {
         if !layout.has_database() {
             return Err(missing());
         }
+        links::remove_abandoned(dir);
         let held = freeing::hold(&layout.deleted());
         // Read the sync mark before linking, so that the linked files contain every frame up to the
         // sync mark.
@@ -82,10 +84,9 @@ impl ReadOnlyStore {
             let scan = replay::scan(&db, meta.directory, marked_frame).map_err(unread)?;
             // While a broker runs, the log grows during the scan, which may look like damage.
             let in_log = scan.damage().filter(|_| is_still || scan.lacks(marked_frame));
-            let gone = replay::missing_file(&db).map_err(unread)?;
+            let flaw = integrity::flaw(&db).unwrap_or_else(|error| Some(cause(error)));
             let unmarked = marked.err().filter(|_| is_still);
-            damage = gone
-                .map(|name| format!("the file `batches/{name}` is gone"))
+            damage = flaw
                 .or(in_log.map(str::to_owned))
                 .or(unmarked.map(|error| format!("the file `batches/mark` cannot be read: {error}")));
             if scan.later_frames().next().is_some() {

@@ -24,6 +24,7 @@ use super::ballast::Ballast;
 use super::blobs::BlobGc;
 use super::db::Family;
 use super::deleted_ranges::{self, DeletedRanges};
+use super::disk_space::filesystem;
 use super::keys;
 use super::queue::Command;
 use super::shared::SharedState;
@@ -221,7 +222,7 @@ impl Reclaimer {
             tracing::warn!(%error, "blob files could not be collected; tried again later");
         }
         if let Some(kept) = &self.ballast
-            && let Ok(disk) = shared.room.disk()
+            && let Ok(disk) = filesystem(&shared.layout.dir)
             && let spare_bytes = shared.room.spare_bytes(disk).saturating_sub(db.memtable_bytes())
             && let Err(error) = kept
                 .reserve(spare_bytes)

@@ -21,7 +21,7 @@ use super::sync_mark::SyncMark;
 use super::tails::{Tail, Tails};
 use super::times::TimeCursor;
 use super::writer::LogTail;
-use super::{codec, reader, replay};
+use super::{codec, database_files, integrity, reader, replay};
 
 /// Opens a directory's database read-only, without even writing to RocksDB's info log.
 pub(crate) fn open_read_only(layout: &Layout, budget: &Budget) -> Result<Db, OpenError> {
@@ -93,7 +93,7 @@ impl CheckResult {
         let waits = Arc::clone(&engine.waits);
         let appender = Appender::create(&layout.log_files(), directory, next, budget.data_file, waits)
             .map_err(|error| layout.io("beginning a log file", error))?;
-        engine.set_journal(Journal::new(appender, mark), wal_sequence);
+        engine.set_journal(Journal::new(appender, scan.end(), mark), wal_sequence);
         Ok(found)
     }
 }
@@ -109,7 +109,8 @@ pub(crate) struct RecoveredLogs {
 /// the right owner, and has no holes at its log ends. Returns what the checks found.
 ///
 /// The checks open the database read-only. Opening it for writing would replay and delete the WAL,
-/// which destroys the evidence of how a log was damaged.
+/// which destroys the evidence of how a log was damaged. The only change is that deleted log files
+/// are put back from their spare links.
 pub(crate) fn check_before_opening(
     layout: &Layout,
     mark: &SyncMark,
@@ -162,6 +163,11 @@ pub(crate) fn check_before_opening(
     if let Some(meta) = &meta {
         layout.check_owner(meta, options)?;
     }
+    if let Some(name) =
+        database_files::missing(&db.inner).map_err(|error| layout.io("listing `db`", error))?
+    {
+        return Err(incomplete(&format!("the file `db/{name}` is gone")));
+    }
     let lost = |what: &str| OpenError::LostFrames {
         dir: layout.dir.clone(),
         what: what.to_owned(),
@@ -173,8 +179,9 @@ pub(crate) fn check_before_opening(
         return find_partitions(layout, &db).map(CheckResult::Wal);
     };
     let mark = log_mark.ok_or_else(|| incomplete("the file `batches/mark` is gone"))?;
-    if let Some(name) = replay::missing_file(&db).map_err(|error| layout.store_error(error))? {
-        return Err(incomplete(&format!("the file `batches/{name}` is gone")));
+    integrity::restore(&db, &layout.deleted(), directory).map_err(|error| layout.store_error(error))?;
+    if let Some(what) = integrity::flaw(&db).map_err(|error| layout.store_error(error))? {
+        return Err(incomplete(&what));
     }
     let scan = replay::scan(&db, directory, marked_frame).map_err(|error| layout.store_error(error))?;
     match scan.damage() {

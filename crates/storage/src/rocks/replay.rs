@@ -9,22 +9,13 @@ use super::changes::{Changes, write_unlogged};
 use super::db::Db;
 use super::engine::failed;
 use super::journal::{self, io_failed};
-use super::log_files::{self, Scan};
+use super::log_files::Scan;
 use super::reference::Reference;
-use super::spans;
 
 /// Scans the log from the index's last frame on. `marked` is the frame number in the sync mark.
 pub(crate) fn scan(db: &Db, directory: DirectoryId, marked: u64) -> Result<Scan, StoreError> {
     let from = journal::applied_position(db)?;
     Scan::of(db.files.folder(), directory, from, marked).map_err(|error| io_failed("reading the log", &error))
-}
-
-/// Returns the name of a missing log file that the index refers to, if any.
-pub(crate) fn missing_file(db: &Db) -> Result<Option<String>, StoreError> {
-    let present = log_files::list(db.files.folder()).map_err(|error| io_failed("reading the log", &error))?;
-    let mut needed = spans::files(db)?.into_iter();
-    let missing = needed.find(|file| present.binary_search(file).is_err());
-    Ok(missing.map(log_files::file_name))
 }
 
 /// Applies the frames after the index's last frame.

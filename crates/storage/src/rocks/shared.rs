@@ -7,6 +7,7 @@ use tidelog_log::StoreError;
 
 use super::cleaner::CleanerSignal;
 use super::codec::DirectoryIdentity;
+use super::damage::DamageList;
 use super::directory::Layout;
 use super::disk_space::DataDisk;
 use super::engine::Engine;
@@ -25,6 +26,7 @@ pub(crate) struct SharedState {
     pub(crate) room: DataDisk,
     pub(crate) engine: Engine,
     pub(crate) health: Health,
+    pub(crate) damage: DamageList,
     pub(crate) queue: Queue,
     pub(crate) tickets: Arc<Tickets>,
     pub(crate) tails: Tails,

@@ -20,6 +20,7 @@ use super::db::{Db, Family};
 use super::engine::failed;
 use super::entries::{Entries, Value};
 use super::keys::{self, MetaKind};
+use super::log_files::Position;
 
 /// The spans (offset range and size per partition) of the log file that is being written.
 #[derive(Default)]
@@ -112,9 +113,24 @@ pub(crate) fn live_bytes(
     Ok(live.sum())
 }
 
-/// Deletes the spans and replaced-byte counts of a log file that the index no longer refers to.
+/// Records that the frames of a closed log file end at `end`.
+pub(crate) fn close(changes: &mut Changes, end: Position) {
+    let key = keys::file_start(MetaKind::Length, end.file);
+    changes.put(Family::Meta, &key, &codec::encode_length(end.offset));
+}
+
+/// Returns the length that a log file must have at least, in bytes.
+pub(crate) fn min_length(db: &Db, file: u32) -> Result<u64, StoreError> {
+    let recorded = db.get(Family::Meta, &keys::file_start(MetaKind::Length, file));
+    match recorded.map_err(|error| failed("reading the index", &error))? {
+        Some(value) => codec::decode_length(&value).map_err(unreadable),
+        None => Ok(of_file(db, file)?.iter().map(|(_, span)| span.bytes).sum()),
+    }
+}
+
+/// Deletes all entries about a log file that the index no longer refers to.
 pub(crate) fn forget(changes: &mut Changes, file: u32) {
-    for kind in [MetaKind::Span, MetaKind::Replaced] {
+    for kind in [MetaKind::Span, MetaKind::Replaced, MetaKind::Length] {
         changes.delete_range(
             Family::Meta,
             &keys::file_start(kind, file),

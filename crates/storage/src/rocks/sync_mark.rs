@@ -14,8 +14,8 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
 
 use tidelog_types::crash::point;
 
@@ -29,6 +29,7 @@ const MAGIC: [u8; 8] = *b"tidemrk1";
 /// An open mark file.
 #[derive(Debug)]
 pub struct SyncMark {
+    path: PathBuf,
     file: File,
     counter: u64,
     sequence: u64,
@@ -40,8 +41,8 @@ impl SyncMark {
     /// Fails with [`io::ErrorKind::InvalidData`] if no slot is intact.
     pub fn open(path: &Path) -> io::Result<Self> {
         match OpenOptions::new().read(true).write(true).open(path) {
-            Ok(file) => Self::read(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::create(path),
+            Ok(file) => Self::read(path, file),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::create(path, 0),
             Err(error) => Err(error),
         }
     }
@@ -49,7 +50,7 @@ impl SyncMark {
     /// Reads the sequence number from a sync mark without modifying the file, which another process
     /// may have open.
     pub(crate) fn peek(path: &Path) -> io::Result<u64> {
-        Ok(Self::read(File::open(path)?)?.sequence)
+        Ok(Self::read(path, File::open(path)?)?.sequence)
     }
 
     /// Returns the last recorded sequence, or 0 if there is none.
@@ -65,6 +66,11 @@ impl SyncMark {
             "the mark never goes back: {sequence} after {}",
             self.sequence
         );
+        // A hard-linked copy of the data directory shares the file, and must keep its own state.
+        // Without any link, another program has deleted the file.
+        if self.file.metadata()?.nlink() != 1 {
+            *self = Self::create(&self.path, self.sequence)?;
+        }
         let counter = self.counter + 1;
         self.file
             .write_all_at(&encode(counter, sequence), counter % SLOT_COUNT * SLOT_SPACING)?;
@@ -76,7 +82,7 @@ impl SyncMark {
         Ok(())
     }
 
-    fn create(path: &Path) -> io::Result<Self> {
+    fn create(path: &Path, sequence: u64) -> io::Result<Self> {
         // Write a temporary file and rename it, so that a crash leaves no partial mark.
         let aside = path.with_extension("new");
         let file = OpenOptions::new()
@@ -86,20 +92,21 @@ impl SyncMark {
             .truncate(true)
             .open(&aside)?;
         file.write_all_at(&vec![0; (SLOT_COUNT * SLOT_SPACING) as usize], 0)?;
-        file.write_all_at(&encode(0, 0), 0)?;
+        file.write_all_at(&encode(0, sequence), 0)?;
         file.sync_all()?;
         std::fs::rename(&aside, path)?;
         if let Some(parent) = path.parent() {
             File::open(parent)?.sync_all()?;
         }
         Ok(Self {
+            path: path.to_owned(),
             file,
             counter: 0,
-            sequence: 0,
+            sequence,
         })
     }
 
-    fn read(file: File) -> io::Result<Self> {
+    fn read(path: &Path, file: File) -> io::Result<Self> {
         let mut newest = None;
         for slot in 0..SLOT_COUNT {
             let mut bytes = [0; SLOT_BYTES];
@@ -117,6 +124,7 @@ impl SyncMark {
             ));
         };
         Ok(Self {
+            path: path.to_owned(),
             file,
             counter,
             sequence,

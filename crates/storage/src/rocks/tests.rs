@@ -6,6 +6,7 @@ mod intervals;
 mod kill;
 mod lifecycle;
 mod log_files;
+mod other_programs;
 mod reads;
 mod refusals;
 mod replaced;

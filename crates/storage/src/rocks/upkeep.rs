@@ -1,5 +1,5 @@
-//! The upkeep thread. Once a second it checks for RocksDB background errors and updates the sync
-//! mark.
+//! The upkeep thread. Once a second it checks for RocksDB background errors and for files that
+//! another program deleted or cut, and updates the sync mark.
 //!
 //! This thread does no slow work, so the sync mark stays about a second old at most, even during a
 //! long compaction (`reclaim.rs`).
@@ -10,12 +10,15 @@ use parking_lot::{Condvar, Mutex};
 use tidelog_log::StoreError;
 
 use super::background::BackgroundWatch;
+use super::database_files;
 use super::journal::io_failed;
 use super::shared::SharedState;
 use super::sync_mark::SyncMark;
 
 /// Interval between error checks and sync mark updates.
 const TICK: Duration = Duration::from_secs(1);
+/// Maximum number of closed log files that one tick checks. That many full files hold 1 TiB.
+const FILES_PER_TICK: usize = 4096;
 
 /// Stop signal for the directory's maintenance threads.
 #[derive(Default)]
@@ -43,8 +46,12 @@ impl Upkeep {
 /// Runs until stopped. Returns the sync mark, so that the caller can update it a last time.
 pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
     let mut background = BackgroundWatch::default();
+    let mut next_file = 0;
     while !shared.upkeep.wait(TICK) {
-        let checked = background.check(&shared.engine.db.inner);
+        let checked = check_log_files(shared, next_file, FILES_PER_TICK).and_then(|next| {
+            next_file = next;
+            background.check(&shared.engine.db.inner)
+        });
         let done = checked.map_err(StoreError::Failed).and_then(|()| {
             keep_marks(shared, &mut mark).map_err(|error| io_failed("writing the sync mark", &error))
         });
@@ -54,6 +61,29 @@ pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
         }
     }
     mark
+}
+
+/// True if the store works and has all its files. A missing or cut file poisons the store.
+pub(crate) fn is_whole(shared: &SharedState) -> bool {
+    if shared.health.check().is_err() {
+        return false;
+    }
+    let checked = check_log_files(shared, 0, usize::MAX);
+    let checked = checked.and_then(|_| database_files::check(&shared.engine.db.inner));
+    checked
+        .map_err(|what| shared.health.poison(StoreError::Failed(what)))
+        .is_ok()
+}
+
+/// Checks the open log file, and at most `max` files from `first` on. Returns the next file to
+/// check.
+fn check_log_files(shared: &SharedState, first: u32, max: usize) -> Result<u32, String> {
+    let Some(journal) = shared.engine.journal() else {
+        return Ok(0);
+    };
+    let open = journal.ledger.check(journal.syncer.end().file);
+    open.and_then(|()| journal.ledger.check_from(first, max))
+        .map_err(|error| error.to_string())
 }
 
 fn keep_marks(shared: &SharedState, mark: &mut SyncMark) -> std::io::Result<()> {

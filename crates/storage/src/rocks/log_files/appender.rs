@@ -15,6 +15,7 @@ use tidelog_types::crash::point;
 use super::super::waits::DiskWaits;
 use super::Position;
 use super::headers::{ALIGNMENT, FileHeader, FrameHeader, Section};
+use super::ledger::Ledger;
 use super::zeroing::ZeroAhead;
 
 /// Minimum and maximum size by which a log file is preallocated at a time. Within these bounds,
@@ -33,6 +34,7 @@ pub(crate) struct Appender {
     allocated_bytes: u64,
     zeroing: ZeroAhead,
     syncer: Arc<Syncer>,
+    ledger: Arc<Ledger>,
 }
 
 /// Makes appended frames durable.
@@ -74,6 +76,7 @@ impl Appender {
             allocated_bytes: 0,
             zeroing: ZeroAhead::default(),
             syncer,
+            ledger: Arc::new(Ledger::of(folder)?),
         })
     }
 
@@ -81,8 +84,17 @@ impl Appender {
         Arc::clone(&self.syncer)
     }
 
+    pub(crate) fn ledger(&self) -> Arc<Ledger> {
+        Arc::clone(&self.ledger)
+    }
+
     /// Returns the position of the next frame. Rolls to a new file if the current file is full.
+    /// Fails if another program has deleted, replaced or cut the current file.
     pub(crate) fn prepare(&mut self) -> io::Result<Position> {
+        {
+            let _waiting = self.syncer.waits.write();
+            self.ledger.check(self.next.file)?;
+        }
         if u64::from(self.next.offset) >= self.file_bytes {
             self.roll()?;
         }
@@ -95,6 +107,7 @@ impl Appender {
         let _waiting = self.syncer.waits.write();
         let next = Position::first_in(self.next.file + 1, self.next.frame);
         (self.file, self.header) = create_file(&self.folder, self.header.directory, next)?;
+        self.ledger.add(next.file)?;
         (self.next, self.allocated_bytes, self.zeroing) = (next, 0, ZeroAhead::default());
         *self.syncer.written.lock() = (Arc::clone(&self.file), next);
         Ok(())
@@ -131,6 +144,7 @@ impl Appender {
         write_all(&self.file, &mut parts)?;
         self.zero_ahead(length, end.offset.into());
         self.next = end;
+        self.ledger.grow(end.file, end.offset.into());
         syncer.written.lock().1 = end;
         Ok(length)
     }
@@ -151,7 +165,9 @@ impl Appender {
         let length = (needed_bytes + growth).min(self.file_bytes).max(needed_bytes);
         let from = self.allocated_bytes;
         // Not every filesystem supports `fallocate`. If the disk is full, the write fails anyway.
-        let _ = fallocate(&*self.file, FallocateFlags::empty(), from, length - from);
+        if fallocate(&*self.file, FallocateFlags::empty(), from, length - from).is_ok() {
+            self.ledger.grow(self.next.file, length);
+        }
         self.allocated_bytes = length;
     }
 }

@@ -11,18 +11,26 @@
 
 mod appender;
 mod headers;
+mod ledger;
 mod reader;
 mod scan;
 #[cfg(test)]
 mod tests;
 mod zeroing;
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+
+use rustix::io::Errno;
+use tidelog_types::DirectoryId;
 
 pub(crate) use self::appender::{Appender, Syncer};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::headers::fuzz;
+pub(crate) use self::ledger::Ledger;
+#[cfg(test)]
+pub(crate) use self::reader::BAD_FILES;
 pub(crate) use self::reader::{Extent, FileReader, Pin};
 pub(crate) use self::scan::Scan;
 
@@ -58,6 +66,23 @@ pub(crate) fn file_name(file: u32) -> String {
 
 pub(crate) fn path(folder: &Path, file: u32) -> PathBuf {
     folder.join(file_name(file))
+}
+
+/// Returns the number in a file's header, if the file is a log file of `directory`.
+pub(crate) fn number_of(path: &Path, directory: DirectoryId) -> Option<u32> {
+    let mut bytes = [0; headers::FILE_HEADER_BYTES];
+    File::open(path).ok()?.read_exact(&mut bytes).ok()?;
+    let header = headers::FileHeader::decode(&bytes)?;
+    (header.directory == directory).then_some(header.file)
+}
+
+/// True if a failed access means that the file is unusable. Only a shortage of descriptors or
+/// memory passes by itself. Filesystems with checksums report every flipped bit as an I/O error.
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    !matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOBUFS | Errno::AGAIN | Errno::INTR)
+    )
 }
 
 /// Returns the numbers of a folder's log files, ascending. A missing folder counts as empty.

@@ -16,6 +16,10 @@ use rustix::fs::{Advice, fadvise};
 /// skip the end of one frame and the header of the next.
 const MAX_GAP_BYTES: u32 = 1024;
 
+/// Fault injection for tests: every read of these files fails with an I/O error.
+#[cfg(test)]
+pub(crate) static BAD_FILES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+
 /// A byte range of one log file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Extent {
@@ -85,6 +89,10 @@ impl FileReader {
     /// Reads an extent. A missing file gives [`ErrorKind::NotFound`], and a short file
     /// [`ErrorKind::UnexpectedEof`].
     pub(crate) fn read(&self, extent: Extent) -> io::Result<Bytes> {
+        #[cfg(test)]
+        if BAD_FILES.lock().contains(&super::path(&self.folder, extent.file)) {
+            return Err(rustix::io::Errno::IO.into());
+        }
         let file = self.file(extent.file)?;
         let wanted = extent.bytes as usize;
         let mut bytes = Vec::with_capacity(wanted);

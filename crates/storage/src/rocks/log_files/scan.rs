@@ -80,6 +80,11 @@ impl Scan {
         self.damage.as_deref()
     }
 
+    /// Returns the end of the last intact frame.
+    pub(crate) fn end(&self) -> Position {
+        self.end
+    }
+
     /// True if the log stops before the end of `frame`.
     pub(crate) fn lacks(&self, frame: u64) -> bool {
         self.end.frame <= frame

@@ -93,9 +93,7 @@ impl Log {
 
     fn put(&self, file: u32, bytes: &[u8]) {
         // Overwrite in place, because a filesystem may sync a file that is truncated and rewritten.
-        let open = std::fs::File::options()
-            .write(true)
-            .open(path(self.folder.path(), file));
+        let open = File::options().write(true).open(path(self.folder.path(), file));
         let open = open.unwrap();
         std::os::unix::fs::FileExt::write_all_at(&open, bytes, 0).unwrap();
         open.set_len(bytes.len() as u64).unwrap();

@@ -11,11 +11,11 @@ use super::super::entries::{Entries, Value};
 use super::super::log_files::{self as files, Extent};
 use super::*;
 
-const LARGE: usize = 50 * KIB;
+pub(super) const LARGE: usize = 50 * KIB;
 const FILE_BYTES: u64 = 1024 * 1024;
 
 /// Opens a store with log files of 1 MiB.
-fn open_small(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
+pub(super) fn open_small(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
     let options = RocksOptions {
         max_data_file_bytes: FILE_BYTES,
         ..options()
@@ -37,7 +37,7 @@ fn extents(store: &RocksStore, local: LocalPartition) -> BTreeMap<u64, Extent> {
     entries.filter_map(extent).collect()
 }
 
-fn log_file(dir: &Path, file: u32) -> PathBuf {
+pub(super) fn log_file(dir: &Path, file: u32) -> PathBuf {
     files::path(&dir.join("batches"), file)
 }
 
@@ -50,7 +50,7 @@ fn flip(dir: &Path, file: u32, offset: u32) {
 
 /// Returns a copy of the files that a kill would leave of an idle store, with an up-to-date sync
 /// mark.
-fn killed(store: &RocksStore, dir: &Path) -> tempfile::TempDir {
+pub(super) fn killed(store: &RocksStore, dir: &Path) -> tempfile::TempDir {
     store.sync().unwrap();
     let engine = &store.shared.engine;
     engine.journal().unwrap().keep_mark(&engine.waits).unwrap();
@@ -340,10 +340,42 @@ fn unreadable_file_does_not_block_other_deletions() {
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 100, LARGE);
-    // Replace the log file with a folder, so that reading it fails as it would on a bad sector.
-    std::fs::remove_file(log_file(dir.path(), 1)).unwrap();
-    std::fs::create_dir(log_file(dir.path(), 1)).unwrap();
+    files::BAD_FILES.lock().push(log_file(dir.path(), 1));
     store.shared.engine.faults.move_all_batches();
     store.reclaim().unwrap();
     assert!(log_file(dir.path(), 1).exists() && !log_file(dir.path(), 2).exists());
+}
+
+#[test]
+fn io_error_is_damage_until_trimmed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 3, LARGE);
+    store.shared.cache.remove(local);
+    files::BAD_FILES.lock().push(log_file(dir.path(), 1));
+    assert_eq!(store.damage(), []);
+    assert!(is_corrupt_at(&store, local, 10));
+    let [damage] = &store.damage()[..] else {
+        panic!("{:?}", store.damage())
+    };
+    assert_eq!((damage.partition, damage.offset), (partition(0), Offset(10)));
+    assert!(damage.what.contains("00000001.log cannot be read"), "{damage:?}");
+    store.trim(local, Offset(20));
+    assert_eq!(store.damage(), []);
+}
+
+#[test]
+fn io_error_at_start_advises_replacing_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 3, LARGE);
+    let copy = killed(&store, dir.path());
+    files::BAD_FILES.lock().push(log_file(copy.path(), 1));
+    let error = refusal(copy.path(), options());
+    assert!(
+        error.is_lasting() && error.to_string().contains("move the directory aside"),
+        "{error}"
+    );
 }

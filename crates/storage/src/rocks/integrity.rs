@@ -1,0 +1,88 @@
+//! Checks at the start that the log files which the index needs are there, readable and not cut.
+//!
+//! When a log file is closed, the next frame records its length in the index. Files that an older
+//! Tidelog version closed have no such entry, and must be at least as long as their spans together.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirEntryExt as _;
+use std::path::Path;
+
+use tidelog_log::StoreError;
+use tidelog_types::DirectoryId;
+
+use super::db::Db;
+use super::journal::{self, io_failed};
+use super::log_files::{self, file_name};
+use super::spans;
+
+/// Describes a needed log file that is missing or cut, if there is one. Fails if such a file cannot
+/// be opened.
+pub(crate) fn flaw(db: &Db) -> Result<Option<String>, StoreError> {
+    for file in spans::files(db)? {
+        let name = format!("`batches/{}`", file_name(file));
+        let opened = File::open(log_files::path(db.files.folder(), file));
+        let found = match opened.and_then(|file| file.metadata()) {
+            Ok(found) => found.len(),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return Ok(Some(format!("the file {name} is gone")));
+            }
+            Err(error) => return Err(io_failed(&format!("opening {name}"), &error)),
+        };
+        let needed = spans::min_length(db, file)?;
+        if found < needed {
+            return Ok(Some(format!(
+                "the file {name} was cut to {found} bytes, and had at least {needed}"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// Puts back the needed log files that another program deleted or replaced, from their hard links
+/// in the folder `spares` (`freeing.rs`).
+pub(crate) fn restore(db: &Db, spares: &Path, directory: DirectoryId) -> Result<(), StoreError> {
+    let folder = db.files.folder();
+    let (referenced, replayed_from) = (spans::files(db)?, journal::applied_position(db)?.file);
+    let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let in_place: HashSet<_> = entries(folder)
+        .filter(|entry| entry.path().extension() == Some("log".as_ref()))
+        .map(|entry| entry.ino())
+        .collect();
+    for spare in entries(spares).filter(|spare| !in_place.contains(&spare.ino())) {
+        let is_file = spare.file_type().is_ok_and(|kind| kind.is_file());
+        let Some(file) = log_files::number_of(&spare.path(), directory).filter(|_| is_file) else {
+            continue;
+        };
+        if file >= replayed_from || referenced.binary_search(&file).is_ok() {
+            put_back(&spare.path(), folder, file, directory)
+                .map_err(|error| io_failed(&format!("putting back `batches/{}`", file_name(file)), &error))?;
+        }
+    }
+    Ok(())
+}
+
+fn put_back(spare: &Path, folder: &Path, file: u32, directory: DirectoryId) -> io::Result<()> {
+    let path = log_files::path(folder, file);
+    match std::fs::metadata(&path) {
+        Ok(found) => {
+            // A copy of the data directory without its hard links has every file twice.
+            let is_copy = log_files::number_of(&path, directory) == Some(file);
+            if is_copy && found.len() >= std::fs::metadata(spare)?.len() {
+                return Ok(());
+            }
+            std::fs::rename(&path, path.with_extension("replaced"))?;
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    std::fs::hard_link(spare, &path)?;
+    File::open(folder)?.sync_all()?;
+    tracing::warn!(
+        path = %path.display(),
+        "another program deleted or replaced a log file, and its spare link took its place; keep \
+         clean-up jobs out of the data directory"
+    );
+    Ok(())
+}
