@@ -37,7 +37,8 @@ pub trait LogStore: Send + Sync + 'static {
     /// in this directory. Returns [`StoreError::AlreadyExists`] if the partition exists.
     fn create(&self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError>;
 
-    /// Durably deletes a partition and all its data, blocking for a sync.
+    /// Durably deletes a partition and all its data, blocking for a sync. The data is then
+    /// *erased* in the background: it leaves every file, even if the store is reopened meanwhile.
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError>;
 
     /// Returns the state of a partition's log after all previously enqueued operations. Blocks.
@@ -251,6 +252,9 @@ pub struct Replace {
     pub partition: LocalPartition,
     /// At least one replacement, in offset order. Batches between them are unchanged.
     pub batches: Vec<Replacement>,
+    /// True if the removed records must be erased, as after [`LogStore::delete`]. Otherwise their
+    /// bytes may stay until their space is needed.
+    pub erases: bool,
 }
 
 /// A new batch that replaces either one batch, or several adjacent batches that compaction has

@@ -262,7 +262,10 @@ impl Partition {
             newest,
             hasher,
         });
-        let Some(left) = self.rewrite(&settled, &keeps, &mut throttle).await? else {
+        // Erasing rewrites the records of other topics too, so it is only for topics that set a
+        // deadline for removal.
+        let erases = policy.max_lag_ms.is_some();
+        let Some(left) = self.rewrite(&settled, &keeps, erases, &mut throttle).await? else {
             return Ok(false);
         };
         // Sync first, so that the progress this replica reports survives a crash.
@@ -294,6 +297,7 @@ impl Partition {
         &self,
         settled: &CleanableRange,
         keeps: &Arc<RetainFilter>,
+        erases: bool,
         throttle: &mut Throttle,
     ) -> Result<Option<RetainedStats>, PassError> {
         let (mut next, mut all, until) = (settled.log_start, RetainedStats::default(), keeps.newest.until());
@@ -314,7 +318,7 @@ impl Partition {
                     return Err(PassError::NoRoom);
                 }
                 disk.consume(bytes);
-                let is_same = self.replace(settled, step.batches);
+                let is_same = self.replace(settled, step.batches, erases);
                 self.wait_written().await?;
                 if !is_same {
                     return Ok(None);
@@ -328,7 +332,7 @@ impl Partition {
     /// Replaces batches with their compacted versions, skipping any that are no longer in the log.
     /// Returns false if the log was truncated or reset since `settled` was taken, or if the log
     /// start has moved into one of the batches.
-    fn replace(&self, settled: &CleanableRange, mut batches: Vec<Replacement>) -> bool {
+    fn replace(&self, settled: &CleanableRange, mut batches: Vec<Replacement>, erases: bool) -> bool {
         let state = self.state.lock();
         let now = state.replica().cleanable_range();
         let is_in_vain = batches
@@ -346,6 +350,7 @@ impl Partition {
             context.store.replace(Replace {
                 partition: self.local,
                 batches,
+                erases,
             });
         }
         now.cuts == settled.cuts && !is_in_vain
@@ -597,9 +602,9 @@ mod tests {
             }]
         };
         let cut = CleanableRange { cuts: 7, ..before };
-        assert!(!partition.replace(&cut, replacement(&partition)));
+        assert!(!partition.replace(&cut, replacement(&partition), false));
         assert_eq!(left(&rig, id).await, [0, 1]);
-        assert!(partition.replace(&before, replacement(&partition)));
+        assert!(partition.replace(&before, replacement(&partition), false));
         assert_eq!(left(&rig, id).await, [1]);
     }
 }

@@ -395,6 +395,7 @@ impl RefLog {
         Some(Replace {
             partition,
             batches: vec![Replacement { batch, replaced }],
+            erases: pick.is_multiple_of(2),
         })
     }
 

@@ -296,7 +296,9 @@ impl LogStore for MemoryStore {
     }
 
     fn replace(&self, replace: Replace) {
-        let Replace { partition, batches } = replace;
+        let Replace {
+            partition, batches, ..
+        } = replace;
         let batches = batches.into_iter().map(|replacement| replacement.batch);
         self.push(partition, Write::Replace(batches.collect()));
     }

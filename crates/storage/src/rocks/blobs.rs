@@ -98,10 +98,27 @@ impl BlobGc {
     }
 }
 
+/// Rewrites at most `max_files` of the oldest blob files, and about `pass_bytes`. Returns false if
+/// the disk has no room for that.
+pub(crate) fn collect_oldest(
+    shared: &SharedState,
+    max_files: u64,
+    pass_bytes: u64,
+) -> Result<bool, rocksdb::Error> {
+    let db = &shared.engine.db;
+    let blobs = BlobFiles::read(&db.inner, &db.family(Family::Records))?;
+    let free_bytes = shared.room.disk().map_or(0, |disk| disk.free_bytes);
+    match blobs.files_for_a_pass(free_bytes, pass_bytes) {
+        Some(files) => collect(shared, blobs.part(files.min(max_files))).map(|()| true),
+        None => Ok(false),
+    }
+}
+
 /// Rewrites the live blobs of the oldest blob files. `part` is the fraction of all blob files to
 /// process.
 fn collect(shared: &SharedState, part: f64) -> Result<(), rocksdb::Error> {
     let records = shared.engine.db.family(Family::Records);
+    let _alone = shared.collecting.lock();
     let part = part.to_string();
     let switch = |on| {
         let options = [

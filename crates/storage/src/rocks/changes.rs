@@ -101,6 +101,16 @@ impl Changes {
         self.list.is_empty()
     }
 
+    /// Returns the partition of each batch that the changes store.
+    pub(crate) fn stored_partitions(&self) -> impl Iterator<Item = LocalPartition> {
+        let stores = |change: &&Change| {
+            change.family == Family::Records
+                && !matches!(change.action, Action::Delete | Action::DeleteRange(_))
+        };
+        let stored = self.list.iter().filter(stores);
+        stored.filter_map(|change| Some(keys::parse_record_key(&change.key)?.0))
+    }
+
     /// True if any key of `family` in `from..until` changes.
     pub(crate) fn touches(&self, family: Family, from: &[u8], until: &[u8]) -> bool {
         let of_family = self.list.iter().filter(|change| change.family == family);

@@ -18,26 +18,20 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use tidelog_log::StoreError;
-use tidelog_types::crash::point;
-use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{LocalPartition, Offset};
+use tidelog_types::Offset;
 
-use super::changes::Changes;
-use super::db::Family;
 use super::disk_space::GarbageLimit;
-use super::engine::{cause, failed};
-use super::entries::{Entries, Entry, Value};
+use super::emptying::{delete, has_room_to_move, move_some};
+use super::engine::cause;
+use super::entries::Entries;
 use super::journal::{self, Journal, io_failed};
-use super::queue::{Command, MAX_GROUP_BYTES};
+use super::queue::Command;
 use super::shared::SharedState;
-use super::{keys, log_files, spans};
+use super::{log_files, spans};
 
 /// After a round, the cleaner sleeps for this factor times the time that it spent choosing log
 /// files. With many files and partitions, choosing would otherwise use a whole core.
 const REST_PER_CHOICE: u32 = 10;
-/// Interval at which the cleaner checks whether the readers that may still use a log file have
-/// finished.
-const READER_POLL: Duration = Duration::from_millis(2);
 
 /// Triggers the cleaner's rounds, and stops the thread.
 pub(crate) struct CleanerSignal {
@@ -58,8 +52,7 @@ struct State {
 
 /// State of the cleaner thread.
 pub(crate) struct Cleaner {
-    /// Maximum number of bytes that the cleaner moves into RocksDB between two flushes. Less than
-    /// one memtable.
+    /// Maximum number of bytes that the cleaner moves into RocksDB between two flushes.
     pass_bytes: u64,
     /// Log files in which a live batch is unreadable. Such a file is kept until it has no live
     /// batches.
@@ -135,9 +128,9 @@ impl CleanerSignal {
 }
 
 impl Cleaner {
-    pub(crate) fn new(memtable_bytes: u64) -> Self {
+    pub(crate) fn new(pass_bytes: u64) -> Self {
         Self {
-            pass_bytes: memtable_bytes / 2,
+            pass_bytes,
             damaged: HashSet::new(),
         }
     }
@@ -185,13 +178,14 @@ impl Cleaner {
         let (mut emptied, mut moved_bytes) = (Vec::new(), 0);
         let mut is_flush_due = is_flush_due;
         for usage in chosen {
+            let has_room = || has_room_to_move(shared, usage.live_bytes);
             // Delete the files emptied so far, which frees the space needed for moving more
             // batches.
-            if moved_bytes >= self.pass_bytes || (!emptied.is_empty() && !has_room_to_move(shared, usage)) {
+            if moved_bytes >= self.pass_bytes || (!emptied.is_empty() && !has_room()) {
                 delete(shared, journal, &std::mem::take(&mut emptied))?;
                 (moved_bytes, is_flush_due) = (0, false);
             }
-            if !has_room_to_move(shared, usage) {
+            if !has_room() {
                 tracing::warn!("there is no room to move live batches out of log files; tried again later");
                 break;
             }
@@ -238,7 +232,11 @@ impl Cleaner {
                 end.offset.into()
             } else {
                 let path = log_files::path(db.files.folder(), file);
-                std::fs::metadata(path).map_err(unread)?.len()
+                match std::fs::metadata(path) {
+                    // The eraser has just deleted the file.
+                    Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                    found => found.map_err(unread)?.len(),
+                }
             };
             let live_bytes = spans::live_bytes(db, file, &mut firsts)?.min(size_bytes);
             #[cfg(test)]
@@ -281,92 +279,6 @@ impl Cleaner {
         }
         Ok(moved_bytes)
     }
-}
-
-/// True if the disk has space for the file's live batches and the memtables, with a margin. The
-/// margin is needed because other writes continue meanwhile, and a flush that runs out of space
-/// would fail the store.
-fn has_room_to_move(shared: &SharedState, usage: Usage) -> bool {
-    let room = shared.room.disk().map_or(0, |disk| disk.free_bytes / 4 * 3);
-    usage.live_bytes == 0 || usage.live_bytes + shared.engine.db.memtable_bytes() <= room
-}
-
-/// Copies the next live batches of log file `file` into RocksDB, up to about `MAX_GROUP_BYTES`.
-/// Returns their size in bytes, or 0 if none are left.
-fn move_some(
-    shared: &SharedState,
-    journal: &Journal,
-    local: LocalPartition,
-    file: u32,
-    entries: &mut Entries<'_>,
-) -> Result<u64, StoreError> {
-    let db = &shared.engine.db;
-    let (mut found, mut places, mut bytes) = (Vec::<Entry>::new(), Vec::<(Offset, _)>::new(), 0);
-    while bytes < MAX_GROUP_BYTES
-        && let Some(entry) = entries.next().transpose()?
-    {
-        if let Value::Reference(reference) = entry.value
-            && reference.extent.file == file
-        {
-            bytes += entry.size_bytes();
-            places.push((entry.base, reference));
-            found.push(entry);
-        }
-    }
-    if found.is_empty() {
-        return Ok(0);
-    }
-    let batches: Vec<_> = entries.load(found).into_iter().collect::<Result<_, _>>()?;
-    journal.change_index(db, || {
-        let mut changes = Changes::default();
-        for ((base, reference), batch) in places.into_iter().zip(batches) {
-            let now = db.get(Family::Records, &keys::record_key(local, base));
-            let now = now.map_err(|error| failed("reading the index", &error))?;
-            // Skip a batch that was deleted or replaced meanwhile.
-            if now.as_deref() == Some(&reference.encode()) {
-                changes.put_batch(local, base, batch.bytes);
-            }
-        }
-        Ok(changes)
-    })?;
-    point("crash:storage/clean/moved");
-    Ok(bytes as u64)
-}
-
-/// Flushes the index, and deletes `files`, which must no longer be referenced.
-fn delete(shared: &SharedState, journal: &Journal, files: &[u32]) -> Result<(), StoreError> {
-    let db = &shared.engine.db;
-    let applied = journal::applied_position(db)?;
-    assert!(
-        files.iter().all(|file| *file < applied.file),
-        "a replay begins behind every file that is deleted"
-    );
-    journal.change_index(db, || {
-        let mut changes = Changes::default();
-        for &file in files {
-            spans::forget(&mut changes, file);
-        }
-        Ok(changes)
-    })?;
-    point("crash:storage/clean/flush-begun");
-    if !mutant::is_on(Mutant::DeleteLogFileEarly) {
-        shared.engine.flush()?;
-    }
-    point("crash:storage/clean/flushed");
-    if files.is_empty() {
-        return Ok(());
-    }
-    let earlier_readers = db.files.renew_pin();
-    while !earlier_readers.is_last() {
-        std::thread::sleep(READER_POLL);
-    }
-    for &file in files {
-        journal.ledger.forget(file);
-        let deleted = db.files.delete(file);
-        deleted.map_err(|error| io_failed("deleting a log file", &error))?;
-        point("crash:storage/clean/deleted");
-    }
-    Ok(())
 }
 
 /// Returns the log files to delete, those with the smallest share of live data first. The file that

@@ -1,7 +1,7 @@
 //! Compares the files that RocksDB needs with those in its folder. RocksDB keeps its files open, so
 //! it does not notice when another program deletes one.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::path::Path;
 
@@ -45,7 +45,7 @@ pub(crate) fn blob_files(db: &DB) -> Result<Vec<BlobFile>, rocksdb::Error> {
 }
 
 /// Returns the names of the SST files and blob files that RocksDB refers to.
-pub(crate) fn live(db: &DB) -> io::Result<HashSet<String>> {
+fn live(db: &DB) -> io::Result<HashSet<String>> {
     let tables = db.live_files().map_err(io::Error::other)?.into_iter();
     let tables = tables.map(|file| file.name.trim_start_matches('/').to_owned());
     let blobs = blob_files(db).map_err(io::Error::other)?.into_iter();
@@ -54,7 +54,7 @@ pub(crate) fn live(db: &DB) -> io::Result<HashSet<String>> {
 }
 
 /// Returns the names in RocksDB's folder. A missing folder counts as empty.
-pub(crate) fn present(db: &DB) -> io::Result<HashSet<String>> {
+fn present(db: &DB) -> io::Result<HashSet<String>> {
     match std::fs::read_dir(db.path()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(HashSet::new()),
         entries => entries?
@@ -75,13 +75,19 @@ pub(crate) fn missing(db: &DB) -> io::Result<Option<String>> {
     Ok(live(db)?.intersection(&missing).min().cloned())
 }
 
+/// Returns the names of the SST files and blob files that RocksDB has not deleted yet, although it
+/// does not refer to them. Files that are being written count too.
+pub(crate) fn obsolete(db: &DB) -> io::Result<BTreeSet<String>> {
+    let live = live(db)?;
+    let is_data = |name: &String| has_extension(name, "sst") || has_extension(name, "blob");
+    let data = present(db)?.into_iter().filter(is_data);
+    Ok(data.filter(|name| !live.contains(name)).collect())
+}
+
 /// Fails if another program has deleted a file of a database that is open for writing. If that file
 /// is the WAL, the memtables are flushed first, because they hold its only copy.
 pub(crate) fn check(db: &DB) -> Result<(), String> {
-    let has_wal = || {
-        let is_wal = |name: &String| Path::new(name).extension() == Some("log".as_ref());
-        present(db).map_or(true, |names| names.iter().any(is_wal))
-    };
+    let has_wal = || present(db).map_or(true, |names| names.iter().any(|name| has_extension(name, "log")));
     // A listing may miss both WALs while RocksDB changes from one to the next.
     let what = if !has_wal() && !has_wal() {
         match flush(db) {
@@ -97,6 +103,10 @@ pub(crate) fn check(db: &DB) -> Result<(), String> {
         "{what} in {} was deleted by another program: keep clean-up jobs out of the data directory",
         db.path().display()
     ))
+}
+
+fn has_extension(name: &str, extension: &str) -> bool {
+    Path::new(name).extension() == Some(extension.as_ref())
 }
 
 fn flush(db: &DB) -> Result<(), rocksdb::Error> {

@@ -93,7 +93,8 @@ fn threshold(key_bytes: u64, batch_bytes: u64) -> u64 {
     part.min(key_bytes * BATCHES_PER_KEYS).max(MIN_THRESHOLD_BYTES)
 }
 
-fn key_bytes(db: &Db) -> u64 {
+/// Returns the size of the SST files of `records`, in bytes.
+pub(crate) fn key_bytes(db: &Db) -> u64 {
     of_records(db, LIVE_SST_FILES_SIZE)
 }
 

@@ -96,6 +96,11 @@ impl<'a> Entries<'a> {
         entries
     }
 
+    /// Returns the offset after the last entry that was read.
+    pub(crate) fn position(&self) -> Offset {
+        self.expected
+    }
+
     /// Yields the batches of the entries, reading them one by one.
     pub(crate) fn batches(mut self) -> impl Iterator<Item = Result<StoredBatch, StoreError>> + 'a {
         std::iter::from_fn(move || self.next_batch())

@@ -12,7 +12,7 @@
 //! When space is low, no links are kept, and files are freed immediately. A read-only store may
 //! have deleted files open, so no file is truncated while a read-only store is open.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -281,6 +281,21 @@ pub(crate) fn hold(names: &Path) -> Option<File> {
     let folder = File::open(names).ok()?;
     flock(&folder, FlockOperation::LockShared).ok()?;
     Some(folder)
+}
+
+/// Returns the names of the links in the folder `names` whose files are deleted, but not freed yet.
+pub(crate) fn unfreed(names: &Path) -> io::Result<BTreeSet<String>> {
+    if !names.exists() {
+        return Ok(BTreeSet::new());
+    }
+    let is_last = |name: &OsString| {
+        names
+            .join(name)
+            .symlink_metadata()
+            .is_ok_and(|file| file.nlink() == 1)
+    };
+    let unfreed = files(names)?.map(|(_, name)| name).filter(is_last);
+    Ok(unfreed.map(|name| name.to_string_lossy().into_owned()).collect())
 }
 
 /// Lists the potentially large files of a folder, with their inodes.

@@ -26,6 +26,7 @@ use tidelog_types::mutant::{self, Mutant};
 
 use super::changes::{Changes, write_unlogged};
 use super::codec;
+use super::contents::OpenContents;
 use super::db::{Db, Family};
 use super::engine::failed;
 use super::keys::{self, MetaKind};
@@ -52,6 +53,7 @@ pub(crate) struct Journal {
 struct Tail {
     appender: Appender,
     spans: OpenSpans,
+    contents: OpenContents,
     /// The end of the last frame.
     end: Position,
 }
@@ -78,6 +80,7 @@ impl Journal {
             tail: Mutex::new(Tail {
                 appender,
                 spans: OpenSpans::default(),
+                contents: OpenContents::default(),
                 end,
             }),
             pending: Mutex::default(),
@@ -95,6 +98,7 @@ impl Journal {
             .map_err(|error| io_failed("a write", &error))?;
         let (batches, runs) = changes.place(at);
         tail.spans.extend(at.file, &runs, &mut changes);
+        tail.contents.extend(at.file, &mut changes);
         if tail.end.file != at.file {
             spans::close(&mut changes, tail.end);
         }

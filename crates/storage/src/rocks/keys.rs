@@ -1,5 +1,5 @@
 //! Every key of the data directory's RocksDB. A change of layout needs a new format number and a
-//! migration.
+//! migration. A new kind of `meta` key does not, if older versions can ignore it.
 //!
 //! ```text
 //! records   local u32 ‖ base offset u64                    → RecordBatch v2, or a reference to one
@@ -60,6 +60,11 @@ pub(crate) enum MetaKind {
     Replaced = 7,
     /// Length of the frames of one closed log file. See `integrity.rs`.
     Length = 8,
+    /// Present if one log file holds records of one partition. See `contents.rs`.
+    Contents = 9,
+    /// Present until one round has erased a partition's removed records. The key has the round's
+    /// number in the place of a log file's. See `erasures.rs`.
+    Erasure = 10,
 }
 
 /// A parsed `state` key.

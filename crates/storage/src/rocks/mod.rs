@@ -8,7 +8,7 @@
 //!
 //! Reads are served from the tail cache, RocksDB and the log files. In the background, the upkeep
 //! thread checks for errors and updates the sync marks, and the reclaim and cleaner threads free
-//! disk space.
+//! disk space. The eraser thread removes deleted records from the files.
 //!
 //! A write goes to the log and is readable immediately. One sync makes everything durable that was
 //! written since the previous sync, across all partitions. Writes continue while a sync runs.
@@ -23,14 +23,18 @@ mod blobs;
 mod changes;
 mod cleaner;
 mod codec;
+mod contents;
 mod damage;
 mod database_files;
 mod db;
 mod deleted_ranges;
 mod directory;
 mod disk_space;
+mod emptying;
 mod engine;
 mod entries;
+mod eraser;
+mod erasures;
 mod freeing;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
@@ -78,6 +82,7 @@ pub use background::BackgroundWatch;
 pub use damage::Damage;
 pub use directory::{DirectoryMeta, OpenError, READ_ONLY_REMEDY, create_dir_durably};
 pub use disk_space::Space;
+pub use erasures::PendingErasure;
 pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
@@ -96,6 +101,7 @@ use self::deleted_ranges::DeletedRanges;
 use self::directory::Layout;
 use self::disk_space::{DataDisk, filesystem};
 use self::engine::Engine;
+use self::erasures::Erasures;
 use self::freeing::GradualDeleter;
 use self::health::Health;
 use self::journal::{Journal, io_failed};
@@ -133,22 +139,23 @@ struct Threads {
     syncer: JoinHandle<()>,
     upkeep: JoinHandle<SyncMark>,
     reclaim: JoinHandle<()>,
+    eraser: JoinHandle<()>,
     cleaner: JoinHandle<()>,
     freeing: JoinHandle<()>,
 }
 
-/// Stops the reclaim thread on drop, aborting any running compaction. Drop it only when the
-/// database has no more work to do.
+/// Stops the reclaim and eraser threads on drop, aborting any running compaction. Drop it only when
+/// the database has no more work to do.
 struct ReclaimGuard<'a> {
     shared: &'a SharedState,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Drop for ReclaimGuard<'_> {
     fn drop(&mut self) {
         // After this, RocksDB accepts no flush and starts no background work.
         self.shared.engine.db.inner.cancel_all_background_work(false);
-        if let Some(thread) = self.thread.take() {
+        for thread in self.threads.drain(..) {
             join(&self.shared.health, thread);
         }
     }
@@ -199,6 +206,7 @@ impl RocksStore {
         mark.record(sequence)
             .map_err(|error| layout.io("writing the sync mark", error))?;
 
+        let erasures = Erasures::load(&engine.db).map_err(|error| layout.store_error(error))?;
         let tickets = Arc::new(Tickets::default());
         tickets.set_synced_sequence(sequence);
         let identity = DirectoryIdentity {
@@ -220,6 +228,9 @@ impl RocksStore {
             upkeep: Upkeep::default(),
             to_reclaim: ReclaimQueue::default(),
             cleaning: CleanerSignal::new(budget.wals),
+            erasures,
+            deleting: Mutex::default(),
+            collecting: Mutex::default(),
             identity: Mutex::new(identity),
         });
         for (&local, log) in &logs {
@@ -318,6 +329,11 @@ impl RocksStore {
         self.shared.damage.current(&self.shared.tails)
     }
 
+    /// Returns how much of the removed records is still to be erased from the disk.
+    pub fn pending_erasure(&self) -> PendingErasure {
+        self.shared.erasures.pending()
+    }
+
     /// Returns the tracker of this database's pending disk operations.
     pub fn waits(&self) -> Arc<DiskWaits> {
         Arc::clone(&self.shared.engine.waits)
@@ -357,14 +373,15 @@ impl RocksStore {
     }
 
     /// Stops the threads once all queued commands are written and synced. Returns the sync mark for
-    /// its final update, and a guard for the reclaim thread. That thread may still be compacting,
-    /// and stops when the guard is dropped.
+    /// its final update, and a guard for the threads that may still be compacting. They stop when
+    /// the guard is dropped.
     fn stop(&self) -> Option<(Option<SyncMark>, ReclaimGuard<'_>)> {
         let threads = self.threads.lock().take()?;
         let health = &self.shared.health;
         self.shared.upkeep.stop();
         self.shared.to_reclaim.stop();
         self.shared.cleaning.stop();
+        self.shared.erasures.stop();
         self.shared.queue.close();
         join(health, threads.writer);
         join(health, threads.syncer);
@@ -373,7 +390,7 @@ impl RocksStore {
         join(health, threads.freeing);
         let reclaiming = ReclaimGuard {
             shared: &self.shared,
-            thread: Some(threads.reclaim),
+            threads: vec![threads.reclaim, threads.eraser],
         };
         Some((mark, reclaiming))
     }
@@ -531,6 +548,7 @@ fn spawn(
         collection,
         deleted_ranges: DeletedRanges::default(),
     };
+    let erase_interval = options.erase_interval;
     Ok(Threads {
         writer: guarded(shared, "store-write", move |_| writer.run())?,
         syncer: guarded(shared, "store-sync", |shared| {
@@ -538,8 +556,11 @@ fn spawn(
         })?,
         upkeep: guarded(shared, "store-upkeep", move |shared| upkeep::run(shared, mark))?,
         reclaim: guarded(shared, "store-reclaim", move |shared| reclaimer.run(shared))?,
+        eraser: guarded(shared, "store-erase", move |shared| {
+            eraser::run(shared, erase_interval)
+        })?,
         cleaner: guarded(shared, "store-clean", |shared| {
-            Cleaner::new(shared.budget.records_memtable as u64).run(shared);
+            Cleaner::new(shared.budget.moved_per_flush()).run(shared);
         })?,
         freeing: guarded(shared, "store-free", move |shared| {
             freeing.run(&shared.upkeep, || upkeep::is_whole(shared));

@@ -64,6 +64,8 @@ pub struct RocksOptions {
     /// Interval at which the space below log starts is reclaimed. Trimming is rare and done in
     /// bulk.
     pub reclaim_interval: Duration,
+    /// Minimum time between the beginnings of two rounds of erasure.
+    pub erase_interval: Duration,
     /// True to reserve disk space so that the broker can start on a full disk. This takes about 330
     /// MiB with the default memory budget, and at most an eighth of the disk.
     pub keeps_ballast: bool,
@@ -85,6 +87,7 @@ impl RocksOptions {
             memory_budget: 512 * MIB,
             max_open_files: MAX_OPEN_FILES,
             reclaim_interval: Duration::from_mins(1),
+            erase_interval: Duration::from_secs(30),
             keeps_ballast: true,
             reserve_bytes: 0,
             max_data_file_bytes: *DATA_FILE_BYTES.end(),
@@ -125,6 +128,12 @@ impl Budget {
     /// Returns the space that RocksDB preallocates for a new WAL, in bytes.
     pub(crate) fn wal_ahead(&self) -> u64 {
         (self.records_memtable as u64 / 10 * 11).min(self.wals)
+    }
+
+    /// Returns the size of the batches that may be moved into RocksDB between two flushes, in bytes.
+    /// If they filled the memtables, RocksDB would stall the writer thread.
+    pub(crate) fn moved_per_flush(&self) -> u64 {
+        self.records_memtable as u64 / 2
     }
 
     /// Returns the disk space that startup may need before it can delete anything, in bytes: the

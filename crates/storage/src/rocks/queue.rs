@@ -1,6 +1,7 @@
 //! The queue in front of the writer thread.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::SyncSender;
 
@@ -38,6 +39,8 @@ pub(crate) enum Command {
     UseLogFiles(Reply<std::io::Result<()>>),
     /// Starts a new log file.
     Roll(Reply<()>),
+    /// Deletes the erasure requests with these numbers.
+    Erased(Range<u32>, Reply<()>),
 }
 
 impl Command {

@@ -11,6 +11,7 @@ use super::damage::DamageList;
 use super::directory::Layout;
 use super::disk_space::DataDisk;
 use super::engine::Engine;
+use super::erasures::Erasures;
 use super::health::Health;
 use super::options::Budget;
 use super::queue::{Command, Queue, Reply};
@@ -34,6 +35,11 @@ pub(crate) struct SharedState {
     pub(crate) upkeep: Upkeep,
     pub(crate) to_reclaim: ReclaimQueue,
     pub(crate) cleaning: CleanerSignal,
+    pub(crate) erasures: Erasures,
+    /// Held while log files are deleted.
+    pub(crate) deleting: Mutex<()>,
+    /// Held while blob files are collected.
+    pub(crate) collecting: Mutex<()>,
     pub(crate) identity: Mutex<DirectoryIdentity>,
 }
 

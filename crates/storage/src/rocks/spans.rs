@@ -130,7 +130,12 @@ pub(crate) fn min_length(db: &Db, file: u32) -> Result<u64, StoreError> {
 
 /// Deletes all entries about a log file that the index no longer refers to.
 pub(crate) fn forget(changes: &mut Changes, file: u32) {
-    for kind in [MetaKind::Span, MetaKind::Replaced, MetaKind::Length] {
+    for kind in [
+        MetaKind::Span,
+        MetaKind::Replaced,
+        MetaKind::Length,
+        MetaKind::Contents,
+    ] {
         changes.delete_range(
             Family::Meta,
             &keys::file_start(kind, file),
@@ -156,7 +161,8 @@ pub(crate) fn files(db: &Db) -> Result<Vec<u32>, StoreError> {
     Ok(files)
 }
 
-fn entries<T>(
+/// Returns a log file's entries of one kind, by partition.
+pub(crate) fn entries<T>(
     db: &Db,
     kind: MetaKind,
     file: u32,

@@ -2,6 +2,7 @@
 
 mod conformance;
 mod damage;
+mod erasure;
 mod intervals;
 mod kill;
 mod lifecycle;
@@ -31,6 +32,8 @@ const KIB: usize = 1024;
 fn options() -> RocksOptions {
     RocksOptions {
         memory_budget: MIN_MEMORY_BUDGET_BYTES,
+        // Most tests expect files to stay.
+        erase_interval: std::time::Duration::from_hours(24),
         ..RocksOptions::new(BrokerId::new(1).unwrap(), None, DirectoryId(Uuid::from_u128(7)))
     }
 }

@@ -17,6 +17,7 @@ use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 use super::changes::Changes;
 use super::codec;
 use super::db::{Db, Family};
+use super::erasures;
 use super::keys::{self, MetaKind, StateKind};
 use super::migration;
 use super::queue::{Command, Group};
@@ -162,6 +163,13 @@ impl Writer {
             Command::AdoptCluster(cluster, reply) => respond(&reply, self.adopt_cluster(cluster)),
             Command::UseLogFiles(reply) => respond(&reply, migration::to_log_files(&self.shared)),
             Command::Roll(reply) => respond(&reply, self.roll()),
+            Command::Erased(numbers, reply) => {
+                let stage = Stage {
+                    changes: erasures::fulfilled(&numbers),
+                    ..Stage::default()
+                };
+                respond(&reply, self.commit(stage, false))
+            }
             Command::Append(_) | Command::Checkpoint(..) | Command::Trim(..) => {
                 unreachable!("these are staged, never performed alone")
             }
@@ -406,6 +414,9 @@ impl Writer {
         let size_bytes = log.times.end().size_bytes;
         log.times.replace(db, &mut changes, local, &replace.batches)?;
         let index = log.times.end();
+        if replace.erases {
+            shared.erasures.request(&mut changes, local);
+        }
         let stage = Stage {
             changes,
             ..Stage::default()
@@ -453,6 +464,7 @@ impl Writer {
         for family in [Family::Records, Family::Times, Family::State] {
             changes.delete_range(family, &keys::partition_start(local), &keys::partition_end(local));
         }
+        self.shared.erasures.request(&mut changes, local);
         self.commit(
             Stage {
                 changes,

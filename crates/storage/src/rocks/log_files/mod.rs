@@ -32,7 +32,7 @@ pub(crate) use self::ledger::Ledger;
 #[cfg(test)]
 pub(crate) use self::reader::BAD_FILES;
 pub(crate) use self::reader::{Extent, FileReader, Pin};
-pub(crate) use self::scan::Scan;
+pub(crate) use self::scan::{Scan, changes_in};
 
 /// The start position of an existing or future frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -186,6 +186,29 @@ impl Scan {
     }
 }
 
+/// Returns the extents of the index changes of all frames in a closed file, or `None` if the file is
+/// missing or a frame is damaged.
+pub(crate) fn changes_in(
+    folder: &Path,
+    directory: DirectoryId,
+    file: u32,
+) -> io::Result<Option<Vec<Extent>>> {
+    let OpenResult::File(opened) = LogFile::open(folder, directory, file)? else {
+        return Ok(None);
+    };
+    let (mut at, mut extents) = (Position::first_in(file, opened.header.first_frame), Vec::new());
+    while let Some((frame, next)) = opened.frame(at)? {
+        extents.push(frame.changes());
+        at = next;
+    }
+    let mut is_end = true;
+    for_chunks(&opened.file, at.offset.into()..opened.length, 0, |_, chunk| {
+        is_end &= is_zero(chunk);
+        Ok(())
+    })?;
+    Ok(is_end.then_some(extents))
+}
+
 impl Frame {
     fn changes(&self) -> Extent {
         Extent {
@@ -248,7 +271,7 @@ impl LogFile {
         let stretch = u64::from(offset)..self.length.min(u32::MAX.into());
         for_chunks(&self.file, stretch, FRAME_HEADER_BYTES, |at, chunk| {
             // Fast path for preallocated zeros, which are most of this range.
-            if chunk[0] == 0 && chunk[1..] == chunk[..chunk.len() - 1] {
+            if is_zero(chunk) {
                 return Ok(());
             }
             for skip in (0..chunk.len()).step_by(ALIGNMENT) {
@@ -262,6 +285,10 @@ impl LogFile {
         })?;
         Ok(synced)
     }
+}
+
+fn is_zero(chunk: &[u8]) -> bool {
+    chunk[0] == 0 && chunk[1..] == chunk[..chunk.len() - 1]
 }
 
 /// Reads `N` bytes at `at`. Returns `None` if the file is too short.

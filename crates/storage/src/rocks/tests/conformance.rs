@@ -16,6 +16,7 @@ impl<const LOG_FILES_FROM: u32> OnRocks<LOG_FILES_FROM> {
         let format = FORMATS[usize::from(openings >= LOG_FILES_FROM)];
         let options = RocksOptions {
             max_data_file_bytes: 256 * KIB as u64,
+            erase_interval: std::time::Duration::from_millis(50),
             ..options()
         };
         Self {

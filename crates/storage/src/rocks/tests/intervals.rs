@@ -73,7 +73,11 @@ fn merging_batches_keeps_age_of_earlier_records() {
     for until in [30, 50] {
         let batches = vec![merged(&store, local, 10, until)];
         let partition = local;
-        store.replace(Replace { partition, batches });
+        store.replace(Replace {
+            partition,
+            batches,
+            erases: false,
+        });
     }
     let reported = store.intervals(local, usize::MAX).unwrap();
     // The first interval holds the batches at 0 and 10.
@@ -142,6 +146,7 @@ fn interval_merged_into_batch_below_log_start_is_still_listed() {
     let batches = vec![merged(&store, local, 20, 40)];
     store.trim(local, Offset(25));
     store.replace(Replace {
+        erases: false,
         partition: local,
         batches,
     });

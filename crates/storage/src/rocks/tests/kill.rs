@@ -125,6 +125,7 @@ fn child_main(dir: &Path, first: usize, format: Format) -> ! {
     points::break_rule();
     let options = RocksOptions {
         max_data_file_bytes: 1024 * KIB as u64,
+        erase_interval: std::time::Duration::from_millis(500),
         ..options()
     };
     let store = RocksStore::open(dir, options, Arc::new(ProgressPrinter)).unwrap();

@@ -302,6 +302,7 @@ fn replaced_batches_count_as_garbage_after_kill() {
     store.replace(Replace {
         partition: local,
         batches,
+        erases: false,
     });
     let copy = killed(&store, dir.path());
     let (store, _) = open(copy.path());

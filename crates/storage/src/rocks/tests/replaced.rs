@@ -41,7 +41,11 @@ pub(super) fn merged(store: &RocksStore, local: LocalPartition, from: u64, until
 }
 
 fn replace(partition: LocalPartition, batches: Vec<Replacement>) -> Replace {
-    Replace { partition, batches }
+    Replace {
+        partition,
+        batches,
+        erases: false,
+    }
 }
 
 #[test]

@@ -29,6 +29,7 @@ const POINTS: Points = &[
     ("crash:storage/sync/done", &[1, 2, 30, 100]),
     ("crash:storage/mark/written", &[1, 2]),
     ("crash:storage/mark/synced", &[1, 2]),
+    ("crash:storage/erase/freed", &[1]),
 ];
 
 const POINTS_OF_LOG_FILES: Points = &[
