@@ -380,3 +380,18 @@ fn io_error_at_start_advises_replacing_directory() {
         "{error}"
     );
 }
+
+#[test]
+fn log_with_only_damaged_batches_does_not_look_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 1, LARGE);
+    let extent = extents(&store, local)[&0];
+    store.checkpoint(local, Offset(10));
+    store.close().unwrap();
+    drop(store);
+    flip(dir.path(), extent.file, extent.offset + 100);
+    let tail = open(dir.path()).0.intervals(local, 1).unwrap().tail;
+    assert!(tail.is_some_and(|tail| tail.size_bytes > 0), "{tail:?}");
+}
