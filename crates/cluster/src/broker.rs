@@ -17,7 +17,7 @@ pub struct BrokerImage {
     pub fenced: bool,
     /// True if the broker is about to stop. It gets no new leaderships and joins no ISR.
     pub draining: bool,
-    /// Whether the broker's disk is marked as slow.
+    /// Whether the broker's disk is marked as slow or damaged.
     pub disk: DiskPace,
     /// Address for other brokers, as "host:port".
     pub peer_address: String,
@@ -25,7 +25,8 @@ pub struct BrokerImage {
     pub listeners: Vec<Listener>,
 }
 
-/// The metadata leader's assessment of the speed of a broker's disk ([`crate::slow`]).
+/// The assessment of a broker's disk: of its speed by the metadata leader ([`crate::slow`]), and of
+/// its data by the broker itself ([`crate::damage`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DiskPace {
     /// The disk is as fast as the other brokers' disks, or has not been checked yet.
@@ -35,6 +36,8 @@ pub enum DiskPace {
     Slow,
     /// The disk is slow, and the broker also leaves every ISR that is large enough without it.
     SlowAndOut,
+    /// The broker has found damage in its logs. It leads only if no other in-sync replica can.
+    Damaged,
 }
 
 impl DiskPace {
@@ -50,9 +53,9 @@ impl BrokerImage {
         !self.fenced && !self.draining
     }
 
-    /// True if the broker is active and its disk is not slow.
+    /// True if the broker is active and its disk is neither slow nor damaged.
     pub const fn should_lead(&self) -> bool {
-        self.is_active() && !self.disk.is_slow()
+        self.is_active() && matches!(self.disk, DiskPace::Healthy)
     }
 
     /// Returns the advertised address of the client listener `name`.

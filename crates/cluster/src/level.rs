@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
+use crate::broker::DiskPace;
 use crate::command::{AlterTopicConfigs, Command};
 use crate::configs::{
     CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
@@ -32,8 +33,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
-/// Adds networks in rules, elections of single partitions, and a `retention.ms` that is known to be
-/// the user's choice. Reserves the topic name of the queues' state.
+/// Adds networks in rules, elections of single partitions, the mark of a damaged broker, and a
+/// `retention.ms` that is known to be the user's choice. Reserves the topic name of the queues'
+/// state.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
 
 /// A topic name that users could take below level 4. [`TopicName::is_internal`] must not list it:
@@ -164,6 +166,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::CreateTopic(create) if !create.internal => return newest_config(&create.configs, &[]),
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
+        }
+        Command::MarkBroker(mark) if mark.disk == DiskPace::Damaged => {
+            return Some((FOURTH, "marking a broker as damaged".to_owned()));
         }
         Command::ElectLeadersOf(_) => return Some((FOURTH, "an election of single partitions".to_owned())),
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {

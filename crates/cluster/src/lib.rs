@@ -32,6 +32,7 @@
 //! - [`sessions`]: the metadata leader's view of broker liveness. Soft state that is not in the log
 //! - [`clocks`]: which wall clocks can be trusted for expiry
 //! - [`slow`]: detection of a slow disk; [`stall`]: detection of a broker's own hanging disk
+//! - [`damage`]: a broker with damaged logs hands its leaderships over
 //! - [`voting`]: metadata leader election on networks with one-way failures; [`inbound_monitor`]:
 //!   whether the leader still receives calls; [`reachability`]: whether a broker can be reached,
 //!   which its session depends on
@@ -42,6 +43,7 @@ pub mod clocks;
 pub mod command;
 pub mod configs;
 pub mod counts;
+pub mod damage;
 pub mod decide;
 pub mod election;
 pub mod failure_detector;

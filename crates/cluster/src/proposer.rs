@@ -33,6 +33,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::DrainBroker(broker)
         | Command::AllocateProducerIds(broker) => AllowedProposer::Broker(broker.broker),
         Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
+        Command::MarkBroker(mark) if !mark.disk.is_slow() => AllowedProposer::Broker(mark.broker.broker),
         Command::CreateTopic(create) if !create.internal => return Ok(()),
         Command::DeleteTopic(_)
         | Command::RestoreTopic(_)
@@ -59,7 +60,8 @@ mod tests {
     use tidelog_types::{BrokerEpoch, TopicId};
 
     use super::*;
-    use crate::command::DeleteTopic;
+    use crate::broker::DiskPace;
+    use crate::command::{DeleteTopic, MarkBroker};
     use crate::ids::{BrokerIncarnation, MetadataIndex};
 
     #[test]
@@ -74,6 +76,10 @@ mod tests {
             Command::UnfenceBroker(incarnation),
             Command::DrainBroker(incarnation),
             Command::AllocateProducerIds(incarnation),
+            Command::MarkBroker(MarkBroker {
+                broker: incarnation,
+                disk: DiskPace::Damaged,
+            }),
         ];
         for command in about_one {
             assert_eq!(check(&command, id(1)), Ok(()));

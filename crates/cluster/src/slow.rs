@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use tidelog_types::BrokerId;
 
+use crate::broker::DiskPace;
 use crate::image::ClusterImage;
 
 /// A disk counts as slow only if its median sync time exceeds this.
@@ -96,6 +97,12 @@ impl SyncTimes {
         let compared = self
             .reported
             .keys()
+            // The mark of a damaged broker must stay.
+            .filter(|broker| {
+                image
+                    .broker(**broker)
+                    .is_some_and(|known| known.disk != DiskPace::Damaged)
+            })
             .filter_map(|broker| Some((self.compared(*broker, image)?, *broker)));
         let slow = compared.filter(|((median, others), _)| *median > SLOW && *median > SLOWER * *others);
         let Some(((median, others), broker)) = slow.max() else {
@@ -144,7 +151,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::broker::{BrokerImage, DiskPace};
+    use crate::broker::BrokerImage;
     use crate::change::Change;
     use crate::image::MetadataIndex;
     use crate::testing::{self, incarnation};

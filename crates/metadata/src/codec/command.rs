@@ -253,6 +253,7 @@ pub(super) const fn disk_to(disk: DiskPace) -> pb::DiskPace {
         DiskPace::Healthy => pb::DiskPace::Healthy,
         DiskPace::Slow => pb::DiskPace::Slow,
         DiskPace::SlowAndOut => pb::DiskPace::SlowAndOut,
+        DiskPace::Damaged => pb::DiskPace::Damaged,
     }
 }
 
@@ -261,6 +262,7 @@ pub(super) fn disk_from(disk: i32) -> Result<DiskPace, DecodeError> {
         Ok(pb::DiskPace::Healthy) => DiskPace::Healthy,
         Ok(pb::DiskPace::Slow) => DiskPace::Slow,
         Ok(pb::DiskPace::SlowAndOut) => DiskPace::SlowAndOut,
+        Ok(pb::DiskPace::Damaged) => DiskPace::Damaged,
         Err(_) => return Err(DecodeError::Field("disk")),
     })
 }

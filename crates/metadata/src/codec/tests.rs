@@ -92,7 +92,13 @@ fn later_commands() -> Vec<Command> {
             disk,
         })
     };
-    let marks = [DiskPace::Healthy, DiskPace::Slow, DiskPace::SlowAndOut].map(mark);
+    let marks = [
+        DiskPace::Healthy,
+        DiskPace::Slow,
+        DiskPace::SlowAndOut,
+        DiskPace::Damaged,
+    ]
+    .map(mark);
     let restore = |name: Option<&str>| {
         Command::RestoreTopic(RestoreTopic {
             topic_id: topic_id(),

@@ -146,3 +146,34 @@ fn seven_days_are_a_default_unless_a_user_set_them() {
         assert!(alter(&mut log, &[], &[RETENTION_MS]));
     }
 }
+
+#[test]
+fn damaged_broker_hands_over_unless_no_whole_replica_is_left() {
+    use crate::damage::{due_mark, has_successor};
+    let mut log = at_level_3();
+    log.topic(&[]);
+    let (partition, _) = log.image.topics().next().unwrap().iter().next().unwrap();
+    let leader = |log: &Log| log.incarnation(log.partition().leader.unwrap().get());
+    let mark = |broker, disk| Command::MarkBroker(MarkBroker { broker, disk });
+    let first = leader(&log);
+    assert_eq!(due_mark(&log.image, first, true), None);
+    assert!(!has_successor(&log.image, partition, first.broker));
+    assert_eq!(
+        log.code(mark(first, DiskPace::Damaged)),
+        ErrorCode::UnsupportedVersion
+    );
+
+    log.apply(Command::RaiseFeatureLevel(FOURTH)).unwrap();
+    for moves in [true, true, false] {
+        let damaged = leader(&log);
+        assert_eq!(has_successor(&log.image, partition, damaged.broker), moves);
+        let disk = due_mark(&log.image, damaged, true).unwrap();
+        log.apply(mark(damaged, disk)).unwrap();
+        log.apply(Command::ElectPreferredLeaders).unwrap();
+        assert_eq!((leader(&log) != damaged, log.partition().isr.len()), (moves, 3));
+        assert_eq!(due_mark(&log.image, damaged, true), None);
+    }
+    log.apply(mark(first, due_mark(&log.image, first, false).unwrap()))
+        .unwrap();
+    assert_eq!(leader(&log), first);
+}
