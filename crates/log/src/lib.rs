@@ -12,9 +12,11 @@ pub mod conformance;
 pub mod disk;
 mod log_store;
 mod memory;
+mod status;
 
 pub use log_store::{
     Append, BatchToAppend, LogStore, Progress, ReadBatches, Replace, Replacement, ResetLog, StoreError,
     StoreListener, StoredPartition, Truncate,
 };
 pub use memory::MemoryStore;
+pub use status::{Damage, PendingErasure};

@@ -8,6 +8,8 @@ use tidelog_types::{
     TopicIdPartition,
 };
 
+use crate::status::{Damage, PendingErasure};
+
 /// Stores all partition replicas of one data directory.
 ///
 /// ```text
@@ -104,7 +106,7 @@ pub trait LogStore: Send + Sync + 'static {
     ///
     /// A disk read may stop early, once the rest of `max_bytes` is smaller than the last batch that
     /// was read. It verifies each batch's checksum, and returns [`StoreError::Corrupt`] instead of
-    /// a damaged batch.
+    /// a damaged or unreadable batch.
     fn read(
         &self,
         partition: LocalPartition,
@@ -146,6 +148,17 @@ pub trait LogStore: Send + Sync + 'static {
 
     /// Returns the number of bytes that are enqueued but not yet written.
     fn queued_bytes(&self) -> usize;
+
+    /// Returns one damaged batch of each log in which a read has found any since the store was
+    /// opened. Damage is forgotten once it has been trimmed or deleted. Never waits for the disk.
+    fn damage(&self) -> Vec<Damage> {
+        Vec::new()
+    }
+
+    /// Returns how much of the removed records is still to be erased. Never waits for the disk.
+    fn pending_erasure(&self) -> PendingErasure {
+        PendingErasure::default()
+    }
 }
 
 /// Receives progress reports for enqueued operations. It is called on the store's own threads, so

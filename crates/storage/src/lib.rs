@@ -8,8 +8,7 @@ pub mod rocks;
 #[cfg(feature = "fuzzing")]
 pub use rocks::fuzz;
 pub use rocks::{
-    Damage, DirectoryMeta, OpenError, PendingErasure, ReadOnlyStore, RocksOptions, RocksStore, Space,
-    create_dir_durably,
+    DirectoryMeta, OpenError, ReadOnlyStore, RocksOptions, RocksStore, Space, create_dir_durably,
 };
 
 // This import makes the linker include the RocksDB library that the crate's build script compiled.

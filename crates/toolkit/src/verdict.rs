@@ -78,6 +78,7 @@ impl HealthFinding {
     }
 }
 
+const DAMAGED_DATA: &str = "DamagedData";
 const MAJORITY: &str = "Check that a majority of the voters run and reach each other.";
 
 /// Returns all that needs attention, errors first.
@@ -106,21 +107,39 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
     found.extend(absent_brokers(cluster));
     found.extend(partitions(cluster));
     for (id, broker) in figures {
-        found.extend(broker.troubles.iter().map(|trouble| {
-            let action =
-                "Free space on its disk: delete or trim a topic, shorten a retention, or enlarge the disk.";
-            HealthFinding::warning(
-                "DiskFillsUp",
-                format!("Broker {id} refuses requests"),
-                sentence(trouble),
-                action,
-            )
-            .error(format!("broker {id}: {trouble}"))
-            .of_broker(*id)
-        }));
+        found.extend(
+            broker
+                .troubles
+                .iter()
+                .map(|trouble| troubled_broker(*id, trouble)),
+        );
     }
     found.extend(ailing_brokers(cluster, figures));
     found
+}
+
+/// True if a broker's trouble is damaged data. Otherwise it is a full disk.
+pub fn is_damage(trouble: &str) -> bool {
+    trouble.starts_with("damaged data")
+}
+
+fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
+    let (name, title, action) = if is_damage(trouble) {
+        (
+            DAMAGED_DATA,
+            format!("Broker {id} has damaged data"),
+            "Check its disk. If the other replicas are whole and in sync, replace its data directory.",
+        )
+    } else {
+        (
+            "DiskFillsUp",
+            format!("Broker {id} refuses requests"),
+            "Free space on its disk: delete or trim a topic, shorten a retention, or enlarge the disk.",
+        )
+    };
+    HealthFinding::warning(name, title, sentence(trouble), action)
+        .error(format!("broker {id}: {trouble}"))
+        .of_broker(id)
 }
 
 fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
@@ -253,6 +272,9 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             under_min_isr: count @ 1..,
             ..
         } => format!("{} cannot be written.", partitions(*count)),
+        _ if findings.iter().any(|finding| finding.name == DAMAGED_DATA) => {
+            "A broker has damaged data.".to_owned()
+        }
         ClusterDescription {
             under_replicated: 1..,
             ..
@@ -364,6 +386,19 @@ mod tests {
             after(|cluster| cluster.offline = 1),
             "1 partition can be neither read nor written."
         );
+    }
+
+    #[test]
+    fn damage_is_not_taken_for_full_disk() {
+        let found = [troubled_broker(
+            2,
+            "damaged data in orders-0 at offset 7 (it is gone)",
+        )];
+        assert!(
+            found[0].action.contains("replace its data directory"),
+            "{found:?}"
+        );
+        assert_eq!(headline(&cluster(), &found), "A broker has damaged data.");
     }
 
     #[test]

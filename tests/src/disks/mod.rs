@@ -1,5 +1,5 @@
 //! Disk faults for brokers. The brokers run under a preloaded library that delays or blocks their
-//! syncs on request (`syncs.c`, compiled here).
+//! syncs, or fails their reads, on request (`syncs.c`, compiled here).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,8 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use crate::cluster::{Broker, Cluster};
+use crate::cluster::{Broker, Cluster, READY};
 use crate::preload;
+
+/// Extension of the file that makes a broker's reads fail.
+const UNREADABLE: &str = "unreadable";
 
 /// The library, compiled into a folder of its own. It must outlive the brokers' starts.
 pub struct SlowDisks {
@@ -25,6 +28,7 @@ impl SlowDisks {
             let broker = cluster.broker(id);
             let signal = signal_of(broker);
             broker.set_env("LD_PRELOAD", &library);
+            broker.set_env("UNREADABLE_WHILE", signal.with_extension(UNREADABLE));
             broker.set_env("SLOW_DISK_WHILE", signal);
         }
         Ok(Self { folder })
@@ -40,14 +44,31 @@ impl SlowDisks {
         self.signal(broker, &delay.as_millis().to_string())
     }
 
-    /// Restores normal disk behaviour. Does nothing if the disk is already normal.
+    /// Makes the present log files of a running broker unreadable from its next start on, and stops
+    /// it. The broker is restarted once before, because a start must read the newest file.
+    pub async fn spoil_log_files(&self, broker: &mut Broker) -> Result<()> {
+        broker.stop().await?;
+        broker.start()?;
+        broker.wait_ready(READY).await?;
+        broker.stop().await?;
+        let newest = log_files(broker)?.pop().context("a broker has a log file")?;
+        let number = newest.file_stem().unwrap_or_default().as_encoded_bytes();
+        std::fs::write(signal_of(broker).with_extension(UNREADABLE), number)
+            .context("making files unreadable")
+    }
+
+    /// Restores normal disk behaviour. Does nothing if the disk is already normal. A file that was
+    /// unreadable stays so until the broker restarts.
     pub fn heal(&self, broker: &Broker) -> Result<()> {
-        match std::fs::remove_file(signal_of(broker)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(error).context("mending a disk")
+        for signal in [signal_of(broker), signal_of(broker).with_extension(UNREADABLE)] {
+            match std::fs::remove_file(signal) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    return Err(error).context("mending a disk");
+                }
+                _ => {}
             }
-            _ => Ok(()),
         }
+        Ok(())
     }
 
     fn signal(&self, broker: &Broker, text: &str) -> Result<()> {
@@ -63,4 +84,15 @@ impl SlowDisks {
 /// Returns the path of the file that controls a broker's disk.
 fn signal_of(broker: &Broker) -> PathBuf {
     broker.data_dir().with_extension("disk")
+}
+
+/// Returns a broker's log files, oldest first.
+pub fn log_files(broker: &Broker) -> Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(broker.data_dir().join("batches"))?;
+    let paths = entries.flatten().map(|entry| entry.path());
+    let mut files: Vec<_> = paths
+        .filter(|path| path.extension() == Some("log".as_ref()))
+        .collect();
+    files.sort();
+    Ok(files)
 }

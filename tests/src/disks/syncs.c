@@ -1,18 +1,23 @@
 /* Holds syncs up: a library to be preloaded into a broker, whose disk then hangs or is slow.
  *
  * While there is a file SLOW_DISK_WHILE, a sync takes as many milliseconds longer as the number in it says; with no number in it, the
- * sync does not return before the file is gone. Writes are not held up: they go to the page cache, as on a real disk. */
+ * sync does not return before the file is gone. Writes are not held up: they go to the page cache, as on a real disk.
+ *
+ * While there is a file UNREADABLE_WHILE, the log files with a lower number than the one in it cannot be read. The broker reads without
+ * the C library, so they are opened for writing only. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #define LOOK_US 10000
 
-/* Milliseconds that a sync takes longer; 0 without the file, -1 as long as it is there. */
-static long delay_ms(void) {
-    const char *path = getenv("SLOW_DISK_WHILE");
+/* The number in the file that a variable names; 0 without the file, -1 if it is empty. */
+static long number_in(const char *variable) {
+    const char *path = getenv(variable);
     int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0) return 0;
     char text[16];
@@ -25,13 +30,28 @@ static long delay_ms(void) {
 
 static void wait_for_the_disk(void) {
     long delay;
-    while ((delay = delay_ms()) < 0) usleep(LOOK_US);
+    while ((delay = number_in("SLOW_DISK_WHILE")) < 0) usleep(LOOK_US);
     if (delay) usleep(delay * 1000);
 }
 
 #define REAL(name) \
     static __typeof__(&name) real; \
     if (!real) real = (__typeof__(&name))dlsym(RTLD_NEXT, #name)
+
+static int is_unreadable(const char *path) {
+    const char *name = strstr(path, "/batches/");
+    return name && strstr(name, ".log") && strtol(name + strlen("/batches/"), 0, 10) < number_in("UNREADABLE_WHILE");
+}
+
+int open64(const char *path, int flags, ...) {
+    REAL(open64);
+    va_list rest;
+    va_start(rest, flags);
+    mode_t mode = flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(rest, mode_t) : 0;
+    va_end(rest);
+    if ((flags & O_ACCMODE) == O_RDONLY && is_unreadable(path)) flags |= O_WRONLY;
+    return real(path, flags, mode);
+}
 
 int fsync(int fd) {
     REAL(fsync);

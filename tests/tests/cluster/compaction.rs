@@ -1,6 +1,8 @@
 //! Compacted topics on real brokers. Each key's last value can be read from any leader, older
 //! values free their space, and deleted keys stay deleted.
 
+mod erasure;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

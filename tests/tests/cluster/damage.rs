@@ -2,6 +2,8 @@
 //! recovery steps in the error message work. An offset keeps its one value (C2), replicas are
 //! byte-identical (P16), and a replaced disk comes back with a new identity (P18).
 
+mod files;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Metrics for the size of this broker's logs and for the data that retention deleted.
+//! Metrics for the size of this broker's logs, their damage, and the data that was deleted.
 //!
 //! Topics come and go, so the series are rebuilt for each scrape.
 
@@ -10,6 +10,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use tidelog_log::PendingErasure;
 use tidelog_types::{Offset, TopicName, TopicPartition};
 
 use super::Detail;
@@ -38,6 +39,10 @@ pub struct LogStats {
     pub compacted_bytes: u64,
     /// Number of logs that cannot be compacted.
     pub uncleanable_partitions: u64,
+    /// Number of logs in which reads have found damage.
+    pub damaged_partitions: u64,
+    /// Removed records that are still on the disk.
+    pub erasure: PendingErasure,
 }
 
 impl LogStats {
@@ -83,16 +88,44 @@ impl LogStats {
             "Bytes that compaction took out of the logs on this broker's disk",
             compacted,
         );
-        let uncleanable = Gauge::<u64, AtomicU64>::default();
-        uncleanable.set(self.uncleanable_partitions);
-        registry.register(
-            "uncleanable_partitions",
-            "Logs on this broker's disk that cannot be compacted, because they are damaged",
-            uncleanable,
-        );
+        self.register_gauges(&mut registry);
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("writing to a String cannot fail");
         text
+    }
+
+    fn register_gauges(&self, registry: &mut Registry) {
+        for (name, help, value) in [
+            (
+                "uncleanable_partitions",
+                "Logs on this broker's disk that cannot be compacted, because they are damaged",
+                self.uncleanable_partitions,
+            ),
+            (
+                "damaged_partitions",
+                "Logs on this broker's disk in which a read has found damage",
+                self.damaged_partitions,
+            ),
+            (
+                "erasure_pending_partitions",
+                "Partitions whose removed records are still to be erased from this broker's disk",
+                self.erasure.partitions,
+            ),
+            (
+                "erasure_pending_bytes",
+                "Live data that the current step of the erasure must still rewrite",
+                self.erasure.bytes,
+            ),
+            (
+                "erasure_pending_seconds",
+                "Age of the oldest erasure that is not done",
+                self.erasure.age.as_secs(),
+            ),
+        ] {
+            let gauge = Gauge::<u64, AtomicU64>::default();
+            gauge.set(value);
+            registry.register(name, help, gauge);
+        }
     }
 
     fn sums(&self) -> BTreeMap<&TopicName, u64> {
@@ -145,6 +178,12 @@ mod tests {
             },
             compacted_bytes: 9,
             uncleanable_partitions: 1,
+            damaged_partitions: 2,
+            erasure: PendingErasure {
+                partitions: 3,
+                bytes: 4,
+                age: std::time::Duration::from_secs(5),
+            },
         };
         let text = stats.expose(Detail::Topics);
         for line in [
@@ -153,6 +192,10 @@ mod tests {
             "tidelog_retention_deleted_bytes_total{reason=\"size\"} 0",
             "tidelog_compaction_removed_bytes_total 9",
             "tidelog_uncleanable_partitions 1",
+            "tidelog_damaged_partitions 2",
+            "tidelog_erasure_pending_partitions 3",
+            "tidelog_erasure_pending_bytes 4",
+            "tidelog_erasure_pending_seconds 5",
         ] {
             assert!(text.contains(line), "{line} in {text}");
         }

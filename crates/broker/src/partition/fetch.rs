@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_record::HEADER_BYTES;
 use tidelog_replica::ConsumerRead;
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::fetch_budget::{FetchBudget, FetchPermit};
@@ -307,16 +307,5 @@ impl Partition {
             .readers
             .run(move || store.read(local, from, until, max_bytes))
             .await
-    }
-
-    pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
-        tracing::error!(partition = %self.name(), %error, "read failed");
-        let code = match error {
-            StoreError::Corrupt { .. } => ErrorCode::CorruptMessage,
-            StoreError::Failed(_) | StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. } => {
-                ErrorCode::StorageError
-            }
-        };
-        Refusal::new(code, error.to_string())
     }
 }

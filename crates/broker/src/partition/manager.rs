@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
 use tidelog_cluster::plan::{AppliedImage, ServingState};
-use tidelog_log::{LogStore, StoreError};
+use tidelog_log::{LogStore, PendingErasure, StoreError};
 use tidelog_replica::{Replica, Settings};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, ProducerId, Refusal, TopicIdPartition};
 use tokio::runtime::Handle;
@@ -135,6 +135,11 @@ impl ReplicaManager {
     /// Returns this broker's progress in removing purged topics.
     pub fn purged_index(&self) -> PurgedIndex {
         self.purged.clone()
+    }
+
+    /// Returns how much of the removed records is still to be erased from this broker's disk.
+    pub fn pending_erasure(&self) -> PendingErasure {
+        self.context.store.pending_erasure()
     }
 
     /// True if this broker is fenced.

@@ -28,6 +28,7 @@
 //! - `effects`: performs a replica's effects
 //! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: operations on
 //!   a partition
+//! - `damage`: failed reads
 //! - `context`: state shared by all partitions
 //! - `event_log`: summarizes an event on many partitions in one log line
 //! - `timers`: one timer for all partitions
@@ -37,6 +38,7 @@
 
 mod compaction;
 mod context;
+mod damage;
 mod delete_records;
 mod effects;
 mod event_log;

@@ -106,6 +106,10 @@ impl Hooks for TestHooks {
         true
     }
 
+    fn has_successor(&self, _: TopicIdPartition) -> bool {
+        false
+    }
+
     fn disk(&self) -> &dyn DiskRoom {
         &*self.disk
     }

@@ -6,8 +6,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use rustix::process::geteuid;
 use tidelog_storage::create_dir_durably;
+use tidelog_storage::rocks::READ_ONLY_REMEDY;
 
 use super::StartError;
 
@@ -21,9 +23,14 @@ const FOLDERS: [&str; 3] = ["metadata", "metadata/db", "metadata/snapshots"];
 /// mode is set to 0700, because other users must not read records or metadata. A directory owned by
 /// another user, such as a volume mounted by an orchestrator, keeps its mode but must be writable.
 pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
-    let failed = |source| StartError::DataDir {
+    let failed = |source: io::Error| StartError::DataDir {
         path: data_dir.to_owned(),
-        source,
+        source: match source.kind() {
+            kind @ io::ErrorKind::ReadOnlyFilesystem => {
+                io::Error::new(kind, format!("{source}: {READ_ONLY_REMEDY}"))
+            }
+            _ => source,
+        },
     };
     create_dir_durably(data_dir).map_err(failed)?;
     let found = std::fs::metadata(data_dir).map_err(failed)?;
@@ -31,7 +38,8 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
     if found.uid() == user && found.mode() & 0o777 != PRIVATE {
         std::fs::set_permissions(data_dir, Permissions::from_mode(PRIVATE)).map_err(failed)?;
     }
-    if access(data_dir, Access::WRITE_OK | Access::EXEC_OK).is_err() {
+    let writable = access(data_dir, Access::WRITE_OK | Access::EXEC_OK);
+    if writable == Err(Errno::ACCESS) {
         let owner = found.uid();
         return Err(failed(io::Error::new(
             io::ErrorKind::PermissionDenied,
@@ -41,6 +49,7 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
             ),
         )));
     }
+    writable.map_err(|error| failed(error.into()))?;
     for folder in FOLDERS {
         create_dir_durably(&data_dir.join(folder)).map_err(failed)?;
     }

@@ -18,6 +18,8 @@
 //! The space below the last threshold is for metadata, checkpoints, deletions and compactions.
 //! These writes are never checked, because they are small or free up space.
 
+pub(super) mod damage;
+
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

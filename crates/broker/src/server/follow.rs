@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::disk::DiskWatch;
+use super::disk::{DiskWatch, damage};
 use super::hooks::Fatal;
 use crate::controller::{BrokerStatus, Registration, RegistrationConfig};
 use crate::group::topics_of;
@@ -46,6 +46,8 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
         }
     });
     tasks.spawn(disk.run(stop.clone()));
+    let marking = damage::keep_mark(bring_up.metadata.clone(), Arc::clone(&bring_up.replicas));
+    tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(marking));
     let (replicas, token) = (Arc::clone(&bring_up.replicas), stop.clone());
     tasks.spawn(async move { replicas.run(token).await });
     tasks.spawn(Arc::clone(&bring_up.replicas).retain(stop.clone()));

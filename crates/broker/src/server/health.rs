@@ -73,7 +73,11 @@ impl Health for HealthChecker {
     }
 
     fn troubles(&self) -> Vec<String> {
-        self.disk.refusal().into_iter().collect()
+        self.disk
+            .refusal()
+            .into_iter()
+            .chain(self.replicas.damage())
+            .collect()
     }
 
     fn since_contact(&self) -> Option<Duration> {

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tidelog_cluster::command::AlterPartition;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::{Outcome, proposal};
+use tidelog_cluster::{Outcome, damage, proposal};
 use tidelog_log::StoreError;
 use tidelog_metadata::Metadata;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal};
@@ -104,6 +104,10 @@ impl Hooks for BrokerHooks {
         let registration = self.registration.get();
         registration
             .is_some_and(|registration| self.session.get_or_init(|| registration.self_fence()).serves())
+    }
+
+    fn has_successor(&self, partition: TopicIdPartition) -> bool {
+        damage::has_successor(&self.metadata.image(), partition, self.metadata.broker())
     }
 
     fn disk(&self) -> &dyn DiskRoom {

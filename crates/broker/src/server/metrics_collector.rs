@@ -88,6 +88,8 @@ impl MetricsCollector {
             deleted: self.replicas.deleted_bytes(),
             compacted_bytes: self.replicas.compacted_bytes(),
             uncleanable_partitions: self.replicas.uncleanable_partitions(),
+            damaged_partitions: self.replicas.damaged_partitions(),
+            erasure: self.replicas.pending_erasure(),
         }
     }
 }

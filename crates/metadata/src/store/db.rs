@@ -298,7 +298,9 @@ impl Writer {
             }
         }
         if poisoned.is_none() {
-            let closed = self.sync().and_then(|()| self.keep_mark());
+            // The check saves the memtables if another program has deleted the WAL.
+            let checked = self.background.check(&self.rocks);
+            let closed = checked.and_then(|()| self.sync()).and_then(|()| self.keep_mark());
             poison(&mut poisoned, &closed);
         }
     }

@@ -3,19 +3,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use tidelog_log::StoreError;
-use tidelog_types::{LocalPartition, Offset, TopicIdPartition};
+use tidelog_log::{Damage, StoreError};
+use tidelog_types::{LocalPartition, Offset};
 
 use super::tails::Tails;
-
-/// A batch that is damaged or unreadable.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Damage {
-    pub partition: TopicIdPartition,
-    pub offset: Offset,
-    /// Description of the damage.
-    pub what: String,
-}
 
 /// The last damaged batch of each log. Retention removes that batch last.
 #[derive(Default)]

@@ -9,24 +9,13 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use tidelog_log::StoreError;
+use tidelog_log::{PendingErasure, StoreError};
 use tidelog_types::LocalPartition;
 
 use super::changes::Changes;
 use super::db::{Db, Family};
 use super::engine::failed;
 use super::keys::{self, MetaKind};
-
-/// The erasure that a store has still to do.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct PendingErasure {
-    /// Number of partitions whose removed records may still be in a file.
-    pub partitions: u64,
-    /// Estimated size of the live data that the current step must still rewrite, in bytes.
-    pub bytes: u64,
-    /// Age of the oldest request. It counts from the opening of the store at the earliest.
-    pub age: Duration,
-}
 
 /// The requests that one round fulfils.
 pub(crate) struct Round {

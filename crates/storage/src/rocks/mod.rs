@@ -74,15 +74,14 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use rocksdb::DB;
 use tidelog_log::{
-    Append, LogStore, ReadBatches, Replace, ResetLog, StoreError, StoreListener, StoredPartition, Truncate,
+    Append, Damage, LogStore, PendingErasure, ReadBatches, Replace, ResetLog, StoreError, StoreListener,
+    StoredPartition, Truncate,
 };
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 pub use background::BackgroundWatch;
-pub use damage::Damage;
 pub use directory::{DirectoryMeta, OpenError, READ_ONLY_REMEDY, create_dir_durably};
 pub use disk_space::Space;
-pub use erasures::PendingErasure;
 pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
@@ -321,17 +320,6 @@ impl RocksStore {
             owed_bytes: memtables + pending + 2 * queued + self.shared.budget.wal_ahead(),
             ..disk
         })
-    }
-
-    /// Returns one damaged batch of each log in which a read has found any since the store was
-    /// opened. Damage is forgotten once it has been trimmed or deleted.
-    pub fn damage(&self) -> Vec<Damage> {
-        self.shared.damage.current(&self.shared.tails)
-    }
-
-    /// Returns how much of the removed records is still to be erased from the disk.
-    pub fn pending_erasure(&self) -> PendingErasure {
-        self.shared.erasures.pending()
     }
 
     /// Returns the tracker of this database's pending disk operations.
@@ -714,5 +702,13 @@ impl LogStore for RocksStore {
 
     fn queued_bytes(&self) -> usize {
         self.shared.queue.bytes()
+    }
+
+    fn damage(&self) -> Vec<Damage> {
+        self.shared.damage.current(&self.shared.tails)
+    }
+
+    fn pending_erasure(&self) -> PendingErasure {
+        self.shared.erasures.pending()
     }
 }

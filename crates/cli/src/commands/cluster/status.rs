@@ -9,6 +9,7 @@ use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tidelog_client::{Admin, BrokerDescription, BrokerFigures, ClusterDescription};
+use tidelog_toolkit::verdict::is_damage;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
@@ -211,6 +212,9 @@ impl ShownCluster {
         match (self.stale, broker.alive, self.metadata_leader == Some(broker.id)) {
             (true, true, _) => "answers",
             (true, false, _) => "no answer",
+            (false, true, _) if broker.troubles.iter().any(|trouble| is_damage(trouble)) => {
+                "alive, damaged data"
+            }
             (false, true, _) if !broker.troubles.is_empty() => "alive, refuses writes",
             (false, true, true) => "alive, leads metadata",
             (false, true, false) if broker.slow_disk => "alive, slow disk",

@@ -1,0 +1,51 @@
+//! Failed reads: the error for the reader, and the description for the operator.
+
+use tidelog_log::{Damage, StoreError};
+use tidelog_types::{ErrorCode, Refusal};
+
+use super::manager::ReplicaManager;
+use super::partition::Partition;
+
+/// Maximum number of damaged logs that a description names.
+const MAX_NAMED: usize = 3;
+
+impl Partition {
+    /// Logs a failed read, and returns the reader's error. Damage is final only if no other replica
+    /// is about to lead.
+    pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
+        tracing::error!(partition = %self.name(), %error, "read failed");
+        match error {
+            StoreError::Corrupt { .. } if self.context.hooks.has_successor(self.id()) => Refusal::new(
+                ErrorCode::StorageError,
+                format!("{error}; another replica takes over, so try again"),
+            ),
+            StoreError::Corrupt { .. } => Refusal::new(ErrorCode::CorruptMessage, error.to_string()),
+            StoreError::Failed(_) | StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. } => {
+                Refusal::new(ErrorCode::StorageError, error.to_string())
+            }
+        }
+    }
+}
+
+impl ReplicaManager {
+    /// Returns the number of logs in which reads have found damage.
+    pub fn damaged_partitions(&self) -> u64 {
+        self.context.store.damage().len() as u64
+    }
+
+    /// Describes the damage that reads have found in this broker's logs, if any. The health verdict
+    /// recognizes the first two words.
+    pub fn damage(&self) -> Option<String> {
+        let found = self.context.store.damage();
+        let describe = |damage: &Damage| {
+            let partition = self.partition(damage.partition);
+            let name = partition.map_or_else(|| damage.partition.to_string(), |partition| partition.name());
+            format!("{name} at offset {} ({})", damage.offset, damage.what)
+        };
+        let mut named: Vec<_> = found.iter().take(MAX_NAMED).map(describe).collect();
+        if found.len() > MAX_NAMED {
+            named.push(format!("and {} more", found.len() - MAX_NAMED));
+        }
+        (!found.is_empty()).then(|| format!("damaged data in {}", named.join(", ")))
+    }
+}

@@ -1,0 +1,163 @@
+//! Files that vanish or cannot be read under running brokers, and disks as operators arrange them.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Command;
+
+use tidelog_tests::disks::SlowDisks;
+use tidelog_tests::program::stderr;
+use tidelog_tests::small_disk::SmallDisk;
+
+use super::*;
+
+async fn read(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
+    let mut consumer = client
+        .consumer()
+        .partition(TOPIC, 0, numbers.start)
+        .build()
+        .await?;
+    for number in numbers {
+        let record = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
+        ensure!(
+            record.value.as_deref() == Some(&value(number)[..]),
+            "record {number}"
+        );
+    }
+    Ok(())
+}
+
+async fn leader(client: &Client) -> Result<u32> {
+    let topic = client.admin().describe_topic(TOPIC).await?;
+    topic.partitions[0].leader.context("the partition has a leader")
+}
+
+async fn start_in_sync(broker: &mut Broker, client: &Client) -> Result<()> {
+    broker.start()?;
+    broker.wait_ready(READY).await?;
+    wait_isr(client, 3).await
+}
+
+/// Waits until `tidelog cluster health` ends with `code`, and returns its output.
+async fn health(cluster: &Cluster, code: i32) -> Result<String> {
+    wait::until("the health to change", TIMEOUT, async || {
+        let output = Program::of(cluster).run(&["cluster", "health"])?;
+        let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), stderr(&output));
+        ensure!(output.status.code() == Some(code), "{text}");
+        Ok(text)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clean_up_job_stops_broker_and_loses_nothing() -> Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let client = connect(&cluster).await?;
+    client
+        .admin()
+        .create_topic(NewTopic::new(TOPIC).partitions(1))
+        .await?;
+    send(&client, 0..5).await?;
+    let broker = cluster.broker(1);
+    let file = broker.data_dir().join("batches/00000001.log");
+    wait::until("a spare link, which needs 4 GiB free", TIMEOUT, async || {
+        ensure!(file.metadata()?.nlink() == 2);
+        Ok(())
+    })
+    .await?;
+
+    // This also deletes the write-ahead logs of both databases.
+    let mut find = Command::new("find");
+    find.arg(broker.data_dir()).args(["-name", "*.log", "-delete"]);
+    ensure!(find.status()?.success());
+    let code = broker.wait_ended(TIMEOUT).await?;
+    let log = broker.log_tail();
+    ensure!(
+        code == Some(1) && log.contains("deleted by another program"),
+        "{code:?}: {log}"
+    );
+
+    broker.start()?;
+    broker.wait_ready(READY).await?;
+    read(&connect(&cluster).await?, 0..5).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &[])?;
+    let disks = SlowDisks::under(&mut cluster)?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let client = connect(&cluster).await?;
+    let topic = NewTopic::new(TOPIC).partitions(1).replication_factor(3);
+    client.admin().create_topic(topic).await?;
+    send(&client, 0..5).await?;
+    let damaged = leader(&client).await?;
+    disks.spoil_log_files(cluster.broker(damaged)).await?;
+    start_in_sync(cluster.broker(damaged), &client).await?;
+    // That broker leads again once its successor restarts.
+    let successor = leader(&client).await?;
+    if successor != damaged {
+        cluster.broker(successor).stop().await?;
+        start_in_sync(cluster.broker(successor), &client).await?;
+    }
+    ensure!(leader(&client).await? == damaged);
+
+    read(&client, 0..5).await?;
+    ensure!(leader(&client).await? != damaged);
+    let text = health(&cluster, 5).await?;
+    let named =
+        format!("broker {damaged}: damaged data in {TOPIC}-0 at offset 0 (00000001.log cannot be read");
+    ensure!(text.contains(&named), "{text}");
+    // The replica still counts for new records.
+    send(&client, 5..6).await?;
+    wait_isr(&client, 3).await?;
+
+    Program::of(&cluster).ok(&["topic", "trim", TOPIC, "--to", "end", "--yes"])?;
+    health(&cluster, 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_files_on_own_disk_are_watched() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let data_dir = cluster.broker(1).data_dir().to_owned();
+    let disk = SmallDisk::mount(&data_dir.join("batches"), 256)?;
+    std::fs::create_dir(data_dir.join("batches/lost+found"))?;
+    cluster.broker(1).set_env("TIDELOG__BROKER__RESERVE", "64MiB");
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let client = connect(&cluster).await?;
+    client
+        .admin()
+        .create_topic(NewTopic::new(TOPIC).partitions(1))
+        .await?;
+    send(&client, 0..5).await?;
+    ensure!(data_dir.join("batches/00000001.log").exists());
+    replicas::verify(&data_dir)?;
+
+    disk.shrink_to_leave(32 << 20)?;
+    let text = health(&cluster, 5).await?;
+    ensure!(text.contains("the disk is filled"), "{text}");
+    cluster.broker(1).stop().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_only_disk_is_named_at_start() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let broker = cluster.broker(1);
+    let _disk = SmallDisk::mount(broker.data_dir(), 1)?;
+    let mut remount = Command::new("mount");
+    ensure!(
+        remount
+            .args(["-o", "remount,ro"])
+            .arg(broker.data_dir())
+            .status()?
+            .success()
+    );
+    broker.start()?;
+    broker.wait_ended(READY).await?;
+    let log = broker.log_tail();
+    ensure!(
+        log.contains("mount the filesystem for writing") && !log.contains("chown"),
+        "{log}"
+    );
+    Ok(())
+}
