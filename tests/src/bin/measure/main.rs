@@ -147,6 +147,8 @@ enum Measurement {
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(5..))]
         gib: u64,
     },
+    /// The speed of a flood while deleted records are erased, and without that
+    Erasure(space::erasure::Options),
     /// Disk usage when some records are short-lived and others are kept
     Turnover(space::turnover::Load),
     /// Whether disk, memory and file counts level off under a load that keeps creating and deleting
@@ -218,6 +220,7 @@ async fn run() -> Result<()> {
         Measurement::Snapshots => groups::snapshots::measure().await,
         Measurement::Retention => space::cut::measure().await,
         Measurement::Purge { gib } => space::purge::measure(gib).await,
+        Measurement::Erasure(options) => space::erasure::measure(&options).await,
         Measurement::Turnover(load) => space::turnover::measure(&load).await,
         Measurement::Week { minutes } => space::week::measure(minutes).await,
         Measurement::Compaction { keys, rounds } => space::keys::measure(keys, rounds).await,

@@ -3,11 +3,13 @@
 //!
 //! - [`cut`]: a lower retention under load
 //! - [`purge`]: a large topic deleted under load
+//! - [`erasure`]: a flood while deleted records are erased
 //! - [`turnover`]: short-lived records mixed with permanent ones
 //! - [`keys`]: a compacted topic
 //! - [`week`]: everything at once, until usage levels off
 
 pub(crate) mod cut;
+pub(crate) mod erasure;
 pub(crate) mod keys;
 pub(crate) mod purge;
 pub(crate) mod turnover;
