@@ -9,8 +9,8 @@
 //!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
 //!    trimmed, extended, deleted, restored and recreated.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
-//!    brokers, fills one broker's disk, makes disks hang, and rolls back the metadata leader's
-//!    disk.
+//!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
+//!    unreadable, and rolls back the metadata leader's disk.
 //! 4. [`settle`] heals all faults, waits until the cluster recovers, reads every partition to its
 //!    end, lets the group finish, and compares the replicas byte by byte.
 //!
@@ -25,6 +25,7 @@ pub mod expected;
 mod guests;
 pub mod keys;
 pub mod librdkafka;
+mod log_files;
 pub mod members;
 pub mod nemesis;
 pub mod readers;

@@ -13,6 +13,7 @@ use rustix::process::Signal;
 use tidelog_client::Client;
 
 use super::BROKERS;
+use super::log_files::{self, Harm};
 use super::rollback::Rollback;
 use super::security::Security;
 use super::senders::Recovery;
@@ -80,10 +81,16 @@ pub enum Fault {
     HangDisk,
     /// Each sync of one broker is delayed.
     SlowDisk,
+    /// A log file of one broker is deleted.
+    DeleteFile,
+    /// A log file of one broker is cut short.
+    CutFile,
+    /// The log files of one broker cannot be read.
+    UnreadableFile,
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 15] = [
+    const ALL: [(Self, u32); 18] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -99,6 +106,9 @@ impl Fault {
         (Self::FillDisk, 3),
         (Self::HangDisk, 3),
         (Self::SlowDisk, 2),
+        (Self::DeleteFile, 2),
+        (Self::CutFile, 2),
+        (Self::UnreadableFile, 2),
     ];
 
     const fn name(self) -> &'static str {
@@ -118,6 +128,9 @@ impl Fault {
             Self::FillDisk => "fill the disk",
             Self::HangDisk => "hang the disk",
             Self::SlowDisk => "slow the disk down",
+            Self::DeleteFile => "delete a log file",
+            Self::CutFile => "cut a log file short",
+            Self::UnreadableFile => "make log files unreadable",
         }
     }
 
@@ -188,12 +201,19 @@ impl Nemesis {
             Fault::RollBack => Some(Rollback::prepare(&mut self.cluster, client).await?),
             _ => None,
         };
-        self.begin(fault, one, other).await?;
+        let one = match fault {
+            Fault::UnreadableFile => {
+                log_files::make_unreadable(&mut self.cluster, &self.syncs, client).await?
+            }
+            _ => one,
+        };
+        self.begin(fault, (one, other), random).await?;
         if let Some(rollback) = &rollback {
             rollback.restore()?;
         }
         tokio::time::sleep(away).await;
         self.security.choose_modes(&mut self.cluster, random);
+        self.mend_files(fault, one, client).await?;
         self.heal().await?;
         self.recovery.start();
         if let Some(rollback) = rollback {
@@ -203,7 +223,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn begin(&mut self, fault: Fault, one: u32, other: u32) -> Result<()> {
+    async fn begin(&mut self, fault: Fault, (one, other): (u32, u32), random: &mut StdRng) -> Result<()> {
         let all_except = |broker: u32| (1..=BROKERS).filter(move |id| *id != broker);
         let to = |broker: u32| all_except(broker).map(move |id| -> Direction { (id, broker) });
         let from = |broker: u32| all_except(broker).map(move |id| -> Direction { (broker, id) });
@@ -241,10 +261,34 @@ impl Nemesis {
                 self.cluster.broker(one).signal(Signal::STOP)?;
                 self.kill(&[other])
             }
-            // The disk was already filled to a random level before this call.
-            Fault::FillDisk => Ok(()),
+            Fault::DeleteFile => self.harm_file(Harm::Delete, one, random).await,
+            Fault::CutFile => self.harm_file(Harm::Cut, one, random).await,
+            // These faults began before this call.
+            Fault::FillDisk | Fault::UnreadableFile => Ok(()),
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
             Fault::SlowDisk => self.syncs.slow_down(self.cluster.broker(one), SLOW_SYNC),
+        }
+    }
+
+    async fn harm_file(&mut self, harm: Harm, broker: u32, random: &mut StdRng) -> Result<()> {
+        harm.inflict(self.cluster.broker(broker), random).await?;
+        self.links.close(broker);
+        Ok(())
+    }
+
+    /// Recovers a broker from a fault of its log files.
+    async fn mend_files(&mut self, fault: Fault, broker: u32, client: &Client) -> Result<()> {
+        let broker = self.cluster.broker(broker);
+        match fault {
+            Fault::DeleteFile | Fault::CutFile => {
+                self.links.open(broker.id)?;
+                log_files::restart(broker, &self.syncs, client).await
+            }
+            Fault::UnreadableFile => {
+                self.syncs.heal(broker)?;
+                log_files::mend_unreadable(broker, client).await
+            }
+            _ => Ok(()),
         }
     }
 
