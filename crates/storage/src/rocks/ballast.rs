@@ -136,9 +136,10 @@ pub(crate) fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
     let mut file = options.open(path)?;
+    let allocated = fallocate(&file, FallocateFlags::empty(), 0, bytes);
     // A write meets a quota even on a filesystem without `fallocate`.
     file.write_all(&[0])?;
-    Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes)?)
+    Ok(allocated?)
 }
 
 #[cfg(test)]
