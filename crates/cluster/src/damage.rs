@@ -1,5 +1,5 @@
-//! A broker that has found damage in its logs marks itself with [`DiskPace::Damaged`]. It then leads
-//! a partition only if no in-sync replica without a mark can (R8).
+//! A broker that has found damage in its logs marks itself with [`DiskPace::Damaged`]. It then
+//! leads a partition only if no in-sync replica without a mark can (R8).
 
 use tidelog_types::{BrokerId, TopicIdPartition};
 

@@ -140,8 +140,8 @@ pub(super) async fn make_unreadable(
     Ok(preferred)
 }
 
-/// Replaces a broker's directory if the broker reports damage, and otherwise restarts it. It reports
-/// none if it never read the files, or if its start has refused them already.
+/// Replaces a broker's directory if the broker reports damage, and otherwise restarts it. It
+/// reports none if it never read the files, or if its start has refused them already.
 pub(super) async fn mend_unreadable(broker: &mut Broker, client: &Client) -> Result<()> {
     let figures = client.admin().describe_broker(&broker.client_address()).await?;
     broker.stop().await?;

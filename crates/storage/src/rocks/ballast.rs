@@ -31,8 +31,8 @@ pub(crate) struct Ballast {
     /// Folder of empty files that reserve inodes.
     folder: PathBuf,
     size_bytes: u64,
-    /// True if the quota left no space for the ballast at startup. The running broker then needs all
-    /// that is left.
+    /// True if the quota left no space for the ballast at startup. The running broker then needs
+    /// all that is left.
     is_over_quota: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Empties log files into RocksDB and deletes them, for the cleaner and the eraser. Both may work on
-//! the same file at once.
+//! Empties log files into RocksDB and deletes them, for the cleaner and the eraser. Both may work
+//! on the same file at once.
 
 use std::io::ErrorKind;
 use std::time::Duration;

@@ -4,7 +4,8 @@
 //!
 //! 1. Every log file with records of those partitions (`contents.rs`) is emptied into RocksDB and
 //!    deleted (`emptying.rs`).
-//! 2. A flush ends RocksDB's WAL, and a compaction of the partitions' keys rewrites their SST files.
+//! 2. A flush ends RocksDB's WAL, and a compaction of the partitions' keys rewrites their SST
+//!    files.
 //! 3. Blob files are rewritten until none is left that had garbage after that compaction. RocksDB
 //!    collects only the oldest files, so this includes all older ones.
 //! 4. The round waits until RocksDB has deleted the old files, and their spare links are freed
@@ -224,8 +225,8 @@ impl Eraser<'_> {
         Ok(())
     }
 
-    /// Waits for the files that are obsolete by now. Readers and running compactions keep them for a
-    /// while.
+    /// Waits for the files that are obsolete by now. Readers and running compactions keep them for
+    /// a while.
     fn wait_until_freed(&self) -> Result<(), StoreError> {
         let (db, spares) = (&self.shared.engine.db.inner, self.shared.layout.deleted());
         self.wait_until_gone(|| database_files::obsolete(db))?;

@@ -89,8 +89,8 @@ impl Erasures {
         self.changed.notify_all();
     }
 
-    /// Waits until `not_before`, and until a request is `delay` old. Returns all requests, or `None`
-    /// once stopped. The last ones may not be written yet.
+    /// Waits until `not_before`, and until a request is `delay` old. Returns all requests, or
+    /// `None` once stopped. The last ones may not be written yet.
     pub(crate) fn next(&self, not_before: Instant, delay: Duration) -> Option<Round> {
         let mut state = self.state.lock();
         loop {

@@ -130,8 +130,8 @@ impl Budget {
         (self.records_memtable as u64 / 10 * 11).min(self.wals)
     }
 
-    /// Returns the size of the batches that may be moved into RocksDB between two flushes, in bytes.
-    /// If they filled the memtables, RocksDB would stall the writer thread.
+    /// Returns the size of the batches that may be moved into RocksDB between two flushes, in
+    /// bytes. If they filled the memtables, RocksDB would stall the writer thread.
     pub(crate) fn moved_per_flush(&self) -> u64 {
         self.records_memtable as u64 / 2
     }

@@ -114,9 +114,9 @@ impl TimeCursor {
         for batch in Entries::new(db, local, from, end).batches() {
             let batch = match batch {
                 // A damaged batch must lie below the checkpointed high watermark, since all later
-                // batches were verified. The damage is reported when that batch is read. Its size is
-                // unknown but must count, because retention takes a size of 0 for an empty log, and
-                // would delete the whole replicas' records too.
+                // batches were verified. The damage is reported when that batch is read. Its size
+                // is unknown but must count, because retention takes a size of 0 for an empty log,
+                // and would delete the whole replicas' records too.
                 Err(StoreError::Corrupt { .. }) => {
                     self.bytes_since_entry += 1;
                     continue;

@@ -186,8 +186,8 @@ impl Scan {
     }
 }
 
-/// Returns the extents of the index changes of all frames in a closed file, or `None` if the file is
-/// missing or a frame is damaged.
+/// Returns the extents of the index changes of all frames in a closed file, or `None` if the file
+/// is missing or a frame is damaged.
 pub(crate) fn changes_in(
     folder: &Path,
     directory: DirectoryId,
