@@ -11,12 +11,14 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rustix::process::Signal;
 use tidelog_client::Client;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::BROKERS;
 use super::log_files::{self, Harm};
 use super::rollback::Rollback;
 use super::security::Security;
 use super::senders::Recovery;
+use super::thief::Thief;
 use crate::cluster::{Cluster, READY};
 use crate::disks::SlowDisks;
 use crate::links::{Direction, Links};
@@ -40,6 +42,8 @@ const LEFT_BYTES: std::ops::Range<u64> = 100 * MIB..500 * MIB;
 const MIB: u64 = 1024 * 1024;
 /// Extra delay of each sync on a slow disk.
 const SLOW_SYNC: Duration = Duration::from_millis(150);
+/// Time for which a thief finds a broker with old metadata.
+const OLD_METADATA: Duration = Duration::from_secs(4);
 
 /// Puts one broker's data on a disk that can be filled.
 pub fn give_a_small_disk(cluster: &mut Cluster) -> Result<SmallDisk> {
@@ -87,10 +91,14 @@ pub enum Fault {
     CutFile,
     /// The log files of one broker cannot be read.
     UnreadableFile,
+    /// A pause of one broker. In a secure run, a credential is taken away meanwhile.
+    RevokeWhilePaused,
+    /// Likewise, with SIGKILL.
+    RevokeWhileDown,
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 18] = [
+    const ALL: [(Self, u32); 20] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -109,6 +117,8 @@ impl Fault {
         (Self::DeleteFile, 2),
         (Self::CutFile, 2),
         (Self::UnreadableFile, 2),
+        (Self::RevokeWhilePaused, 2),
+        (Self::RevokeWhileDown, 2),
     ];
 
     const fn name(self) -> &'static str {
@@ -131,6 +141,8 @@ impl Fault {
             Self::DeleteFile => "delete a log file",
             Self::CutFile => "cut a log file short",
             Self::UnreadableFile => "make log files unreadable",
+            Self::RevokeWhilePaused => "pause, and take a credential away",
+            Self::RevokeWhileDown => "kill, and take a credential away",
         }
     }
 
@@ -207,6 +219,13 @@ impl Nemesis {
             }
             _ => one,
         };
+        let thief = match (fault, self.security) {
+            (Fault::RevokeWhilePaused | Fault::RevokeWhileDown, Security::Secure) => {
+                let number = self.counts.values().sum();
+                Some(Thief::arrive(&self.cluster, client, one, number).await?)
+            }
+            _ => None,
+        };
         self.begin(fault, (one, other), random).await?;
         if let Some(rollback) = &rollback {
             rollback.restore()?;
@@ -214,8 +233,16 @@ impl Nemesis {
         tokio::time::sleep(away).await;
         self.security.choose_modes(&mut self.cluster, random);
         self.mend_files(fault, one, client).await?;
+        let attack = match &thief {
+            Some(thief) => Some(self.wake_for(thief, one).await?),
+            None => None,
+        };
         self.heal().await?;
         self.recovery.start();
+        drop(attack);
+        if let Some(thief) = thief {
+            thief.check().await?;
+        }
         if let Some(rollback) = rollback {
             rollback.check(client).await?;
         }
@@ -228,10 +255,10 @@ impl Nemesis {
         let to = |broker: u32| all_except(broker).map(move |id| -> Direction { (id, broker) });
         let from = |broker: u32| all_except(broker).map(move |id| -> Direction { (broker, id) });
         match fault {
-            Fault::Kill => self.kill(&[one]),
+            Fault::Kill | Fault::RevokeWhileDown => self.kill(&[one]),
             Fault::KillTwo => self.kill(&[one, other]),
             Fault::KillAll | Fault::RollBack => self.kill(&(1..=BROKERS).collect::<Vec<_>>()),
-            Fault::Pause => self.cluster.broker(one).signal(Signal::STOP),
+            Fault::Pause | Fault::RevokeWhilePaused => self.cluster.broker(one).signal(Signal::STOP),
             Fault::Stop => {
                 self.cluster.broker(one).stop().await?;
                 self.links.close(one);
@@ -268,6 +295,21 @@ impl Nemesis {
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
             Fault::SlowDisk => self.syncs.slow_down(self.cluster.broker(one), SLOW_SYNC),
         }
+    }
+
+    /// Takes the thief's access away, and lets it at the broker. For a while that broker reaches the
+    /// others, but receives no metadata from them.
+    async fn wake_for(&mut self, thief: &Thief, id: u32) -> Result<AbortOnDropHandle<()>> {
+        self.links.block_inbound(id);
+        thief.lose_access().await?;
+        let attack = thief.attack();
+        self.links.open(id)?;
+        match self.cluster.broker(id) {
+            broker if broker.pid().is_some() => broker.signal(Signal::CONT)?,
+            broker => broker.start()?,
+        }
+        tokio::time::sleep(OLD_METADATA).await;
+        Ok(attack)
     }
 
     async fn harm_file(&mut self, harm: Harm, broker: u32, random: &mut StdRng) -> Result<()> {
