@@ -11,7 +11,7 @@ use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
 
 pub(crate) use self::values::FILE_CONFIGS;
-pub use self::values::WITHOUT_EFFECT;
+pub use self::values::{WITHOUT_EFFECT, with_lowercase_flags};
 use self::values::{check_name, honoured_value, invalid, quoted, validate};
 use crate::ids::FeatureLevel;
 

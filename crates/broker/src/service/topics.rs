@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::command::{AlterTopicConfigs, CreateTopic};
-use tidelog_cluster::configs::{CLEANUP_POLICY, NEW_TOPIC_RETENTION_MS, RETENTION_MS, TopicConfigs};
+use tidelog_cluster::configs::{
+    CLEANUP_POLICY, NEW_TOPIC_RETENTION_MS, RETENTION_MS, TopicConfigs, with_lowercase_flags,
+};
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::proposal::{self, CreatedTopic, Proposal};
@@ -342,7 +344,7 @@ impl TopicService {
             topic_id: TopicId(Uuid::new_v4()),
             partitions: Some(topic.partitions.unwrap_or(defaults.partitions)),
             replication_factor: Some(replication_factor),
-            configs: topic.configs,
+            configs: with_lowercase_flags(topic.configs),
             placement_start: rand::random(),
             internal: false,
         })
@@ -372,7 +374,7 @@ impl TopicService {
         let changes = changes.with_retention(&found.configs, self.metadata.image().feature_level);
         let command = AlterTopicConfigs {
             topic_id: found.id,
-            set: changes.set,
+            set: with_lowercase_flags(changes.set),
             remove: changes.remove,
         };
         Ok((found, proposal::alter_topic_configs(command)))

@@ -1,5 +1,7 @@
 //! Allowed values and defaults of individual configs.
 
+use std::collections::BTreeMap;
+
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
 
@@ -65,6 +67,17 @@ const MAX_DELETE_DELAY_MS: u32 = 30 * 24 * 60 * 60 * 1000;
 const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
 /// Default of `max.compaction.lag.ms`: no limit.
 const DEFAULT_MAX_COMPACTION_LAG_MS: &str = "9223372036854775807";
+
+/// Writes booleans as `true` and `false`. Kafka takes any case, and Python and YAML tools send
+/// `True`. Call this before proposing a command: stored commands must be decided as they always were.
+pub fn with_lowercase_flags(mut configs: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    for value in configs.values_mut() {
+        if value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false") {
+            value.make_ascii_lowercase();
+        }
+    }
+    configs
+}
 
 /// Validates one config. If `all` is set, accepts everything that Kafka accepts. Otherwise accepts
 /// only the configs and values that are allowed at feature level 2.

@@ -8,7 +8,20 @@ use tidelog_tests::program::{Program, refused, stderr};
 async fn first_guesses_work_or_are_explained() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let (program, address) = (Program::of(&cluster), &cluster.bootstrap()[0]);
-    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    program.ok(&[
+        "topic",
+        "create",
+        "t",
+        "-p",
+        "1",
+        "-c",
+        "unclean.leader.election.enable=True",
+    ])?;
+    program.ok(&["topic", "alter", "t", "-c", "preallocate=TRUE"])?;
+    let topic = program.json(&["topic", "describe", "t", "-o", "json"])?;
+    for name in ["unclean.leader.election.enable", "preallocate"] {
+        assert_eq!(topic["configs"][name], "true", "{topic}");
+    }
 
     for (input, has_warning) in [("a,1\rb,2\r", true), ("c;3\nd,4\n", false)] {
         let sent = program.run_with_input(&["produce", "t", "-K", ";"], input)?;
