@@ -56,7 +56,7 @@ pub(super) async fn value(
         .into_response())
 }
 
-/// Judges by the committed offsets of the groups that have committed anything in the topic.
+/// Judges by the committed offsets of the groups that read the topic.
 pub(super) async fn groups(
     session: Session,
     PathParts((topic, partition, offset)): PathParts<Place>,
