@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use tidelog_client::{
     Admin, BrokerDescription, BrokerFigures, BrokerLoad, ClusterDescription, GroupLoad, Result, TopicListing,
 };
-use tidelog_toolkit::verdict::{self, Figures, HealthFinding, counted};
+use tidelog_toolkit::verdict::listeners::{self, Listeners};
+use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, counted};
 use tokio::time::Instant;
 
 /// Age up to which a snapshot is used again.
@@ -31,6 +32,7 @@ pub(crate) struct Snapshot {
     /// Sorted by id.
     pub(crate) groups: Vec<GroupLoad>,
     pub(crate) figures: Figures,
+    listeners: Listeners,
     /// Live brokers whose figures are missing.
     pub(crate) brokers_missing: Vec<u32>,
     pub(crate) may_describe_cluster: bool,
@@ -108,6 +110,7 @@ impl Snapshot {
             loads: HashMap::new(),
             groups: Vec::new(),
             figures: Figures::new(),
+            listeners: Listeners::new(),
             brokers_missing: Vec::new(),
             may_describe_cluster: false,
             down_since_ms: BTreeMap::new(),
@@ -125,6 +128,7 @@ impl Snapshot {
                 snapshot.add(load);
             }
         }
+        snapshot.listeners = listeners::describe(admin, &snapshot.cluster, &snapshot.figures).await;
         snapshot.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         snapshot.groups.dedup_by(|a, b| a.group_id == b.group_id);
         Ok(snapshot)
@@ -154,7 +158,7 @@ impl Snapshot {
         self.loads.get(name).copied().unwrap_or_default()
     }
 
-    /// Returns the groups that have committed in a topic, with their lag in it.
+    /// Returns the groups that read a topic, with their lag in it.
     pub(crate) fn readers<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = (&'a GroupLoad, u64)> {
         self.groups
             .iter()
@@ -164,6 +168,8 @@ impl Snapshot {
     /// Returns the findings about the cluster, and then those about the groups with the most lag.
     pub(crate) fn findings(&self) -> Vec<HealthFinding> {
         let mut found = verdict::findings(&self.cluster, &self.figures);
+        found.extend(listeners::findings(&self.cluster, &self.listeners));
+        found.sort_by_key(|finding| finding.severity != Severity::Error);
         for finding in found.iter_mut().filter(|finding| finding.name == "BrokerDown") {
             finding.since = finding.broker.and_then(|id| self.down_since_ms.get(&id).copied());
         }

@@ -1,6 +1,8 @@
 //! Decides whether a cluster is well. The console's overview and `tidelog cluster health` both show
 //! these findings. A broker's own troubles and reasons are those of its `/readyz`.
 
+pub mod listeners;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -79,6 +81,7 @@ impl HealthFinding {
 }
 
 const DAMAGED_DATA: &str = "DamagedData";
+const LISTENER_MISSING: &str = "ListenerMissing";
 const MAJORITY: &str = "Check that a majority of the voters run and reach each other.";
 
 /// Returns all that needs attention, errors first.
@@ -275,6 +278,12 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
         _ if findings.iter().any(|finding| finding.name == DAMAGED_DATA) => {
             "A broker has damaged data.".to_owned()
         }
+        _ if findings
+            .iter()
+            .any(|finding| finding.name == LISTENER_MISSING && finding.severity == Severity::Error) =>
+        {
+            "Some clients cannot reach every broker.".to_owned()
+        }
         ClusterDescription {
             under_replicated: 1..,
             ..
@@ -339,7 +348,7 @@ mod tests {
         let broker = |broker_id| BrokerDescription {
             broker_id,
             alive: true,
-            address: String::new(),
+            address: format!("broker-{broker_id}:7171"),
             directory_id: None,
             broker_epoch: 1,
             voter: true,
@@ -399,6 +408,30 @@ mod tests {
             "{found:?}"
         );
         assert_eq!(headline(&cluster(), &found), "A broker has damaged data.");
+    }
+
+    #[test]
+    fn missing_listener_is_an_error_only_while_it_is_used() {
+        let mut cluster = cluster();
+        let judge = |cluster: &ClusterDescription, open| {
+            let own = |all: &[(&str, u64)]| {
+                all.iter()
+                    .map(|(name, open)| ((*name).to_owned(), *open))
+                    .collect()
+            };
+            let all = [(1, own(&[("a", 4), ("b", open)])), (2, own(&[("a", 0)]))];
+            let found = listeners::findings(cluster, &all.into());
+            let kinds: Vec<_> = found.iter().map(|one| (one.broker, one.severity)).collect();
+            (kinds, headline(cluster, &found))
+        };
+        let unreachable = "Some clients cannot reach every broker.".to_owned();
+        assert_eq!(judge(&cluster, 0).0, [(Some(2), Severity::Warning)]);
+        assert_eq!(
+            judge(&cluster, 1),
+            (vec![(Some(2), Severity::Error)], unreachable)
+        );
+        cluster.brokers[2].address.clear();
+        assert_eq!(judge(&cluster, 0).0[0], (Some(3), Severity::Error));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! streams, and the exit codes.
 
 mod guesses;
+mod listeners;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

@@ -404,7 +404,10 @@ impl Admin for AdminApi {
     ) -> Result<Response<v1::DescribeBrokerResponse>, Status> {
         let caller = self.callers.of(&request);
         caller.authorize_cluster(Operation::Describe).map_err(denied)?;
-        Ok(Response::new(encode::about(self.service.about())))
+        Ok(Response::new(encode::about(
+            self.service.about(),
+            self.load.listener_connections(),
+        )))
     }
 
     async fn describe_load(

@@ -52,6 +52,11 @@ impl ConnectionCounts {
         &self.listener
     }
 
+    /// Returns the number of open connections.
+    pub(crate) fn open_count(&self) -> u64 {
+        self.open.get().unsigned_abs()
+    }
+
     /// Counts a refused connection under the label `reason`.
     pub(crate) fn refused(&self, reason: &str) {
         self.refused

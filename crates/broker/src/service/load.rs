@@ -206,6 +206,19 @@ impl LoadService {
         })
     }
 
+    /// Returns the open connections of each listener that this broker has registered, by its name.
+    pub fn listener_connections(&self) -> BTreeMap<String, u64> {
+        let image = self.metadata.image();
+        let own = image.brokers.get(&self.metadata.broker());
+        let names = own
+            .iter()
+            .flat_map(|own| &own.listeners)
+            .map(|listener| &listener.name);
+        names
+            .map(|name| (name.clone(), self.metrics.connections_of(name).open_count()))
+            .collect()
+    }
+
     /// Returns the offsets of this broker's groups, with the bounds of their partitions.
     pub async fn group_stats(&self) -> Arc<GroupStats> {
         let mut cache = self.group_stats.lock().await;

@@ -112,6 +112,12 @@ impl Admin {
         wire::load(self.client.inner.connections.to(address)?, self.timeout).await
     }
 
+    /// Returns the open connections of each of a broker's listeners for clients, by its name. It is
+    /// empty if the broker is too old to report them.
+    pub async fn describe_listeners(&self, address: &str) -> Result<BTreeMap<String, u64>> {
+        wire::listeners(self.client.inner.connections.to(address)?, self.timeout).await
+    }
+
     /// Returns a broker's load over the last hour or day.
     pub async fn describe_history(&self, address: &str, query: HistoryQuery) -> Result<LoadHistory> {
         wire::history(self.client.inner.connections.to(address)?, query, self.timeout).await

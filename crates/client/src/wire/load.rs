@@ -1,5 +1,6 @@
-//! Admin.DescribeLoad and Admin.DescribeHistory.
+//! Admin.DescribeLoad, Admin.DescribeHistory, and the connections in Admin.DescribeBroker.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_proto::v1;
@@ -53,6 +54,16 @@ fn group(group: v1::GroupLoad) -> GroupLoad {
         grows_since_ms: group.grows_since_ms,
         growth_per_second: group.growth_per_second,
     }
+}
+
+pub(crate) async fn listeners(channel: Channel, timeout: Duration) -> Result<BTreeMap<String, u64>> {
+    let result = client(channel)
+        .describe_broker(request(v1::DescribeBrokerRequest {}, timeout))
+        .await;
+    Ok(result
+        .map_err(|status| status_error(&status))?
+        .into_inner()
+        .listener_connections)
 }
 
 pub(crate) async fn history(channel: Channel, query: HistoryQuery, timeout: Duration) -> Result<LoadHistory> {

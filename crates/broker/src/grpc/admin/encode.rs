@@ -1,6 +1,6 @@
 //! Converts topics, brokers and the cluster to protobuf messages.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,9 +33,13 @@ pub(super) fn broker_health(broker_health: BrokerHealth) -> v1::BrokerStanding {
     }
 }
 
-pub(super) fn about(about: &AboutBroker) -> v1::DescribeBrokerResponse {
+pub(super) fn about(
+    about: &AboutBroker,
+    listener_connections: BTreeMap<String, u64>,
+) -> v1::DescribeBrokerResponse {
     let disk = (about.disk)();
     v1::DescribeBrokerResponse {
+        listener_connections,
         broker_id: about.broker.get(),
         version: about.version.to_string(),
         uptime_ms: about.started.elapsed().as_millis() as u64,

@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use tidelog_client::ClusterDescription;
+use tidelog_toolkit::verdict::listeners;
 use tidelog_toolkit::verdict::{Severity, findings};
 
 use super::status::{Figures, figures};
@@ -61,7 +62,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
     let figures = figures(&admin, &cluster).await?;
-    let troubles = troubles(&cluster, &figures);
+    let mut troubles = troubles(&cluster, &figures);
+    for finding in listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await) {
+        match finding.severity {
+            Severity::Error => troubles.push(finding.brief),
+            Severity::Warning => crate::report!("tidelog: warning: {}", finding.brief),
+        }
+    }
     let healthy = troubles.is_empty();
     let shown = HealthOutput {
         healthy,
