@@ -115,8 +115,8 @@ pub(crate) fn unreadable(file: &Path, error: &io::Error) -> CertsError {
     CertsError::new(file, format!("{error}; {advice}"))
 }
 
-/// Returns the text of a PEM file. Editors on Windows begin a file with a byte order mark, so joined
-/// files may have several.
+/// Returns the text of a PEM file. Editors on Windows begin a file with a byte order mark, so
+/// joined files may have several.
 fn text(file: &Path, bytes: &[u8]) -> Result<Vec<u8>, CertsError> {
     let problem = match bytes {
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => "this is text in UTF-16; save it as UTF-8",

@@ -69,7 +69,7 @@ const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
 const DEFAULT_MAX_COMPACTION_LAG_MS: &str = "9223372036854775807";
 
 /// Writes booleans as `true` and `false`. Kafka takes any case, and Python and YAML tools send
-/// `True`. Call this before proposing a command: stored commands must be decided as they always were.
+/// `True`. Call this before proposing a command: stored ones must be decided as they always were.
 pub fn with_lowercase_flags(mut configs: BTreeMap<String, String>) -> BTreeMap<String, String> {
     for value in configs.values_mut() {
         if value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false") {
