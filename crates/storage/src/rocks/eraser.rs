@@ -33,6 +33,8 @@ use super::{blobs, contents, deleted_ranges, emptying, freeing, keys, log_files,
 
 /// The eraser works for one part in this many of the time, and rests otherwise.
 const PARTS_OF_TIME: u32 = 10;
+/// The number of parts while the store is written faster than `MIN_BYTES_PER_S`.
+const BUSY_PARTS_OF_TIME: u32 = 50;
 /// Resting never makes the eraser slower than this, in bytes per second.
 const MIN_BYTES_PER_S: f64 = 8.0 * 1024.0 * 1024.0;
 /// A round begins at the earliest this part of the interval after its first request, so that it
@@ -53,7 +55,9 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
         let mut eraser = Eraser {
             shared,
             round: &round,
-            pace: Pace::new(),
+            pace: Pace::default(),
+            began: (Instant::now(), shared.queue.written_bytes()),
+            resumed: Instant::now(),
             unflushed_bytes: 0,
         };
         match eraser.erase() {
@@ -72,6 +76,10 @@ struct Eraser<'a> {
     shared: &'a SharedState,
     round: &'a Round,
     pace: Pace,
+    /// The time at which the round began, and the size of the store's writes until then.
+    began: (Instant, u64),
+    /// The end of the last rest.
+    resumed: Instant,
     /// Size of the batches that were moved since the last flush.
     unflushed_bytes: u64,
 }
@@ -249,9 +257,12 @@ impl Eraser<'_> {
 
     /// Rests after work on `bytes`. Fails if the store is closing, which also aborts compactions.
     fn rest(&mut self, bytes: u64) -> Result<(), StoreError> {
-        let rest = self.pace.rest_after(bytes, self.pace.resumed.elapsed());
+        let (began, written_before) = self.began;
+        let written_bytes = self.shared.queue.written_bytes() - written_before;
+        let is_busy = written_bytes as f64 > MIN_BYTES_PER_S * began.elapsed().as_secs_f64();
+        let rest = self.pace.rest_after(bytes, self.resumed.elapsed(), is_busy);
         self.sleep(rest)?;
-        self.pace.resumed = Instant::now();
+        self.resumed = Instant::now();
         Ok(())
     }
 
@@ -264,31 +275,29 @@ impl Eraser<'_> {
 }
 
 /// Divides a round's time into work and rest.
+#[derive(Default)]
 struct Pace {
-    resumed: Instant,
     bytes: u64,
-    worked: Duration,
-    rested: Duration,
+    /// The time over which the work so far is to be spread.
+    spread: Duration,
+    /// The time of the work and rest so far.
+    spent: Duration,
 }
 
 impl Pace {
-    fn new() -> Self {
-        Self {
-            resumed: Instant::now(),
-            bytes: 0,
-            worked: Duration::ZERO,
-            rested: Duration::ZERO,
-        }
-    }
-
     /// Returns the time to rest after a step on `bytes` that `took` this long.
-    fn rest_after(&mut self, bytes: u64, took: Duration) -> Duration {
+    fn rest_after(&mut self, bytes: u64, took: Duration, is_busy: bool) -> Duration {
         self.bytes += bytes;
-        self.worked += took;
+        self.spread += took
+            * if is_busy {
+                BUSY_PARTS_OF_TIME
+            } else {
+                PARTS_OF_TIME
+            };
+        self.spent += took;
         let slowest = Duration::from_secs_f64(self.bytes as f64 / MIN_BYTES_PER_S);
-        let due = slowest.min(self.worked * PARTS_OF_TIME);
-        let rest = due.saturating_sub(self.worked + self.rested);
-        self.rested += rest;
+        let rest = slowest.min(self.spread).saturating_sub(self.spent);
+        self.spent += rest;
         rest
     }
 }
@@ -309,11 +318,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn eraser_works_a_tenth_of_time_unless_too_slow() {
-        let rest_ms = |took_ms| {
-            let rest = Pace::new().rest_after(8 << 20, Duration::from_millis(took_ms));
+    fn eraser_rests_more_beside_writes_but_keeps_its_minimum() {
+        let rest_ms = |took_ms, is_busy| {
+            let rest = Pace::default().rest_after(8 << 20, Duration::from_millis(took_ms), is_busy);
             rest.as_millis()
         };
-        assert_eq!([10, 100, 400, 2000].map(rest_ms), [90, 900, 600, 0]);
+        assert_eq!([10, 400, 2000].map(|took| rest_ms(took, false)), [90, 600, 0]);
+        assert_eq!([10, 400, 2000].map(|took| rest_ms(took, true)), [490, 600, 0]);
     }
 }

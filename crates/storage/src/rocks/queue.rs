@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::SyncSender;
 
 use parking_lot::{Condvar, Mutex};
@@ -65,6 +65,7 @@ pub(crate) struct Queue {
     arrived: Condvar,
     /// Size of the commands that are queued or being written.
     bytes: AtomicUsize,
+    written_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -127,6 +128,12 @@ impl Queue {
     /// Records that a group was written.
     pub(crate) fn written(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the size of all commands written so far.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
     }
 
     /// Bytes queued or being written.

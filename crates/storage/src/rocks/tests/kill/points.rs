@@ -29,7 +29,6 @@ const POINTS: Points = &[
     ("crash:storage/sync/done", &[1, 2, 30, 100]),
     ("crash:storage/mark/written", &[1, 2]),
     ("crash:storage/mark/synced", &[1, 2]),
-    ("crash:storage/erase/freed", &[1]),
 ];
 
 const POINTS_OF_LOG_FILES: Points = &[
@@ -42,6 +41,7 @@ const POINTS_OF_LOG_FILES: Points = &[
     ("crash:storage/clean/flush-begun", &[1, 2]),
     ("crash:storage/clean/flushed", &[1, 2]),
     ("crash:storage/clean/deleted", &[1, 2, 3]),
+    ("crash:storage/erase/freed", &[1]),
     ("crash:storage/migration/log-begun", &[1, 1]),
     ("crash:storage/migration/done", &[1]),
 ];
