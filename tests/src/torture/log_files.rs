@@ -109,7 +109,6 @@ pub(super) async fn make_unreadable(
     client: &Client,
 ) -> Result<u32> {
     let admin = client.admin();
-    wait_replicated(client).await?;
     let new = NewTopic::new(WITNESS).partitions(1).replication_factor(BROKERS);
     admin.create_topic(new).await?;
     let producer = client.producer().build().await?;
@@ -176,7 +175,7 @@ async fn replace_directory(broker: &mut Broker) -> Result<()> {
     broker.wait_ready(READY).await
 }
 
-async fn wait_replicated(client: &Client) -> Result<()> {
+pub(super) async fn wait_replicated(client: &Client) -> Result<()> {
     wait::until("no partition to be under-replicated", COPIED, async || {
         let cluster = client.admin().describe_cluster().await?;
         let is_current = cluster.answered_by.is_some_and(|broker| !broker.stale);

@@ -213,6 +213,10 @@ impl Nemesis {
             Fault::RollBack => Some(Rollback::prepare(&mut self.cluster, client).await?),
             _ => None,
         };
+        if matches!(fault, Fault::DeleteFile | Fault::CutFile | Fault::UnreadableFile) {
+            // A directory may be replaced only while the other replicas are whole.
+            log_files::wait_replicated(client).await?;
+        }
         let one = match fault {
             Fault::UnreadableFile => {
                 log_files::make_unreadable(&mut self.cluster, &self.syncs, client).await?
