@@ -1,5 +1,7 @@
 //! How fast the console's screens load in a large cluster, and what a search costs producers.
 
+mod crowd;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -40,9 +42,15 @@ pub(crate) struct Options {
     /// How many times each figure is measured
     #[arg(long, default_value_t = 5)]
     rounds: u32,
+    /// Instead, measure for this long how each crowd of 64 callers affects another user's produce
+    #[arg(long, value_name = "SECONDS")]
+    crowd: Option<u64>,
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
+    if let Some(seconds) = options.crowd {
+        return crowd::measure(seconds).await;
+    }
     screens(options).await?;
     searches(options).await
 }

@@ -15,7 +15,7 @@ use crate::pace::percentile;
 
 const PAUSE: Duration = Duration::from_millis(20);
 
-pub(crate) async fn measure(seconds: u64) -> Result<()> {
+pub(super) async fn measure(seconds: u64) -> Result<()> {
     let mixes: [(&str, &[Habit]); 4] = [
         ("readers", &HABITS[..4]),
         ("searchers", &HABITS[4..6]),
