@@ -4,6 +4,7 @@ mod lines;
 mod upload;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,12 +12,12 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use serde::Serialize;
-use tidelog_client::{ErrorKind, Producer};
+use tidelog_client::{ErrorKind, Producer, Record};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tokio::time::{Instant, timeout_at};
 
 use self::lines::Lines;
-use self::upload::Upload;
+use self::upload::{SMALL_BYTES, Upload};
 use super::input::{PathParts, Query};
 use super::{ApiError, records};
 use crate::limits::transfer;
@@ -28,6 +29,8 @@ const KNOWN_FOR: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(25);
 /// The part of that time within which the body must have come.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(23);
+/// The text of the records that are parsed at a time, in bytes.
+const PARSED_BYTES: usize = 256 * 1024;
 
 /// The place of a stored record.
 #[derive(Default, Serialize)]
@@ -121,7 +124,7 @@ pub(super) async fn publish(
         upload.claim.is_some(),
     );
     let sending = async move {
-        let outcomes = send(&producer, &topic, &upload.lines, began + TIMEOUT).await;
+        let outcomes = send(&session, &producer, &topic, &upload.lines, began + TIMEOUT).await;
         if outcomes.iter().any(Result::is_err) {
             session.publisher.reset().await;
         }
@@ -160,14 +163,24 @@ fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
 }
 
 /// Returns each record's place or error, by the deadline.
-async fn send(producer: &Producer, topic: &str, lines: &Lines, deadline: Instant) -> Vec<Outcome> {
+async fn send(
+    session: &Session,
+    producer: &Producer,
+    topic: &str,
+    lines: &Arc<Lines>,
+    deadline: Instant,
+) -> Vec<Outcome> {
     let (mut deliveries, mut obstacle) = (Vec::with_capacity(lines.count()), None);
-    for index in 0..lines.count() {
+    let mut parsed = Vec::new().into_iter();
+    while deliveries.len() < lines.count() {
         if let Some(error) = &obstacle {
             deliveries.push(Err(ApiError::clone(error)));
             continue;
         }
-        let record = lines.record(index, topic);
+        let Some(record) = parsed.next() else {
+            parsed = parse(session, lines, deliveries.len(), topic).await.into_iter();
+            continue;
+        };
         deliveries.push(match timeout_at(deadline, producer.enqueue(record)).await {
             Ok(Ok(delivery)) => Ok(delivery),
             Ok(Err(error)) if is_about_one_record(&error) => Err(error.into()),
@@ -195,6 +208,19 @@ async fn send(producer: &Producer, topic: &str, lines: &Lines, deadline: Instant
         outcomes.push(outcome.await);
     }
     outcomes
+}
+
+/// Returns the next few records. Those of a large body are parsed on another thread.
+async fn parse(session: &Session, lines: &Arc<Lines>, from: usize, topic: &str) -> Vec<Record> {
+    if lines.size_bytes() <= SMALL_BYTES {
+        return lines.records(from, SMALL_BYTES, topic);
+    }
+    let (lines, topic) = (Arc::clone(lines), topic.to_owned());
+    session
+        .limits
+        .parser
+        .run(move |_| lines.records(from, PARSED_BYTES, &topic))
+        .await
 }
 
 fn is_about_one_record(error: &tidelog_client::Error) -> bool {

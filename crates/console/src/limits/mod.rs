@@ -3,6 +3,7 @@
 //! - `room`: an amount of something, of which each user may hold only a share
 //! - `transfer`: sends a response that holds room, and gives up a slow one if others wait
 //! - `pace`: limits the rate of all searches
+//! - `workers`: runs long computations on other threads
 //!
 //! A request takes from the rooms in the order of the fields of [`Limits`], and from each at most
 //! once at a time, so no two requests wait for each other.
@@ -10,13 +11,15 @@
 pub(crate) mod pace;
 pub(crate) mod room;
 pub(crate) mod transfer;
-
-use tokio_util::sync::CancellationToken;
+mod workers;
 
 use self::pace::Pace;
 use self::room::Room;
+use self::workers::Workers;
+pub(crate) use self::workers::work;
 
 pub(crate) const MIB: usize = 1024 * 1024;
+const LARGE_BATCHES: usize = 2;
 
 /// The limits that all requests of one console share.
 pub(crate) struct Limits {
@@ -33,6 +36,10 @@ pub(crate) struct Limits {
     /// Bytes of other large responses that are being sent.
     pub(crate) descriptions: Room,
     pub(crate) pace: Pace,
+    /// A thread for each large batch.
+    pub(crate) unpackers: Workers,
+    /// The thread that parses large bodies.
+    pub(crate) parser: Workers,
 }
 
 impl Limits {
@@ -41,23 +48,12 @@ impl Limits {
             searches: Room::new(3, 2),
             downloads: Room::new(128 * MIB, 80 * MIB),
             fetches: Room::new(4, 3),
-            large_batches: Room::new(2, 1),
+            large_batches: Room::new(LARGE_BATCHES, 1),
             uploads: Room::new(80 * MIB, 42 * MIB),
             descriptions: Room::new(48 * MIB, 32 * MIB),
             pace: Pace::new(),
+            unpackers: Workers::new(LARGE_BATCHES),
+            parser: Workers::new(1),
         }
-    }
-}
-
-/// Runs a job on a thread of its own, so that other requests go on. The job's token is cancelled
-/// when its caller leaves.
-pub(crate) async fn work<T: Send + 'static>(job: impl FnOnce(&CancellationToken) -> T + Send + 'static) -> T {
-    let stop = CancellationToken::new();
-    let _guard = stop.clone().drop_guard();
-    match tokio::task::spawn_blocking(move || job(&stop)).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is stopping, and is about to drop this task.
-        Err(_) => std::future::pending().await,
     }
 }

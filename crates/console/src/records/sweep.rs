@@ -235,21 +235,24 @@ const fn interrupted(record: &ConsumedRecord) -> ReadError {
 
 /// Returns a record's JSON, unless that exceeds `max_bytes`.
 pub(crate) fn rendered(render: Render, record: &ConsumedRecord, max_bytes: usize) -> Option<Vec<u8>> {
+    let parts = [&record.key, &record.value].into_iter().flatten();
+    if parts.map(bytes::Bytes::len).sum::<usize>() > max_bytes {
+        // Only a preview can fit. Finding that out takes no memory.
+        render(record, &mut BoundedWriter(io::sink(), max_bytes)).ok()?;
+    }
     let mut out = BoundedWriter(Vec::new(), max_bytes);
     render(record, &mut out).ok()?;
     out.0.shrink_to_fit();
     Some(out.0)
 }
 
-/// A buffer and its largest size.
-struct BoundedWriter(Vec<u8>, usize);
+/// A writer, and the number of bytes that it still takes.
+struct BoundedWriter<W>(W, usize);
 
-impl Write for BoundedWriter {
+impl<W: Write> Write for BoundedWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > self.1 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        self.0.write(bytes)
+        self.1 = self.1.checked_sub(bytes.len()).ok_or(io::ErrorKind::WriteZero)?;
+        self.0.write_all(bytes).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -31,7 +31,7 @@ fn selection(order: Order, word: &str, limit: usize) -> Arc<Selection> {
     Arc::new(Selection {
         order,
         filter: Filter {
-            value: vec![Regex::new(word).unwrap().into()],
+            value: Vec::from_iter((!word.is_empty()).then(|| Regex::new(word).unwrap().into())),
             ..Filter::default()
         },
         limit,

@@ -73,10 +73,14 @@ impl Lines {
         self.body.len()
     }
 
-    /// Returns a record by its index.
-    pub(super) fn record(&self, index: usize, topic: &str) -> Record {
-        let record = JsonRecord::parse(&self.body[self.records[index].clone()]);
-        record.expect("the record was checked").to(topic)
+    /// Returns the records from an index on: at least one, and about `max_bytes` of text.
+    pub(super) fn records(&self, from: usize, max_bytes: usize, topic: &str) -> Vec<Record> {
+        let end = self.records[from].start + max_bytes;
+        let texts = self.records[from..].iter().take_while(|text| text.start < end);
+        let records = texts.map(|text| JsonRecord::parse(&self.body[text.clone()]));
+        records
+            .map(|record| record.expect("the record was checked").to(topic))
+            .collect()
     }
 }
 
@@ -101,8 +105,10 @@ mod tests {
     fn values(body: &str) -> Option<Vec<Option<bytes::Bytes>>> {
         let lines = Lines::check(body.into()).ok()?;
         Some(
-            (0..lines.count())
-                .map(|index| lines.record(index, "t").value)
+            lines
+                .records(0, body.len(), "t")
+                .into_iter()
+                .map(|record| record.value)
                 .collect(),
         )
     }

@@ -4,6 +4,7 @@
 //! has arrived, and loses it if it then stalls while others wait.
 
 use std::io::Read;
+use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -13,22 +14,22 @@ use futures::StreamExt;
 use super::lines::{Lines, MAX_RECORDS};
 use crate::api::ApiError;
 use crate::api::input::too_large;
+use crate::limits::MIB;
 use crate::limits::room::Claim;
 use crate::limits::transfer::Transfer;
-use crate::limits::{MIB, work};
 use crate::sessions::Session;
 
 /// Maximum size of a body, also after decompression, in bytes.
 const MAX_BODY_BYTES: usize = 16 * MIB;
 /// The size and the number of records up to which a body needs no room.
-const SMALL_BYTES: usize = 64 * 1024;
+pub(super) const SMALL_BYTES: usize = 64 * 1024;
 const SMALL_RECORDS: usize = 100;
 /// The memory for a record's delivery and its part of the response, in bytes.
 const RECORD_BYTES: usize = 512;
 
 /// A body whose records are all valid.
 pub(super) struct Upload {
-    pub(super) lines: Lines,
+    pub(super) lines: Arc<Lines>,
     pub(super) claim: Option<Claim>,
 }
 
@@ -55,7 +56,7 @@ impl Upload {
             Some(claim) => claim,
             None if is_gzip => take(most).await,
             None => {
-                let lines = Lines::check(bytes)?;
+                let lines = Arc::new(Lines::check(bytes)?);
                 let claim = match lines.count() {
                     ..=SMALL_RECORDS => None,
                     count => Some(take(cost(lines.size_bytes(), count)).await),
@@ -63,15 +64,18 @@ impl Upload {
                 return Ok(Self { lines, claim });
             }
         };
-        work(move |_| {
-            let lines = Lines::check(if is_gzip { inflate(&bytes)? } else { bytes })?;
-            claim.keep(cost(lines.size_bytes(), lines.count()));
-            Ok(Self {
-                lines,
-                claim: Some(claim),
+        session
+            .limits
+            .parser
+            .run(move |_| {
+                let lines = Lines::check(if is_gzip { inflate(&bytes)? } else { bytes })?;
+                claim.keep(cost(lines.size_bytes(), lines.count()));
+                Ok(Self {
+                    lines: Arc::new(lines),
+                    claim: Some(claim),
+                })
             })
-        })
-        .await
+            .await
     }
 }
 

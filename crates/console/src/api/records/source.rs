@@ -22,7 +22,7 @@ use crate::sessions::Session;
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 /// A batch that decompresses to more than this counts as large.
-const USUAL_BATCH_BYTES: usize = 4 * MIB;
+const USUAL_BATCH_BYTES: usize = 3 * MIB;
 
 /// A topic in the cluster.
 pub(in crate::api) struct TopicSource<'a> {
@@ -161,7 +161,7 @@ impl Source for TopicSource<'_> {
         job = work(move |stop| job.run(stop)).await?;
         if job.next.is_some() {
             job.large = Some(limits.large_batches.take(user, 1).await);
-            job = work(move |stop| job.run(stop)).await?;
+            job = limits.unpackers.run(move |stop| job.run(stop)).await?;
         }
         if self.search.is_some() {
             limits.pace.charge(job.read_bytes);
