@@ -225,8 +225,8 @@ impl Nemesis {
         };
         let thief = match (fault, self.security) {
             (Fault::RevokeWhilePaused | Fault::RevokeWhileDown, Security::Secure) => {
-                let number = self.counts.values().sum();
-                Some(Thief::arrive(&self.cluster, client, one, number).await?)
+                let numbers = (self.counts.values().sum(), self.counts[&fault] - 1);
+                Some(Thief::arrive(&self.cluster, client, one, numbers).await?)
             }
             _ => None,
         };

@@ -1,17 +1,32 @@
 //! A thief whose credential is taken away while a broker is frozen or down. It then asks that
 //! broker for changes before the broker has caught up. None may be made.
 
+use std::path::Path;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{AclOperation, AclRule, Admin, Client, ClientBuilder, NewTopic, Password};
-use tidelog_tls::{Authority, CERTIFICATE_FILE, Certificate, Holder, Validity};
-use tokio::time::{Instant, sleep};
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use tidelog_client::{AclOperation, AclRule, Admin, Client, Password};
+use tidelog_proto::v1;
+use tidelog_proto::v1::admin_client::AdminClient;
+use tidelog_proto::v1::security_change::Change;
+use tidelog_proto::v1::security_client::SecurityClient;
+use tidelog_tls::{Authority, CERTIFICATE_FILE, Certificate, ClientCerts, Holder, Stream, Validity};
+use tokio::net::TcpStream;
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
+use tonic::Request;
+use tonic::codegen::Service;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::security::{TIMEOUT, insist};
 use crate::cluster::Cluster;
 use crate::secure::{self, ADMIN};
+use crate::wait;
 
 /// The name of every topic and user that the thief tries to create.
 const LOOT: &str = "loot";
@@ -30,26 +45,24 @@ enum Loss {
 /// A thief that knows only one broker.
 pub(super) struct Thief {
     operator: Admin,
-    login: ClientBuilder,
-    /// A client that logged in before the loss.
-    connected: Client,
+    login: Login,
+    /// A connection that logged in before the loss.
+    connected: Channel,
     loss: Loss,
 }
 
 impl Thief {
-    /// Gives a thief every right, and connects it to `broker`. `number` chooses its credential.
+    /// Gives a thief every right, and connects it to `broker`. `number` must be new, and `turn`
+    /// chooses its credential.
     pub(super) async fn arrive(
         cluster: &Cluster,
         operator: &Client,
         broker: u32,
-        number: usize,
+        (number, turn): (usize, usize),
     ) -> Result<Self> {
         let (operator, certs) = (operator.admin(), secure::certs(cluster));
         let address = cluster.brokers()[broker as usize - 1].client_address();
-        let login = Client::builder([address])
-            .client_id("thief")
-            .connect_timeout(ATTEMPT);
-        let (login, loss) = if number.is_multiple_of(3) {
+        let (login, loss) = if turn.is_multiple_of(3) {
             // The operator's own certificate must stay, so the CA is used from another folder.
             let own = certs.join(format!("thief-{number}"));
             std::fs::create_dir_all(&own)?;
@@ -59,7 +72,10 @@ impl Thief {
             let holder = Holder::User(ADMIN.parse()?);
             let folder = Authority::open_or_create(&own)?.issue(&holder, &[], Validity::days(1))?;
             let certificate = Certificate::read(&folder.join(CERTIFICATE_FILE))?;
-            (login.certs(folder), Loss::Certificate(certificate))
+            (
+                Login::new(address, &folder, None)?,
+                Loss::Certificate(certificate),
+            )
         } else {
             let name = format!("thief-{number}");
             let rule = AclRule::allow(&name, AclOperation::All, "cluster".parse()?);
@@ -69,30 +85,23 @@ impl Thief {
                 operator.create_token(&name, TIMEOUT * 10, "")
             })
             .await?;
-            let login = login
-                .certs(certs)
-                .token(token.context("the thief is gone")?.token.expose());
-            (
-                login,
-                if number % 3 == 1 {
-                    Loss::User(name)
-                } else {
-                    Loss::Right(rule)
-                },
-            )
-        };
-        let end = Instant::now() + TIMEOUT;
-        let connected = loop {
-            let listing = async {
-                let client = login.clone().connect().await?;
-                client.admin().list_users().await.map(|_| client)
+            let token = token.context("the thief is gone")?.token;
+            let loss = if turn % 3 == 1 {
+                Loss::User(name)
+            } else {
+                Loss::Right(rule)
             };
-            match listing.await {
-                Ok(client) => break client,
-                Err(error) if Instant::now() > end => return Err(error).context("the thief does not get in"),
-                Err(_) => sleep(PAUSE).await,
-            }
+            (Login::new(address, &certs, Some(token.expose()))?, loss)
         };
+        let connected = login.channel();
+        wait::until("the thief to get in", TIMEOUT, || {
+            let (mut admin, request) = (
+                AdminClient::new(connected.clone()),
+                login.request(v1::DescribeBrokerRequest::default()),
+            );
+            async move { Ok(admin.describe_broker(request).await?) }
+        })
+        .await?;
         Ok(Self {
             operator,
             login,
@@ -119,12 +128,10 @@ impl Thief {
         let (login, connected) = (self.login.clone(), self.connected.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             loop {
-                let anew = async {
-                    if let Ok(client) = login.clone().connect().await {
-                        take_loot(&client).await;
-                    }
-                };
-                tokio::join!(take_loot(&connected), anew);
+                tokio::join!(
+                    login.take_loot(connected.clone()),
+                    login.take_loot(login.channel())
+                );
                 sleep(PAUSE).await;
             }
         }))
@@ -159,10 +166,77 @@ impl Thief {
     }
 }
 
-/// Asks for a topic and a user. The results do not matter: a change may be made although its caller
-/// gets an error.
-async fn take_loot(client: &Client) {
-    let admin = client.admin().timeout(ATTEMPT);
-    let topic = NewTopic::new(LOOT).partitions(1).replication_factor(1);
-    let _ = tokio::join!(admin.create_topic(topic), admin.create_user(LOOT, Password::None));
+/// A credential and one broker's address. The client crate would turn to another broker.
+#[derive(Clone)]
+struct Login {
+    address: String,
+    certs: Arc<ClientCerts>,
+    authorization: Option<AsciiMetadataValue>,
+}
+
+impl Login {
+    fn new(address: String, certs: &Path, token: Option<&str>) -> Result<Self> {
+        Ok(Self {
+            address,
+            certs: Arc::new(ClientCerts::load(certs)?),
+            authorization: token.map(|token| format!("Bearer {token}").parse()).transpose()?,
+        })
+    }
+
+    fn channel(&self) -> Channel {
+        let endpoint = Endpoint::from_static("http://broker").timeout(ATTEMPT);
+        endpoint
+            .connect_timeout(ATTEMPT)
+            .connect_with_connector_lazy(self.clone())
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(value) = &self.authorization {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        request
+    }
+
+    /// Asks for a topic and a user. The results do not matter: a change may be made although its
+    /// caller gets an error.
+    async fn take_loot(&self, channel: Channel) {
+        let topic = v1::CreateTopicRequest {
+            name: LOOT.to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let user = Change::CreateUser(v1::UserPassword {
+            user: LOOT.to_owned(),
+            ..Default::default()
+        });
+        let user = v1::AlterSecurityRequest {
+            changes: vec![v1::SecurityChange { change: Some(user) }],
+            ..Default::default()
+        };
+        let (mut admin, mut security) = (AdminClient::new(channel.clone()), SecurityClient::new(channel));
+        let _ = tokio::join!(
+            admin.create_topic(self.request(topic)),
+            security.alter(self.request(user))
+        );
+    }
+}
+
+impl Service<Uri> for Login {
+    type Response = TokioIo<Stream>;
+    type Error = anyhow::Error;
+    type Future = BoxFuture<'static, Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut std::task::Context<'_>) -> Poll<Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let Self { address, certs, .. } = self.clone();
+        Box::pin(async move {
+            let socket = TcpStream::connect(address).await?;
+            Ok(TokioIo::new(certs.connect("localhost", socket).await?))
+        })
+    }
 }
