@@ -301,8 +301,8 @@ impl Nemesis {
         }
     }
 
-    /// Takes the thief's access away, and lets it at the broker. For a while that broker reaches the
-    /// others, but receives no metadata from them.
+    /// Takes the thief's access away, and lets it at the broker. For a while that broker reaches
+    /// the others, but receives no metadata from them.
     async fn wake_for(&mut self, thief: &Thief, id: u32) -> Result<AbortOnDropHandle<()>> {
         self.links.block_inbound(id);
         thief.lose_access().await?;

@@ -123,7 +123,7 @@ impl Thief {
         .map(drop)
     }
 
-    /// Keeps asking for changes, on the old connection and on new ones, until the handle is dropped.
+    /// Keeps asking for changes, on the old and on new connections, until the handle is dropped.
     pub(super) fn attack(&self) -> AbortOnDropHandle<()> {
         let (login, connected) = (self.login.clone(), self.connected.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
