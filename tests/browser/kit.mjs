@@ -103,6 +103,8 @@ export const type = async (page, label, text) => {
 
 // Checks a screen with axe, in light and dark, narrow and wide. Nothing may stick out at the side.
 export const audit = async (page, name) => {
+  // A page is empty until its data has arrived.
+  await page.locator('h1').first().waitFor({ state: 'attached' });
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(AXE);
   for (const [width, colorScheme] of [[360, 'dark'], [360, 'light'], [1280, 'dark'], [1280, 'light']]) {
     await page.setViewportSize({ width, height: 800 });

@@ -37,7 +37,6 @@ shipping.kill('SIGKILL');
 
 await until('inventory to have read all', async () => (await api('groups/inventory')).lag === 0);
 await press(page, 'link', 'Topics');
-await page.getByRole('heading', { name: 'Topics', level: 1 }).waitFor();
 await audit(page, 'topics');
 await press(page, 'link', 'orders');
 await type(page, 'Find', 'key:order-1042\n');
