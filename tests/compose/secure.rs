@@ -82,13 +82,13 @@ async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
 /// Runs the commands of docs/security.md, and then what its list promises. Returns the contents of
 /// the service's password file.
 fn follow_the_page(compose: &Compose, folder: &Path) -> Result<String> {
-    const AFTERWARDS: &str = r#"
+    const AFTERWARDS: &str = r"
         admin cert --revoke /dev/stdin < billing/tls.crt
         tidelog topic list --certs billing 2>&1 || true
         TIDELOG_PORT_PREFIX=2 secure config > moved.yml
         mkfifo keyboard
         script -qec 'docker-compose -f deploy/secure/compose.yml run --rm admin user password billing > billing.password' /dev/null <> keyboard
-    "#;
+    ";
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     std::os::unix::fs::symlink(root.join("deploy"), folder.join("deploy"))?;
     let page = Document::read_marked(&root, "docs/security.md", "sh compose")?;

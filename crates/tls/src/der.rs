@@ -1,6 +1,11 @@
 //! Reads the few fields of a certificate that a client needs too. Clients do not build the
 //! certificate parser. The layout is that of RFC 5280, section 4.1.
 
+#![expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "yasna needs closures over any lifetime"
+)]
+
 use yasna::{ASN1Result, Tag, parse_der};
 
 const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];

@@ -1,5 +1,10 @@
 //! Pairs a private key with its certificate, or says why that fails.
 
+#![expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "yasna needs closures over any lifetime"
+)]
+
 use rustls::Error;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -71,7 +76,7 @@ fn with_public_half(key: &PrivateKeyDer<'_>, certificate: &[u8]) -> Option<Priva
             fields.next().write_bytes(&scalar);
             let public = fields.next();
             public.write_tagged(Tag::context(1), |bits| {
-                bits.write_bitvec_bytes(&point, point.len() * 8)
+                bits.write_bitvec_bytes(&point, point.len() * 8);
             });
         });
     });

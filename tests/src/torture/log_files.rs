@@ -134,7 +134,7 @@ pub(super) async fn make_unreadable(
     for number in 0..WITNESS_RECORDS {
         let record = tokio::time::timeout(NOTICED, consumer.recv()).await;
         let record = record.context("a leader that cannot read leads on")??;
-        ensure!(record.value.as_deref() == Some(&[number; WITNESS_BYTES][..]));
+        ensure!(record.value == Some(vec![number; WITNESS_BYTES].into()));
     }
     Ok(preferred)
 }

@@ -104,7 +104,7 @@ async fn logins_hold(cluster: &Cluster, manifest: &Manifest) -> Result<()> {
     for login in [builder().password(READER, PASSWORD), builder().token(token)] {
         let admin = login.connect().await?.admin();
         admin.describe_topic("orders").await?;
-        let refused = admin.describe_topic("single").await.unwrap_err();
+        let refused = admin.describe_topic("single").await.err().context("a refusal")?;
         assert_eq!(refused.code(), Some(ErrorCode::TopicAuthorizationFailed));
     }
     Ok(())

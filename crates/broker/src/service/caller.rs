@@ -103,7 +103,7 @@ impl fmt::Display for Caller {
         match (&self.principal, &*self.client_id) {
             (Principal::User(user) | Principal::ConsoleUser(user), "") => write!(f, "user {user}")?,
             (Principal::User(user) | Principal::ConsoleUser(user), id) => {
-                write!(f, "user {user} with client {id:?}")?
+                write!(f, "user {user} with client {id:?}")?;
             }
             (Principal::Broker, _) => f.write_str("a broker")?,
             (Principal::Anonymous, "") => f.write_str("a client")?,

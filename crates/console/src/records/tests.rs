@@ -195,11 +195,11 @@ fn matches_that_do_not_fit_are_read_again() {
     }
     assert_eq!(
         logs.page_through(Order::OldestFirst, "", 50),
-        Vec::from_iter(0..24)
+        (0..24).collect::<Vec<_>>()
     );
     assert_eq!(
         logs.page_through(Order::NewestFirst, "", 50),
-        Vec::from_iter((0..24).rev())
+        (0..24).rev().collect::<Vec<_>>()
     );
 }
 
@@ -215,7 +215,7 @@ fn reader_under_a_quota_gets_every_record_once() {
     for order in [Order::OldestFirst, Order::NewestFirst] {
         let mut all = logs.page_through(order, "", 50);
         all.sort_unstable();
-        assert_eq!(all, Vec::from_iter(0..60), "{order:?}");
+        assert_eq!(all, (0..60).collect::<Vec<_>>(), "{order:?}");
     }
 }
 

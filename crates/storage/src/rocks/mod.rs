@@ -545,7 +545,7 @@ fn spawn(
         upkeep: guarded(shared, "store-upkeep", move |shared| upkeep::run(shared, mark))?,
         reclaim: guarded(shared, "store-reclaim", move |shared| reclaimer.run(shared))?,
         eraser: guarded(shared, "store-erase", move |shared| {
-            eraser::run(shared, erase_interval)
+            eraser::run(shared, erase_interval);
         })?,
         cleaner: guarded(shared, "store-clean", |shared| {
             Cleaner::new(shared.budget.moved_per_flush()).run(shared);

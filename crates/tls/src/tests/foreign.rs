@@ -1,5 +1,10 @@
 //! Tests of certificates and keys that other tools made.
 
+#![expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "yasna needs closures over any lifetime"
+)]
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 
@@ -63,7 +68,7 @@ async fn certificate_that_is_no_ca_signs_nothing() {
     let root = Pair::authority("root", None);
     let signers = [
         Pair::new("user/ada", Some(&root), |params| {
-            params.is_ca = IsCa::ExplicitNoCa
+            params.is_ca = IsCa::ExplicitNoCa;
         }),
         Pair::holder("user/ada", None),
         Pair::new("user/ada", None, |params| {
@@ -158,7 +163,7 @@ fn as_keytool(key: &KeyPair) -> String {
     let inner = yasna::parse_der(&outer[2], |inner| inner.read_bytes()).unwrap();
     let sequence = |items: &[Vec<u8>]| {
         yasna::construct_der(|all| {
-            all.write_sequence(|all| items.iter().for_each(|item| all.next().write_der(item)))
+            all.write_sequence(|all| items.iter().for_each(|item| all.next().write_der(item)));
         })
     };
     let inner = sequence(&der::items(&inner).unwrap()[..2]);

@@ -82,7 +82,7 @@ impl Logins {
         {
             return certs.voucher_removed(name).await;
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 
