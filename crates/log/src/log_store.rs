@@ -328,7 +328,7 @@ pub struct ReadBatches {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed during this or an earlier call. The store is poisoned.
-    #[error("storage failed: {0}; the broker must stop, and starts again when the disk is healthy")]
+    #[error("storage failed: {0}; the broker must stop; start it again once the cause is gone")]
     Failed(String),
     /// Stored bytes are damaged.
     #[error("damaged data in {partition} at offset {offset}: {what}")]

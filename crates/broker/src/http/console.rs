@@ -142,7 +142,7 @@ fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), A
         .and_then(header_login::normalized)
     else {
         let text = format!(
-            "a certificate cannot be passed on to other brokers: POST {LOGIN}, and send its token as Bearer"
+            "a certificate cannot be passed on to other brokers: POST the JSON body {{}} to {LOGIN}, and send its token as Bearer"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
     };

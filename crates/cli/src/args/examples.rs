@@ -165,12 +165,12 @@ const EXAMPLES: &[(&str, &str)] = &[
         "  tidelog acl add billing write topic:orders
   tidelog acl add billing read 'topic:orders-*' group:billing
   tidelog acl add ada describe,describe-configs 'topic:*' cluster
-  tidelog acl add '*' all topic:salaries --deny --host 10.0.0.7",
+  tidelog acl add billing all topic:salaries --deny --host 10.0.0.0/8",
     ),
     (
         "acl remove",
         "  tidelog acl remove billing write topic:orders
-  tidelog acl remove '*' all topic:salaries --deny --host 10.0.0.7",
+  tidelog acl remove billing all topic:salaries --deny --host 10.0.0.0/8",
     ),
     (
         "acl list",

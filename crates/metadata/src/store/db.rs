@@ -65,7 +65,7 @@ pub enum DbError {
     },
     /// An earlier write failed.
     #[error(
-        "metadata database: an earlier write failed ({0}); the broker must stop, and starts again when the disk is healthy"
+        "metadata database: an earlier write failed ({0}); the broker must stop; start it again once the cause is gone"
     )]
     Poisoned(String),
     /// The metadata database belongs to a different broker or data directory than the record
