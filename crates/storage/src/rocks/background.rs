@@ -1,12 +1,12 @@
 //! Detects failures of RocksDB's background work (flushes and compactions), which do not show up as
-//! a failed write, and files that another program deleted.
+//! a failed write, and files that another program deleted or cut.
 
 use std::time::{Duration, Instant, SystemTime};
 
 use rocksdb::DB;
 use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
 
-use super::database_files;
+use super::database_files::{self, Sizes};
 
 /// Maximum time for which RocksDB may stop accepting writes before that counts as a failure.
 /// RocksDB stops writes while flushes or compactions lag behind.
@@ -14,6 +14,10 @@ const MAX_WRITE_STOP: Duration = Duration::from_mins(1);
 /// Age from which a folder's modification time identifies its state. Timestamps are coarse, so a
 /// later change could get the same time as a recent one.
 const SETTLED: Duration = Duration::from_secs(1);
+/// Pause between two looks at the sizes of an unchanged folder's files, for every `FILES_PER_PAUSE`
+/// of them. Cutting a file does not change its folder.
+const SIZES_PAUSE: Duration = Duration::from_millis(500);
+const FILES_PER_PAUSE: usize = 2048;
 
 /// Checks a database for background errors. Both of a broker's databases are watched, and an error
 /// is fatal in either.
@@ -22,6 +26,9 @@ pub struct BackgroundWatch {
     write_stopped_since: Option<Instant>,
     /// Modification time of the database's folder when it was last found complete.
     complete_at: Option<SystemTime>,
+    /// The files that it had then, and the time at which their sizes are due to be checked.
+    files: Sizes,
+    sizes_due: Option<Instant>,
 }
 
 impl BackgroundWatch {
@@ -51,11 +58,20 @@ impl BackgroundWatch {
         let changed = std::fs::metadata(db.path())
             .and_then(|folder| folder.modified())
             .ok();
-        if changed.is_none() || changed != self.complete_at {
+        if changed.is_none() || changed != self.complete_at || self.suspects_cut(db) {
             let settled = changed.filter(|at| at.elapsed().is_ok_and(|age| age >= SETTLED));
-            database_files::check(db)?;
+            self.files = database_files::check(db)?;
             self.complete_at = settled;
         }
         Ok(())
+    }
+
+    fn suspects_cut(&mut self, db: &DB) -> bool {
+        let now = Instant::now();
+        if self.sizes_due.is_some_and(|due| now < due) {
+            return false;
+        }
+        self.sizes_due = Some(now + SIZES_PAUSE * (1 + self.files.len() / FILES_PER_PAUSE) as u32);
+        database_files::first_harmed(db, &self.files).is_some()
     }
 }

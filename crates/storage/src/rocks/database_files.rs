@@ -1,13 +1,22 @@
 //! Compares the files that RocksDB needs with those in its folder. RocksDB keeps its files open, so
-//! it does not notice when another program deletes one.
+//! it does not notice when another program deletes or cuts one.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use rocksdb::{DB, FlushOptions, Options};
 
 use super::db::Family;
+
+/// A complete blob file ends in a footer of this size, which begins with `BLOB_MAGIC`.
+const BLOB_FOOTER_BYTES: u64 = 32;
+const BLOB_MAGIC: [u8; 4] = 2_395_959_u32.to_le_bytes();
+
+/// The names of SST files and blob files, each with the size that it has at least.
+pub(crate) type Sizes = BTreeMap<String, u64>;
 
 /// A blob file that RocksDB refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,12 +53,12 @@ pub(crate) fn blob_files(db: &DB) -> Result<Vec<BlobFile>, rocksdb::Error> {
     Ok(lines.filter_map(BlobFile::parse).collect())
 }
 
-/// Returns the names of the SST files and blob files that RocksDB refers to.
-fn live(db: &DB) -> io::Result<HashSet<String>> {
+/// Returns the SST files and blob files that RocksDB refers to.
+fn live(db: &DB) -> io::Result<Sizes> {
     let tables = db.live_files().map_err(io::Error::other)?.into_iter();
-    let tables = tables.map(|file| file.name.trim_start_matches('/').to_owned());
+    let tables = tables.map(|file| (file.name.trim_start_matches('/').to_owned(), file.size as u64));
     let blobs = blob_files(db).map_err(io::Error::other)?.into_iter();
-    let blobs = blobs.map(|file| format!("{:06}.blob", file.number));
+    let blobs = blobs.map(|file| (format!("{:06}.blob", file.number), file.bytes));
     Ok(tables.chain(blobs).collect())
 }
 
@@ -63,16 +72,45 @@ fn present(db: &DB) -> io::Result<HashSet<String>> {
     }
 }
 
-/// Returns the name of an SST file or blob file that RocksDB needs and its folder lacks.
-pub(crate) fn missing(db: &DB) -> io::Result<Option<String>> {
-    let mut missing = live(db)?;
-    let present = present(db)?;
-    missing.retain(|name| !present.contains(name));
-    if missing.is_empty() {
-        return Ok(None);
+/// Returns the first of `files` that is gone or too short, and which of the two.
+pub(crate) fn first_harmed<'a>(db: &DB, files: &'a Sizes) -> Option<(&'a str, &'static str)> {
+    files
+        .iter()
+        .find_map(|(name, bytes)| match db.path().join(name).metadata() {
+            Ok(found) if found.len() < *bytes => Some((name.as_str(), "cut")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some((name.as_str(), "deleted")),
+            _ => None,
+        })
+}
+
+/// Returns an SST file or blob file that RocksDB needs, and that was "deleted" or "cut".
+pub(crate) fn harmed(db: &DB) -> io::Result<Option<(String, &'static str)>> {
+    let mut files = live(db)?;
+    while let Some((name, how)) = first_harmed(db, &files) {
+        // A compaction may have deleted the file since it was listed.
+        let now = live(db)?;
+        if now.contains_key(name) {
+            return Ok(Some((name.to_owned(), how)));
+        }
+        files.retain(|name, _| now.contains_key(name));
     }
-    // A compaction may have deleted those files between the two lists.
-    Ok(live(db)?.intersection(&missing).min().cloned())
+    Ok(None)
+}
+
+/// Deletes the blob files that an interrupted flush or compaction left. RocksDB keeps a file
+/// without a footer for ever, and with it copies of records. The database must have no writer.
+pub(crate) fn delete_unfinished_blobs(db: &DB) -> io::Result<()> {
+    for name in obsolete(db)?.iter().filter(|name| has_extension(name, "blob")) {
+        let path = db.path().join(name);
+        let (file, mut magic) = (File::open(&path)?, [0; 4]);
+        if let Some(footer) = file.metadata()?.len().checked_sub(BLOB_FOOTER_BYTES) {
+            file.read_exact_at(&mut magic, footer)?;
+        }
+        if magic != BLOB_MAGIC {
+            std::fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the names of the SST files and blob files that RocksDB has not deleted yet, although it
@@ -81,26 +119,32 @@ pub(crate) fn obsolete(db: &DB) -> io::Result<BTreeSet<String>> {
     let live = live(db)?;
     let is_data = |name: &String| has_extension(name, "sst") || has_extension(name, "blob");
     let data = present(db)?.into_iter().filter(is_data);
-    Ok(data.filter(|name| !live.contains(name)).collect())
+    Ok(data.filter(|name| !live.contains_key(name)).collect())
 }
 
-/// Fails if another program has deleted a file of a database that is open for writing. If that file
-/// is the WAL, the memtables are flushed first, because they hold its only copy.
-pub(crate) fn check(db: &DB) -> Result<(), String> {
-    let has_wal = || present(db).map_or(true, |names| names.iter().any(|name| has_extension(name, "log")));
-    // A listing may miss both WALs while RocksDB changes from one to the next.
-    let what = if !has_wal() && !has_wal() {
-        match flush(db) {
-            Ok(()) => "the write-ahead log (its content is saved)".to_owned(),
-            Err(error) => format!("the write-ahead log (saving its content failed: {error})"),
-        }
-    } else if let Ok(Some(name)) = missing(db) {
-        format!("the file {name}")
+/// Fails if another program has deleted a file of a database that is open for writing, or has cut
+/// an SST file or blob file. If the WAL is gone, the memtables are flushed first, because they hold
+/// its only copy. Returns the files that were found whole.
+pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
+    // A listing may miss both files while RocksDB changes from one to the next.
+    let lacks = |is_wanted: fn(&str) -> bool| {
+        (0..2).all(|_| present(db).is_ok_and(|names| !names.iter().any(|name| is_wanted(name))))
+    };
+    let (what, how) = if lacks(|name| has_extension(name, "log")) {
+        let outcome = match flush(db) {
+            Ok(()) => "its content is saved".to_owned(),
+            Err(error) => format!("saving its content failed: {error}"),
+        };
+        (format!("the write-ahead log ({outcome})"), "deleted")
+    } else if lacks(|name| name.starts_with("MANIFEST-")) {
+        ("the MANIFEST file".to_owned(), "deleted")
+    } else if let Ok(Some((name, how))) = harmed(db) {
+        (format!("the file {name}"), how)
     } else {
-        return Ok(());
+        return Ok(live(db).unwrap_or_default());
     };
     Err(format!(
-        "{what} in {} was deleted by another program: keep clean-up jobs out of the data directory",
+        "{what} in {} was {how} by another program: keep clean-up jobs out of the data directory",
         db.path().display()
     ))
 }

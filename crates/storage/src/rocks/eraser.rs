@@ -46,6 +46,8 @@ const MEMTABLES_PER_PASS: u64 = 2;
 const MAX_COMPACTION_BYTES: u64 = 1600 * 1024 * 1024;
 /// Interval between checks of whether deleted files are gone.
 const POLL: Duration = Duration::from_millis(200);
+/// Longest wait for that. The round then fails, so that it is logged and later requests are served.
+const MAX_FREEING: Duration = Duration::from_mins(10);
 
 /// Runs until stopped. Rounds begin at least `interval` apart.
 pub(crate) fn run(shared: &SharedState, interval: Duration) {
@@ -248,7 +250,13 @@ impl Eraser<'_> {
     ) -> Result<(), StoreError> {
         let list = || list().map_err(|error| io_failed("listing deleted files", &error));
         let mut left = list()?;
-        while !left.is_empty() {
+        let began = Instant::now();
+        while let Some(name) = left.first() {
+            if began.elapsed() > MAX_FREEING {
+                return Err(StoreError::Failed(format!(
+                    "the obsolete file {name} is still there"
+                )));
+            }
             self.sleep(POLL)?;
             left = &left & &list()?;
         }

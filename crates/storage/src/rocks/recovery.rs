@@ -109,8 +109,8 @@ pub(crate) struct RecoveredLogs {
 /// the right owner, and has no holes at its log ends. Returns what the checks found.
 ///
 /// The checks open the database read-only. Opening it for writing would replay and delete the WAL,
-/// which destroys the evidence of how a log was damaged. The only change is that deleted log files
-/// are put back from their spare links.
+/// which destroys the evidence of how a log was damaged. The only changes are that deleted log
+/// files are put back from their spare links, and that unfinished blob files are deleted.
 pub(crate) fn check_before_opening(
     layout: &Layout,
     mark: &SyncMark,
@@ -163,11 +163,12 @@ pub(crate) fn check_before_opening(
     if let Some(meta) = &meta {
         layout.check_owner(meta, options)?;
     }
-    if let Some(name) =
-        database_files::missing(&db.inner).map_err(|error| layout.io("listing `db`", error))?
-    {
-        return Err(incomplete(&format!("the file `db/{name}` is gone")));
+    let unlisted = |error| layout.io("listing `db`", error);
+    if let Some((name, how)) = database_files::harmed(&db.inner).map_err(unlisted)? {
+        return Err(incomplete(&format!("the file `db/{name}` was {how}")));
     }
+    database_files::delete_unfinished_blobs(&db.inner)
+        .map_err(|error| layout.io("deleting unfinished blob files", error))?;
     let lost = |what: &str| OpenError::LostFrames {
         dir: layout.dir.clone(),
         what: what.to_owned(),

@@ -69,7 +69,7 @@ pub(crate) fn is_whole(shared: &SharedState) -> bool {
         return false;
     }
     let checked = check_log_files(shared, 0, usize::MAX);
-    let checked = checked.and_then(|_| database_files::check(&shared.engine.db.inner));
+    let checked = checked.and_then(|_| database_files::check(&shared.engine.db.inner).map(drop));
     checked
         .map_err(|what| shared.health.poison(StoreError::Failed(what)))
         .is_ok()

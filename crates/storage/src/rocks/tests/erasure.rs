@@ -90,6 +90,26 @@ fn deleted_partition_leaves_every_file() {
 }
 
 #[test]
+fn blob_file_that_a_stop_left_unfinished_is_erased() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_erasing(dir.path(), Format::Wal);
+    let [gone, kept] = [0, 1].map(|index| store.create(partition(index)).unwrap());
+    let samples = write(&store, &recorder, gone, 0);
+    write(&store, &recorder, kept, 0);
+    store.shared.engine.flush().unwrap();
+    store.close().unwrap();
+    drop(store);
+    let mut blobs = holders(&dir.path().join("db"), &samples).into_iter();
+    let blob = std::fs::read(blobs.find(|path| path.extension().unwrap() == "blob").unwrap()).unwrap();
+    std::fs::write(dir.path().join("db/000999.blob"), &blob[..blob.len() - 40]).unwrap();
+    std::fs::write(dir.path().join("db/000998.blob"), "").unwrap();
+    let (store, _) = open_erasing(dir.path(), Format::Wal);
+    store.delete(gone).unwrap();
+    assert_erased(&store, dir.path(), &samples);
+    assert_eq!(readable(&store, kept), 3);
+}
+
+#[test]
 fn replaced_batches_are_erased_only_on_request() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();

@@ -153,18 +153,38 @@ fn deleted_wal_stops_store_and_loses_nothing() {
 }
 
 #[test]
-fn deleted_blob_file_stops_store_and_next_start() {
+fn deleted_or_cut_database_file_stops_store_and_next_start() {
+    let empty: Harm = (|path| cut(path, 0), "cut");
+    let cases = [("blob", HARMS[0]), ("blob", empty), ("sst", empty)];
+    let stores = cases.map(|(end, (harm, word))| {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open(dir.path());
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 1, 2 * KIB);
+        store.sync().unwrap();
+        store.shared.engine.flush().unwrap();
+        harm(&database_file(dir.path(), end));
+        (store, recorder, dir, (end, word))
+    });
+    for (store, recorder, dir, (end, word)) in stores {
+        let error = failure(&recorder);
+        assert!(
+            error.contains(&format!(".{end} in")) && error.contains(word),
+            "{error}"
+        );
+        drop(store);
+        let error = refusal(dir.path(), options());
+        assert!(error.is_lasting(), "{error}");
+    }
+}
+
+#[test]
+fn deleted_manifest_stops_store() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 1, 2 * KIB);
-    store.sync().unwrap();
-    store.shared.engine.flush().unwrap();
-    delete(&database_file(dir.path(), "blob"));
-    assert!(failure(&recorder).contains(".blob in"));
-    drop(store);
-    let error = refusal(dir.path(), options());
-    assert!(error.is_lasting(), "{error}");
+    let (_store, recorder) = open(dir.path());
+    let current = std::fs::read_to_string(dir.path().join("db/CURRENT")).unwrap();
+    delete(&dir.path().join("db").join(current.trim()));
+    assert!(failure(&recorder).contains("MANIFEST"));
 }
 
 #[test]
