@@ -1,6 +1,6 @@
 //! Requests that go to partition leaders, batched over many partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidelog_types::{ErrorCode, LeaderEpoch, TopicId, TopicPartition};
@@ -145,6 +145,17 @@ pub(crate) async fn request<W: LeaderOperation>(
     queries: Vec<PartitionQuery<W>>,
     deadline: Instant,
 ) -> Result<BTreeMap<TopicPartition, W::Output>> {
+    // Partitions may have been added since the client last looked.
+    let snapshot = client.metadata.snapshot();
+    let is_unknown = |partition: &&TopicPartition| {
+        let index = partition.partition.0 as usize;
+        matches!(snapshot.topic(&partition.topic), Some(Ok(entry)) if entry.partitions.len() <= index)
+    };
+    let unknown = queries.iter().map(|query| &query.partition).filter(is_unknown);
+    let grown: BTreeSet<_> = unknown.map(|partition| partition.topic.clone()).collect();
+    if !grown.is_empty() {
+        client.metadata.refresh_topics(grown, deadline).await?;
+    }
     let mut done = BTreeMap::new();
     let mut open = queries;
     let mut pause = crate::backoff::delays();

@@ -68,6 +68,34 @@ async fn fetch_quota_delays_records_and_skips_none() -> Result<()> {
 }
 
 #[tokio::test]
+async fn added_partition_is_read_at_once_and_its_gap_is_reported() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let (api, program) = (Api::of(&cluster.brokers()[0]), Program::of(&cluster));
+    program.ok(&["topic", "create", "t", "-p", "1"])?;
+    program.run_with_input(&["produce", "t"], "old\n")?;
+    let first = api.get("topics/t/records?from=beginning")?;
+    api.post(
+        "groups/g/offsets",
+        &json!({"topic": "t", "after": first["after"]}),
+    )?;
+    program.ok(&["topic", "add-partitions", "t", "--to", "2"])?;
+    program.run_with_input(&["produce", "t", "-p", "1"], "1\n2\n3\n4\n")?;
+    program.ok(&["topic", "trim", "t", "-p", "1", "--to", "3", "--yes"])?;
+    for start in [
+        format!("after={}", cursor(&first, "after")?),
+        "group=g".to_owned(),
+    ] {
+        let page = api.get(&format!("topics/t/records?{start}"))?;
+        assert_eq!(field(&page, "value"), ["4"]);
+        assert_eq!(
+            page["offsets_deleted"],
+            json!([{"partition": 1, "start": 0, "end": 3}])
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn gaps_in_what_a_cursor_reads_are_reported() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (api, program) = (Api::of(&cluster.brokers()[0]), Program::of(&cluster));

@@ -92,7 +92,13 @@ impl Scan {
             ends.push(source.offsets(readable.keys().map(|key| (*key, until))).await?);
         }
         let starts = lower.iter().filter(|(partition, _)| has_leader(partition));
-        let starts = source.offsets(starts.map(|(key, place)| (*key, *place))).await?;
+        let mut starts = source.offsets(starts.map(|(key, place)| (*key, *place))).await?;
+        if !matches!(wish.start, Start::At(_)) && !lower.is_empty() {
+            // The reader has missed whatever was deleted from a partition that is newer than it.
+            for partition in readable.keys().filter(|key| !lower.contains_key(key)) {
+                starts.insert(*partition, 0);
+            }
+        }
         let mut gaps = gaps(source, &wish.start, &starts, &readable).await?;
         if matches!(wish.start, Start::After(_)) {
             let estimated = lower.iter().filter(|(_, place)| matches!(place, Place::Time(_)));
