@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tidelog_client::{Consumer, OffsetAt};
+use tidelog_client::{Consumer, ErrorKind, OffsetAt};
 use tidelog_history::EventKind;
 use tidelog_history::event::{ReadRecord, Reader, Value};
 use tidelog_types::{LeaderEpoch, Offset};
@@ -146,12 +146,15 @@ impl ReaderTask {
 
     async fn open(&self, from: &BTreeMap<u32, u64>) -> Result<Source> {
         match self.kind {
-            Kind::Tidelog => {
+            // All brokers may be down for longer than a consumer waits at its start.
+            Kind::Tidelog => loop {
                 let partitions = self.topic.partitions.iter().cloned();
                 let places = partitions.map(|partition| (partition.clone(), from[&partition.partition.0]));
-                let consumer = self.clients.tidelog.consumer().assign(places);
-                Ok(Source::Tidelog(consumer.build().await?))
-            }
+                match self.clients.tidelog.consumer().assign(places).build().await {
+                    Err(error) if error.kind() == ErrorKind::Unreachable => {}
+                    built => return Ok(Source::Tidelog(built.context("building a reader")?)),
+                }
+            },
             Kind::Librdkafka => {
                 let places = from.iter();
                 let places: Vec<_> = places
