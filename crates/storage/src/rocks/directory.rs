@@ -69,7 +69,7 @@ fn remedy(detail: &str) -> String {
         ),
     ];
     let advice = advice.iter().find(|(error, _)| detail.contains(error));
-    let other = "mend what it names and start again; nothing says that the directory is damaged";
+    let other = "remove that cause and start again; no damage to the directory was found";
     advice.map_or(other, |(_, advice)| advice).to_owned()
 }
 

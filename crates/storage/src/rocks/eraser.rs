@@ -67,7 +67,7 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
                 error = cause(error),
-                "deleted records are still on the disk; erasing them is tried again"
+                "erasure failed, so deleted records are still on the disk; retrying"
             ),
         }
     }

@@ -42,7 +42,7 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         };
         let command = Command::MarkBroker(MarkBroker { broker, disk });
         if let Err(error) = metadata.propose(command, PROPOSE_TIMEOUT).await {
-            tracing::debug!(%error, "this broker was not marked; it is tried again");
+            tracing::debug!(%error, "marking this broker as damaged failed; retrying");
         }
     }
 }
