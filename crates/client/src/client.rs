@@ -1,21 +1,21 @@
 //! The client: one metadata cache and one set of connections, shared by its producers, consumers
 //! and admins.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tidelog_tls::Identity;
 use tidelog_types::{BrokerId, ClusterId, HostPort, TopicId, TopicName, TopicPartition};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::admin::Admin;
 use crate::connection::{Channel, Connections};
 use crate::connector::{Authorization, Credentials};
-use crate::coordinators::Coordinators;
 use crate::error::{Error, ErrorKind, Result};
-use crate::metadata::{HomeCluster, Metadata, TopicEntry};
+use crate::metadata::{HomeCluster, LeaderHint, Metadata, TopicEntry};
 use crate::wire::RefusalWithHint;
 use crate::wire::metadata::GrpcMetadataSource;
 
@@ -66,7 +66,8 @@ pub(crate) struct Inner {
     pub(crate) client_id: String,
     pub(crate) connections: Arc<Connections>,
     pub(crate) metadata: Arc<Metadata>,
-    pub(crate) coordinators: Coordinators,
+    /// The coordinator of each group that this client has used (`coordinators.rs`).
+    pub(crate) coordinators: Mutex<HashMap<String, LeaderHint>>,
     /// The task that keeps the metadata fresh. It is aborted when the last clone of the client is
     /// dropped.
     refresher: AbortHandle,
@@ -105,11 +106,6 @@ impl Client {
             certs: None,
             authorization: None,
         }
-    }
-
-    /// Returns a handle for managing topics, groups and the cluster.
-    pub fn admin(&self) -> Admin {
-        Admin::new(self.clone())
     }
 
     /// Returns the cluster's id, or `None` until the cluster has formed.
@@ -218,7 +214,7 @@ impl ClientBuilder {
             client_id: self.client_id,
             connections,
             metadata,
-            coordinators: Coordinators::default(),
+            coordinators: Mutex::default(),
             refresher: refresher.abort_handle(),
         };
         let client = Client {

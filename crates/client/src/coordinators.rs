@@ -1,9 +1,6 @@
-//! Cache of group coordinators.
+//! Finds group coordinators, and keeps their addresses up to date.
 
-use std::collections::HashMap;
 use std::time::Duration;
-
-use parking_lot::Mutex;
 
 use crate::client::Inner;
 use crate::connection::Channel;
@@ -12,55 +9,52 @@ use crate::metadata::LeaderHint;
 use crate::wire::RefusalWithHint;
 use crate::wire::groups::find_coordinator;
 
-/// Coordinator addresses, with one entry for each group that this client has used.
-#[derive(Debug, Default)]
-pub(crate) struct Coordinators {
-    known: Mutex<HashMap<String, LeaderHint>>,
-}
-
-impl Coordinators {
+impl Inner {
     /// Returns the coordinator's address and a channel to it. Looks the coordinator up at any
     /// broker if it is not cached.
-    pub(crate) async fn channel(
+    pub(crate) async fn coordinator_channel(
         &self,
-        client: &Inner,
         group: &str,
         timeout: Duration,
     ) -> Result<(String, Channel)> {
-        let known = self.known.lock().get(group).map(|hint| hint.address.clone());
+        let known = self
+            .coordinators
+            .lock()
+            .get(group)
+            .map(|hint| hint.address.clone());
         let address = match known {
             Some(address) => address,
-            None => self.find(client, group, timeout).await?.address,
+            None => self.find_coordinator(group, timeout).await?.address,
         };
-        let channel = client.connections.to(&address)?;
+        let channel = self.connections.to(&address)?;
         Ok((address, channel))
     }
 
     /// Looks up the coordinator at any broker, bypassing the cache.
-    pub(crate) async fn find(&self, client: &Inner, group: &str, timeout: Duration) -> Result<LeaderHint> {
-        let found = find_coordinator(client.any_channel()?, group, timeout).await;
+    pub(crate) async fn find_coordinator(&self, group: &str, timeout: Duration) -> Result<LeaderHint> {
+        let found = find_coordinator(self.any_channel()?, group, timeout).await;
         let hint = found.map_err(|refusal| refusal.error)?;
         let address = if hint.address.is_empty() {
             // The responding broker does not know the coordinator's address for the listener that
             // this client uses. Take the address from the metadata instead.
-            client.address_of(hint.broker)?
+            self.address_of(hint.broker)?
         } else {
             hint.address.clone()
         };
         let hint = LeaderHint { address, ..hint };
-        self.known.lock().insert(group.to_owned(), hint.clone());
+        self.coordinators.lock().insert(group.to_owned(), hint.clone());
         Ok(hint)
     }
 
     /// Updates the cache after a failed request to the coordinator at `address`. If that broker did
     /// not respond or does not coordinate the group, its entry is dropped, or replaced by the
     /// coordinator that the refusal names.
-    pub(crate) fn refused(&self, client: &Inner, group: &str, address: &str, refusal: &RefusalWithHint) {
+    pub(crate) fn coordinator_refused(&self, group: &str, address: &str, refusal: &RefusalWithHint) {
         if !refusal.error.needs_metadata() && !refusal.error.is_lost_connection() {
             return;
         }
-        client.metadata.request_refresh();
-        let mut known = self.known.lock();
+        self.metadata.request_refresh();
+        let mut known = self.coordinators.lock();
         let is_cached = known.get(group).is_some_and(|hint| hint.address == address);
         if !is_cached {
             return;

@@ -3,49 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_types::{ErrorCode, LeaderEpoch, TopicId, TopicPartition};
+use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use crate::client::Inner;
-use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{Snapshot, no_such_partition, topic_deleted};
 use crate::wire::RefusalWithHint;
+use crate::wire::log::{LeaderOperation, PartitionQuery, PartitionResult};
 
 /// Minimum timeout of a request. It gives every call at least one real attempt, even if its
 /// deadline has already passed.
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
-
-/// An operation for a partition's leader: looking up an offset, or deleting records.
-pub(crate) trait LeaderOperation: Copy + Send {
-    /// The leader's result for one partition.
-    type Output: Clone + Send;
-
-    /// Sends one request to one leader, with the timeout `within`.
-    fn request(
-        channel: Channel,
-        queries: Vec<PartitionQuery<Self>>,
-        within: Duration,
-    ) -> impl Future<Output = Result<Vec<PartitionResult<Self::Output>>>> + Send;
-}
-
-/// An operation on one partition. `leader_epoch` is the newest epoch that the caller has seen (R6).
-/// If the client's metadata has a newer epoch, that epoch is sent instead.
-#[derive(Debug, Clone)]
-pub(crate) struct PartitionQuery<W> {
-    pub(crate) partition: TopicPartition,
-    /// The topic's id. If `None`, the name is resolved through the client's metadata.
-    pub(crate) topic_id: Option<TopicId>,
-    pub(crate) leader_epoch: Option<LeaderEpoch>,
-    pub(crate) operation: W,
-}
-
-/// A leader's result for one partition.
-#[derive(Debug, Clone)]
-pub(crate) struct PartitionResult<A> {
-    pub(crate) partition: TopicPartition,
-    pub(crate) outcome: Result<A, RefusalWithHint>,
-}
 
 /// Sends one request to each leader, all concurrently. If a refusal names a new leader, the
 /// metadata cache is updated.

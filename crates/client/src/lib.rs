@@ -72,7 +72,9 @@
 
 #![warn(missing_docs)]
 
+mod acks;
 mod admin;
+mod admin_types;
 mod backoff;
 mod client;
 mod connection;
@@ -96,18 +98,20 @@ pub use tidelog_types::{
     TopicPartition, UnknownOperation,
 };
 
-pub use admin::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+pub use acks::Acks;
+pub use admin::Admin;
 pub use admin::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
-pub use admin::security_types::{
+pub use admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+pub use admin_types::security::{
     AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedToken, InvalidAclHost, IssuedSecret,
     MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt,
     TokenListing, UserListing,
 };
-pub use admin::{
-    Admin, BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset,
-    ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,
-    GroupDescription, GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic,
-    PartitionDescription, TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,
+pub use admin_types::{
+    BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,
+    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
+    GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
+    TopicDescription, TopicKey, TopicListing, TopicListings,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
@@ -116,5 +120,5 @@ pub use consumer::{
 };
 pub use error::{Error, ErrorKind, Result};
 pub use offsets::{OffsetAt, PartitionOffset};
-pub use producer::{Acks, DeliveryFuture, Producer, ProducerBuilder, SendError};
+pub use producer::{DeliveryFuture, Producer, ProducerBuilder, SendError};
 pub use record::{ConsumedRecord, Header, Record, RecordMetadata};

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tidelog_types::{ErrorCode, TopicId};
 use tokio::time::Instant;
 
-use super::types::{DeletedListing, DeletedTopic, TopicDescription, TopicKey, TopicListings};
 use super::{Admin, METADATA_LAG, Retry};
+use crate::admin_types::{DeletedListing, DeletedTopic, TopicDescription, TopicKey, TopicListings};
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 
@@ -114,7 +114,7 @@ pub(super) fn deleted(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::types::{BrokerStanding, TopicListing};
+    use crate::admin_types::{BrokerStanding, TopicListing};
 
     #[test]
     fn unanswered_deletion_succeeds_once_topic_is_gone() {

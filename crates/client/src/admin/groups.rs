@@ -6,10 +6,8 @@ use std::time::Duration;
 use tidelog_types::{ErrorCode, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-use super::{
-    ATTEMPT_TIMEOUT, Admin, CommittedOffset, GroupCoordinator, GroupDescription, GroupListing, GroupListings,
-    METADATA_LAG, Retry,
-};
+use super::{ATTEMPT_TIMEOUT, Admin, METADATA_LAG, Retry};
+use crate::admin_types::{CommittedOffset, GroupCoordinator, GroupDescription, GroupListing, GroupListings};
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::RefusalWithHint;
@@ -66,8 +64,7 @@ impl Admin {
         let mut tries = Retry::within(self.timeout);
         loop {
             match inner
-                .coordinators
-                .find(inner, group, tries.left().min(ATTEMPT_TIMEOUT))
+                .find_coordinator(group, tries.left().min(ATTEMPT_TIMEOUT))
                 .await
             {
                 Ok(found) => {
@@ -151,15 +148,15 @@ impl Admin {
     where
         F: Future<Output = Result<T, RefusalWithHint>>,
     {
-        let coordinators = &self.client.inner.coordinators;
+        let inner = &self.client.inner;
         let mut tries = Retry::within(self.timeout);
         loop {
             let attempt = tries.left().min(ATTEMPT_TIMEOUT);
-            let error = match coordinators.channel(&self.client.inner, group, attempt).await {
+            let error = match inner.coordinator_channel(group, attempt).await {
                 Ok((address, channel)) => match call(channel, attempt).await {
                     Ok(answer) => return Ok(answer),
                     Err(refusal) => {
-                        coordinators.refused(&self.client.inner, group, &address, &refusal);
+                        inner.coordinator_refused(group, &address, &refusal);
                         refusal.error
                     }
                 },

@@ -2,11 +2,9 @@
 
 mod change;
 mod groups;
-pub(crate) mod load;
+mod load;
 pub(crate) mod read;
 mod security;
-pub(crate) mod security_types;
-mod types;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,19 +12,17 @@ use std::time::Duration;
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
-pub use self::types::{
-    BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,
-    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
-    GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings,
+use crate::admin_types::{
+    BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, CreatedTopic, DeletedListing,
+    DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings,
 };
 use crate::client::Client;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
-use crate::leaders::{self, LeaderOperation, PartitionQuery};
+use crate::leaders;
 use crate::offsets::{OffsetAt, PartitionOffset};
 use crate::wire::admin as wire;
-use crate::wire::log::DeleteBefore;
+use crate::wire::log::{DeleteBefore, LeaderOperation, PartitionQuery};
 
 /// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,14 +57,17 @@ pub struct Admin {
     timeout: Duration,
 }
 
-impl Admin {
-    pub(crate) fn new(client: Client) -> Self {
-        Self {
-            client,
+impl Client {
+    /// Returns a handle for managing topics, groups and the cluster.
+    pub fn admin(&self) -> Admin {
+        Admin {
+            client: self.clone(),
             timeout: TIMEOUT,
         }
     }
+}
 
+impl Admin {
     /// Sets how long a call is retried; thirty seconds by default.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::Admin;
 use crate::error::{Error, ErrorKind, Result};
-use crate::leaders::{self, PartitionQuery};
+use crate::leaders;
 use crate::record::ConsumedRecord;
-use crate::wire::log::ReadAt;
+use crate::wire::log::{PartitionQuery, ReadAt};
 
 /// The batches of one partition that a leader returned.
 #[derive(Debug, Clone)]

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tidelog_types::ErrorCode;
 
-use super::security_types::{
+use super::{ATTEMPT_TIMEOUT, Admin, Retry};
+use crate::admin_types::security::{
     AclRule, CreatedToken, MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate,
     RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };
-use super::{ATTEMPT_TIMEOUT, Admin, Retry};
 use crate::error::{Error, Result};
 use crate::wire::malformed;
 use crate::wire::security::{self as wire, AlterResponse, Change, ListEntry};

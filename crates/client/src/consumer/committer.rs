@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::offset::OffsetAndMetadata;
 use super::shared::{Identity, Shared};
 use super::slots::SlotId;
-use crate::admin::CommittedOffset;
+use crate::admin_types::CommittedOffset;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::topic_deleted;
@@ -202,7 +202,7 @@ impl Committer {
     ) -> Result<Vec<(TopicPartition, Error)>> {
         let inner = &self.client.inner;
         let timeout = ATTEMPT_TIMEOUT.min(deadline - Instant::now());
-        let (address, channel) = inner.coordinators.channel(inner, &self.group, timeout).await?;
+        let (address, channel) = inner.coordinator_channel(&self.group, timeout).await?;
         let offsets = wanted.iter().map(|one| OffsetToCommit {
             partition: one.partition.clone(),
             topic_id: Some(one.topic_id),
@@ -216,7 +216,7 @@ impl Committer {
         };
         let answer = wire::commit(channel, &self.group, stamp, offsets.collect(), timeout).await;
         answer.map_err(|refusal: RefusalWithHint| {
-            inner.coordinators.refused(inner, &self.group, &address, &refusal);
+            inner.coordinator_refused(&self.group, &address, &refusal);
             refusal.error.context(format!("group {}", self.group))
         })
     }

@@ -102,14 +102,6 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
     tracing::warn!(%partition, offset = %position, "{what}: reading goes on at the {place} of the log");
 }
 
-/// Returns the error for a batch that fails its checksum or does not parse.
-pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
-    let message = format!(
-        "partition {partition} is damaged at offset {at}: {cause}; tell the cluster's operator, or seek past it"
-    );
-    Error::new(ErrorKind::Corrupt, message)
-}
-
 /// Returns the error for a partition without a committed offset when `auto_offset_reset` is none.
 pub(super) fn nothing_committed(group: &str, partition: &TopicPartition) -> Error {
     let message = format!(

@@ -12,9 +12,10 @@ use super::slot::{Lookup, Start};
 use super::slots::{SlotId, Slots};
 use crate::client::Inner;
 use crate::error::{Error, Result};
-use crate::leaders::{PartitionQuery, request_once};
+use crate::leaders::request_once;
 use crate::offsets::OffsetAt;
 use crate::wire::groups::{self as wire, Committer};
+use crate::wire::log::PartitionQuery;
 use crate::wire::session::AssignedPartition;
 
 /// Timeout for a lookup.
@@ -94,7 +95,7 @@ pub(super) async fn look_up_committed(
     targets: Vec<LookupTarget>,
 ) -> Vec<LookupResult> {
     let request = async {
-        let (address, channel) = client.coordinators.channel(&client, &group, TIMEOUT).await?;
+        let (address, channel) = client.coordinator_channel(&group, TIMEOUT).await?;
         let partitions = targets.iter().map(|target| target.read.clone()).collect();
         let member = Committer {
             member_id: identity.member_id,
@@ -102,7 +103,7 @@ pub(super) async fn look_up_committed(
         };
         let answer = wire::offsets(channel, &group, member, &partitions, TIMEOUT).await;
         answer.map_err(|refusal| {
-            client.coordinators.refused(&client, &group, &address, &refusal);
+            client.coordinator_refused(&group, &address, &refusal);
             refusal.error
         })
     };

@@ -42,12 +42,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::CommittedOffset;
+use crate::admin_types::CommittedOffset;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::leaders::{self, PartitionQuery};
+use crate::leaders;
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
+use crate::wire::log::PartitionQuery;
 use crate::wire::session::AssignedPartition;
 
 pub use builder::{AssignedConsumerBuilder, GroupConsumerBuilder};

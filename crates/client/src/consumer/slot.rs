@@ -12,7 +12,7 @@ use super::buffer::Buffer;
 use super::marks::Marks;
 use super::options::StartAt;
 use super::throttled_error::ThrottledError;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
@@ -360,7 +360,7 @@ impl Slot {
 
     /// Stops reading at damaged data. The error names the offset.
     fn corrupt(&mut self, at: Offset, cause: &dyn std::fmt::Display) {
-        let error = super::errors::damaged(&self.partition, at, cause);
+        let error = damaged(&self.partition, at, cause);
         self.drop_buffer();
         self.fail(error);
     }
@@ -374,6 +374,14 @@ impl Slot {
             self.marks.skip_to(next);
         }
     }
+}
+
+/// Returns the error for a batch that fails its checksum or does not parse.
+pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
+    let message = format!(
+        "partition {partition} is damaged at offset {at}: {cause}; tell the cluster's operator, or seek past it"
+    );
+    Error::new(ErrorKind::Corrupt, message)
 }
 
 #[cfg(test)]
@@ -465,7 +473,7 @@ mod tests {
     fn retriable_error_repeats_while_fetching_continues() {
         let unknown = || {
             let code = tidelog_types::ErrorCode::UnknownTopicOrPartition;
-            Error::new(crate::error::ErrorKind::Refused(code), "nobody knows it")
+            Error::new(ErrorKind::Refused(code), "nobody knows it")
         };
         let mut slot = slot(0);
         slot.append(vec![batch(0, 1)]);

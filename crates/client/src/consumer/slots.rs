@@ -246,7 +246,7 @@ impl Slots {
             }
             slot.append(fetched.batches);
             if let Some((at, cause)) = fetched.damaged {
-                slot.fail(super::errors::damaged(&slot.partition, at, &cause));
+                slot.fail(super::slot::damaged(&slot.partition, at, &cause));
             }
         };
         self.with(id, reset);

@@ -7,25 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 use tidelog_producer::{Identity, SendQueue};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::builder::Settings;
-use super::handle::Shared;
+use super::context::Context;
 use super::links::{LinkEvent, LinkUpdates, Links};
 use super::partition::Partition;
-use super::queue::closed;
-use super::stall::StallWarnings;
+use super::settings::Settings;
+use super::shared::Shared;
+use super::topics::queue::closed;
 use crate::backoff;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::wire::produce::init_producer;
-
-/// Timeout for getting a producer id from one broker, after which another is tried.
-const IDENTITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// State of the producer's sending task.
 pub(crate) struct Driver {
@@ -37,82 +31,10 @@ pub(crate) struct Driver {
     due: BTreeSet<u64>,
 }
 
-/// The result of a request for a producer id. If the request was an epoch bump for one partition,
-/// the first element holds that partition's queue id and its current identity.
-type IdentityResult = (Option<(u64, Identity)>, Result<Identity>);
-
-/// The part of the driver's state that is passed to `Partition::visit`.
-pub(crate) struct Context {
-    pub(crate) client: Client,
-    pub(crate) settings: Settings,
-    pub(crate) links: Links,
-    pub(crate) stalls: StallWarnings,
-    started: Instant,
-    /// The producer id and epoch that new send queues start with.
-    identity: Option<Identity>,
-    identities: FuturesUnordered<BoxFuture<'static, IdentityResult>>,
-    identity_failures: u32,
-    timers: BTreeSet<(Duration, u64)>,
-}
-
-impl Context {
-    /// Returns the time since the driver started.
-    pub(crate) fn now(&self) -> Duration {
-        self.started.elapsed()
-    }
-
-    pub(crate) fn since(&self, at: Instant) -> Duration {
-        at.saturating_duration_since(self.started)
-    }
-
-    pub(crate) fn instant(&self, at: Duration) -> Instant {
-        self.started + at
-    }
-
-    /// Reschedules a partition's timer. `set` holds the currently scheduled time, and `wake` is the
-    /// new time.
-    pub(crate) fn set_timer(&mut self, queue: u64, set: &mut Option<Duration>, wake: Option<Duration>) {
-        if *set == wake {
-            return;
-        }
-        if let Some(at) = set.take() {
-            self.timers.remove(&(at, queue));
-        }
-        if let Some(at) = wake {
-            self.timers.insert((at, queue));
-        }
-        *set = wake;
-    }
-
-    /// After `pause`, requests a new producer id from any broker. If `current` is given, requests
-    /// the next producer epoch for that partition instead.
-    pub(crate) fn request_identity(&mut self, current: Option<(u64, Identity)>, pause: Duration) {
-        let client = self.client.clone();
-        self.identities.push(Box::pin(async move {
-            tokio::time::sleep(pause).await;
-            let request = async {
-                let channel = client.inner.any_channel()?;
-                init_producer(channel, current.map(|(_, identity)| identity), IDENTITY_TIMEOUT).await
-            };
-            (current, request.await)
-        }));
-    }
-}
-
 impl Driver {
     pub(crate) fn new(client: Client, settings: Settings, shared: Arc<Shared>) -> Self {
         let (links, events) = Links::new(client.clone(), &settings);
-        let context = Context {
-            client,
-            settings,
-            links,
-            stalls: StallWarnings::default(),
-            started: Instant::now(),
-            identity: None,
-            identities: FuturesUnordered::new(),
-            identity_failures: 0,
-            timers: BTreeSet::new(),
-        };
+        let context = Context::new(client, settings, links);
         Self {
             shared,
             context,

@@ -1,21 +1,20 @@
 //! The producer's public handle.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use parking_lot::Mutex;
 use tidelog_record::HEADER_BYTES;
 use tidelog_types::{ErrorCode, TopicName};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, TryAcquireError};
+use tokio::sync::{SemaphorePermit, TryAcquireError};
 use tokio::time::{Instant, timeout, timeout_at};
-use tokio_util::sync::CancellationToken;
 
-use super::builder::{ProducerBuilder, Settings};
-use super::delivery::{Completion, DeliveryFuture};
+use super::delivery::DeliveryFuture;
 use super::driver::Driver;
-use super::queue::{EnqueueError, PartitionQueue, closed};
 use super::send_error::SendError;
-use super::topics::{Topic, Topics};
+use super::settings::Settings;
+use super::shared::Shared;
+use super::topics::Topic;
+use super::topics::queue::{EnqueueError, closed};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{Record, RecordMetadata};
@@ -82,37 +81,10 @@ impl Drop for Handle {
     }
 }
 
-/// State shared by the handles and the driver.
-#[derive(Debug)]
-pub(crate) struct Shared {
-    pub(crate) topics: Topics,
-    /// Semaphore with one permit per free byte of buffer memory. It is closed once the producer
-    /// stops accepting records.
-    pub(crate) room: Arc<Semaphore>,
-    /// Partitions with new records, for the driver to visit.
-    scheduled: Mutex<Vec<(Arc<PartitionQueue>, Arc<Topic>)>>,
-    pub(crate) wake: Notify,
-    /// Stops the driver at once. Records without an outcome fail.
-    pub(crate) abort: CancellationToken,
-    /// The error with which pending records fail when `abort` is cancelled. Not set if the producer
-    /// was dropped instead of closed.
-    pub(crate) abort_reason: OnceLock<Error>,
-    /// Cancelled by the driver when it ends.
-    pub(crate) ended: CancellationToken,
-}
-
 impl Producer {
     pub(crate) fn start(client: Client, settings: Settings) -> Self {
         let metadata = Arc::clone(&client.inner.metadata);
-        let shared = Arc::new(Shared {
-            topics: Topics::new(metadata, settings.batches()),
-            room: Arc::new(Semaphore::new(settings.buffer_memory)),
-            scheduled: Mutex::default(),
-            wake: Notify::new(),
-            abort: CancellationToken::new(),
-            abort_reason: OnceLock::new(),
-            ended: CancellationToken::new(),
-        });
+        let shared = Arc::new(Shared::new(metadata, &settings));
         tokio::spawn(Driver::new(client.clone(), settings, Arc::clone(&shared)).run());
         let handle = Handle {
             shared,
@@ -374,57 +346,6 @@ impl Producer {
                  send less, raise it, or look why the cluster does not acknowledge"
             ),
         )
-    }
-}
-
-impl Client {
-    /// Returns a builder for a producer.
-    pub fn producer(&self) -> ProducerBuilder {
-        ProducerBuilder::new(self.clone())
-    }
-}
-
-impl Shared {
-    /// Notifies the driver of new records.
-    pub(crate) fn schedule(&self, queue: Arc<PartitionQueue>, topic: &Arc<Topic>) {
-        self.scheduled.lock().push((queue, Arc::clone(topic)));
-        self.wake.notify_one();
-    }
-
-    /// Returns the partitions that have new records, each once.
-    pub(crate) fn drain_scheduled(&self) -> Vec<(Arc<PartitionQueue>, Arc<Topic>)> {
-        let scheduled = std::mem::take(&mut *self.scheduled.lock());
-        for (queue, _) in &scheduled {
-            queue.unschedule();
-        }
-        scheduled
-    }
-
-    /// Fails all queued records that the driver has not picked up yet, and stops accepting new
-    /// records.
-    pub(crate) fn abandon(&self, error: &Error) {
-        self.room.close();
-        self.scheduled.lock().clear();
-        for (queue, _) in self.topics.queues() {
-            let _ = queue.flush(true);
-            for batch in queue.expire(Instant::now()) {
-                batch.settler.settle(&Err(error.clone()));
-            }
-        }
-    }
-
-    /// Makes all enqueued records due at once, without lingering. Returns the batches that have no
-    /// outcome yet.
-    fn flush(&self, closing: bool) -> Vec<Arc<Completion>> {
-        let mut batches = Vec::new();
-        for (queue, topic) in self.topics.queues() {
-            let (unsettled, wake) = queue.flush(closing);
-            batches.extend(unsettled);
-            if wake {
-                self.schedule(queue, &topic);
-            }
-        }
-        batches
     }
 }
 

@@ -14,7 +14,8 @@ use tidelog_producer::BatchId;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
-use super::builder::{Acks, Settings};
+use super::settings::Settings;
+use crate::acks::Acks;
 use crate::backoff;
 use crate::client::Client;
 use crate::connection::Channel;

@@ -1,8 +1,8 @@
 //! The producer: takes records and returns acknowledgements.
 //!
 //! 1. [`Producer::enqueue`] waits for buffer memory, chooses a partition ([`topics`]) and copies
-//!    the record into that partition's open batch ([`queue`]). Nothing is spawned or allocated per
-//!    record; a batch's records share one completion ([`delivery`]).
+//!    the record into that partition's open batch ([`topics::queue`]). Nothing is spawned or
+//!    allocated per record; a batch's records share one completion ([`delivery`]).
 //! 2. One task per producer ([`driver`]) takes batches when their partition may send, and seals
 //!    them. Batches that go to the same broker at the same time share one message on that broker's
 //!    stream ([`links`]).
@@ -10,13 +10,15 @@
 //!    sent, retried or failed.
 
 mod builder;
+mod context;
 mod delivery;
 mod driver;
 mod handle;
 mod links;
 mod partition;
-mod queue;
 mod send_error;
+mod settings;
+mod shared;
 mod split;
 mod stall;
 mod sticky;
@@ -24,9 +26,7 @@ mod sticky;
 mod tests;
 mod topics;
 
-pub use builder::{Acks, ProducerBuilder};
+pub use builder::ProducerBuilder;
 pub use delivery::DeliveryFuture;
 pub use handle::Producer;
 pub use send_error::SendError;
-
-pub(crate) use tidelog_producer::Identity;

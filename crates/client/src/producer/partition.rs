@@ -9,13 +9,13 @@ use tidelog_producer::{AttemptOutcome, BatchId, Cause, Effect, FailureReason, Ne
 use tidelog_record::{Batch, BatchBuilder, BuildError};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerStamp, TopicPartition};
 
+use super::context::Context;
 use super::delivery::Settler;
-use super::driver::Context;
 use super::links::{Outcome, OutgoingBatch, Route};
-use super::queue::{NextBatch, PartitionQueue, SendRule};
 use super::split::{SplitBatch, SplitStrategy};
 use super::stall::WARN_AFTER;
 use super::topics::Topic;
+use super::topics::queue::{NextBatch, PartitionQueue, SendRule};
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::RefusalWithHint;
 use crate::wire::produce::BatchToProduce;
@@ -329,7 +329,7 @@ impl Partition {
         }
     }
 
-    fn begin(&mut self, batch: super::queue::WaitingBatch, context: &Context) -> Effect<Error> {
+    fn begin(&mut self, batch: super::topics::queue::WaitingBatch, context: &Context) -> Effect<Error> {
         let id = self.next_batch;
         self.next_batch += 1;
         let record_count = batch.builder.record_count();

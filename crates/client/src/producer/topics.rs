@@ -1,4 +1,6 @@
-//! The topics that a producer writes to, and the choice of partition for a record.
+//! The topics that a producer writes to, their queues, and the choice of partition for a record.
+
+pub(super) mod queue;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,7 +9,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::{Mutex, RwLock};
 use tidelog_types::{PartitionIndex, TopicId, TopicName, TopicPartition, partition_for_key};
 
-use super::queue::{BatchSettings, PartitionQueue};
+use self::queue::{BatchSettings, PartitionQueue};
 use super::sticky::{Sticky, Turn};
 use crate::error::{Error, Result};
 use crate::metadata::{Metadata, Snapshot, no_such_partition, topic_deleted};

@@ -8,7 +8,7 @@ use tidelog_proto::v1::admin_client::AdminClient;
 use tidelog_types::{ClusterId, DirectoryId, TopicId};
 
 use super::{accepted, id_bytes, malformed, next_page, request, status_error};
-use crate::admin::{
+use crate::admin_types::{
     BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, ConfigSource,
     CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
     TopicDescription, TopicKey, TopicListing, TopicListings,

@@ -4,24 +4,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidelog_proto::v1;
-use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
 
 use super::session::{AssignedPartition, by_topic};
 use super::{
-    RefusalWithHint, accepted, hint, id_bytes, malformed, next_page, request, status_error, topic_partition,
+    RefusalWithHint, accepted, groups_client, hint, id_bytes, malformed, next_page, request, status_error,
+    topic_partition,
 };
-use crate::admin::{CommittedOffset, GroupDescription, GroupListing, GroupMember};
+use crate::admin_types::{CommittedOffset, GroupDescription, GroupListing, GroupMember};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::metadata::LeaderHint;
 
 /// Maximum number of offsets in one commit. Brokers accept a few thousand.
 pub(crate) const MAX_OFFSETS_PER_REQUEST: usize = 1_000;
-
-pub(super) fn client(channel: Channel) -> GroupsClient<Channel> {
-    GroupsClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
-}
 
 /// Looks up a group's coordinator at one broker.
 pub(crate) async fn find_coordinator(
@@ -32,7 +28,9 @@ pub(crate) async fn find_coordinator(
     let message = v1::FindCoordinatorRequest {
         group_ids: vec![group.to_owned()],
     };
-    let result = client(channel).find_coordinator(request(message, timeout)).await;
+    let result = groups_client(channel)
+        .find_coordinator(request(message, timeout))
+        .await;
     let response = result
         .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
@@ -85,7 +83,7 @@ pub(crate) async fn commit(
         member_epoch: committer.member_epoch,
         offsets: offsets.into_iter().map(offset).collect(),
     };
-    let result = client(channel).commit(request(message, timeout)).await;
+    let result = groups_client(channel).commit(request(message, timeout)).await;
     let response = result
         .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
@@ -131,7 +129,7 @@ pub(crate) async fn offsets(
         partitions: by_topic(of),
         page: None,
     };
-    let mut client = client(channel);
+    let mut client = groups_client(channel);
     let mut offsets = GroupOffsets::default();
     loop {
         let result = client.offsets(request(message.clone(), timeout)).await;
@@ -163,7 +161,7 @@ pub(crate) async fn list(
     timeout: Duration,
 ) -> Result<(Vec<GroupListing>, String)> {
     let page = Some(v1::PageRequest { size: 0, token });
-    let result = client(channel)
+    let result = groups_client(channel)
         .list(request(v1::ListGroupsRequest { page }, timeout))
         .await;
     let response = result.map_err(|status| status_error(&status))?.into_inner();
@@ -188,7 +186,7 @@ pub(crate) async fn describe(
         group_id: group.to_owned(),
         page: None,
     };
-    let mut client = client(channel);
+    let mut client = groups_client(channel);
     let mut whole: Option<v1::DescribeGroupResponse> = None;
     loop {
         let result = client.describe(request(message.clone(), timeout)).await;
@@ -245,7 +243,7 @@ pub(crate) async fn delete(channel: Channel, group: &str, timeout: Duration) -> 
     let message = v1::DeleteGroupRequest {
         group_id: group.to_owned(),
     };
-    let result = client(channel).delete(request(message, timeout)).await;
+    let result = groups_client(channel).delete(request(message, timeout)).await;
     let response = result
         .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();

@@ -7,7 +7,7 @@ use tidelog_proto::v1;
 
 use super::admin::client;
 use super::{request, status_error};
-use crate::admin::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+use crate::admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
 use crate::connection::Channel;
 use crate::error::Result;
 

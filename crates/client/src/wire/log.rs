@@ -4,12 +4,43 @@ use std::time::Duration;
 
 use tidelog_proto::v1;
 use tidelog_proto::v1::log_client::LogClient;
+use tidelog_types::{LeaderEpoch, TopicId, TopicPartition};
 
-use super::{id_bytes, refused, request, status_error, topic_partition};
+use super::{RefusalWithHint, id_bytes, refused, request, status_error, topic_partition};
 use crate::connection::Channel;
 use crate::error::Result;
-use crate::leaders::{LeaderOperation, PartitionQuery, PartitionResult};
 use crate::offsets::{OffsetAt, PartitionOffset};
+
+/// An operation for a partition's leader: looking up an offset, or deleting records.
+pub(crate) trait LeaderOperation: Copy + Send {
+    /// The leader's result for one partition.
+    type Output: Clone + Send;
+
+    /// Sends one request to one leader, with the timeout `within`.
+    fn request(
+        channel: Channel,
+        queries: Vec<PartitionQuery<Self>>,
+        within: Duration,
+    ) -> impl Future<Output = Result<Vec<PartitionResult<Self::Output>>>> + Send;
+}
+
+/// An operation on one partition. `leader_epoch` is the newest epoch that the caller has seen (R6).
+/// If the client's metadata has a newer epoch, that epoch is sent instead.
+#[derive(Debug, Clone)]
+pub(crate) struct PartitionQuery<W> {
+    pub(crate) partition: TopicPartition,
+    /// The topic's id. If `None`, the name is resolved through the client's metadata.
+    pub(crate) topic_id: Option<TopicId>,
+    pub(crate) leader_epoch: Option<LeaderEpoch>,
+    pub(crate) operation: W,
+}
+
+/// A leader's result for one partition.
+#[derive(Debug, Clone)]
+pub(crate) struct PartitionResult<A> {
+    pub(crate) partition: TopicPartition,
+    pub(crate) outcome: Result<A, RefusalWithHint>,
+}
 
 pub(super) fn client(channel: Channel) -> LogClient<Channel> {
     LogClient::new(channel)

@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_proto::v1;
+use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Refusal, TopicId, TopicPartition};
 use tonic::{Code, Request, Status};
 
-use crate::connection::NoResponse;
+use crate::connection::{Channel, NoResponse};
 use crate::error::{Error, ErrorKind, Result, SecurityHint};
 use crate::metadata::LeaderHint;
 
@@ -28,6 +29,10 @@ pub(crate) fn request<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(timeout);
     request
+}
+
+fn groups_client(channel: Channel) -> GroupsClient<Channel> {
+    GroupsClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 
 /// Returns the request for the next page, or `None` after the last page.

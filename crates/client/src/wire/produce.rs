@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_producer::Identity;
 use tidelog_proto::v1;
 use tidelog_types::{LeaderEpoch, ProducerStamp, TopicId, TopicPartition};
 use tokio::sync::mpsc;
@@ -11,9 +12,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::{RefusalWithHint, id_bytes, log, malformed, refused, request, status_error};
+use crate::acks::Acks;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
-use crate::producer::{Acks, Identity};
 
 /// One partition's batch in a request.
 #[derive(Debug, Clone)]

@@ -7,7 +7,7 @@ use tidelog_proto::v1::security_change::Change as Kind;
 use tidelog_proto::v1::security_client::SecurityClient;
 
 use super::{accepted, malformed, next_page, request, status_error};
-use crate::admin::security_types::{
+use crate::admin_types::security::{
     AclNames, AclOperation, AclResource, AclRule, IssuedSecret, MissingRight, Password, QuotaListing,
     QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };

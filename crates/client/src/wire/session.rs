@@ -10,7 +10,7 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{RefusalWithHint, malformed, status_error};
+use super::{RefusalWithHint, groups_client, malformed, status_error};
 use crate::connection::Channel;
 use crate::error::Result;
 
@@ -108,7 +108,7 @@ impl Events {
 /// before receiving it.
 pub(crate) async fn session(channel: Channel, outgoing: mpsc::Receiver<MemberMessage>) -> Result<Events> {
     let requests = ReceiverStream::new(outgoing).map(request);
-    let opened = super::groups::client(channel).session(requests).await;
+    let opened = groups_client(channel).session(requests).await;
     Ok(Events(
         opened.map_err(|status| status_error(&status))?.into_inner(),
     ))

@@ -194,9 +194,7 @@ impl Session {
 
     async fn open(&mut self) -> Result<MemberStream, StreamEnd> {
         let inner = &self.client.inner;
-        let found = inner
-            .coordinators
-            .channel(inner, &self.membership.group, JOIN_TIMEOUT);
+        let found = inner.coordinator_channel(&self.membership.group, JOIN_TIMEOUT);
         let (address, channel) = found.await.map_err(broken_or_fatal)?;
         let identity = self.shared.identity();
         let owned = match identity.epoch {
@@ -231,7 +229,7 @@ impl Session {
     fn forget(&self, address: &str, refusal: &RefusalWithHint) {
         let inner = &self.client.inner;
         let group = &self.membership.group;
-        inner.coordinators.refused(inner, group, address, refusal);
+        inner.coordinator_refused(group, address, refusal);
     }
 
     fn leave_message(&self) -> MemberMessage {

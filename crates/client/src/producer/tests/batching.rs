@@ -204,7 +204,7 @@ async fn acks_and_compression_settings_are_applied() {
     let cluster = FakeCluster::start(1, 1).await;
     let chosen = |usual: ProducerBuilder| {
         usual
-            .acks(Acks::Leader)
+            .acks(crate::Acks::Leader)
             .enable_idempotence(false)
             .compression(Compression::Lz4)
     };

@@ -1,5 +1,8 @@
 //! Argument and result types of [`Admin`](crate::Admin).
 
+pub(crate) mod load;
+pub(crate) mod security;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -13,10 +13,10 @@ use tidelog_types::TopicPartition;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::delivery::{Completion, DeliveryFuture, Settler};
-use super::sticky::Turn;
-use super::topics::{Topic, goes_anywhere};
+use super::{Topic, goes_anywhere};
 use crate::error::{Error, ErrorKind, Result};
+use crate::producer::delivery::{Completion, DeliveryFuture, Settler};
+use crate::producer::sticky::Turn;
 use crate::record::Record;
 
 /// Minimum initial buffer size of a batch, in bytes.
