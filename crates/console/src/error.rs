@@ -12,7 +12,7 @@ use crate::records::ReadError;
 /// A refused or failed request.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiError {
-    pub(super) status: StatusCode,
+    pub(crate) status: StatusCode,
     code: ErrorCode,
     message: String,
     /// A further field of the error's object.
@@ -20,7 +20,7 @@ pub(crate) struct ApiError {
 }
 
 impl ApiError {
-    pub(super) fn new(status: StatusCode, code: ErrorCode, message: impl Into<String>) -> Self {
+    pub(crate) fn new(status: StatusCode, code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             status,
             code,
@@ -68,14 +68,14 @@ impl ApiError {
         Self { status, ..self }
     }
 
-    pub(super) fn with_detail(self, name: &'static str, value: impl Into<Value>) -> Self {
+    pub(crate) fn with_detail(self, name: &'static str, value: impl Into<Value>) -> Self {
         Self {
             detail: Some((name, value.into())),
             ..self
         }
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut error = json!({
             "code": self.code.number(),
             "name": self.code.name(),

@@ -10,7 +10,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 
 use crate::Settings;
-use crate::api::{ApiError, Console};
+use crate::error::ApiError;
+use crate::state::Console;
 
 /// The types of a body. A browser asks before it sends one of them to another site, and is refused.
 const JSON_TYPES: [&str; 4] = [

@@ -6,7 +6,8 @@
 //! - `routes`: puts the page and the API together, and runs the API on threads of low priority
 //! - `files`: the page, which is plain JavaScript in the folder `page`
 //! - `guard`: keeps other sites out, and enforces read-only
-//! - `sessions`: one client for each login
+//! - `state`, `error`: the state and the error type of all handlers
+//! - `sessions`, `publisher`: one client and one producer for each login
 //! - `snapshot`, `history`: the cluster's figures, now and in the past
 //! - `records`: reads and searches a topic in the order of time
 //! - `limits`: keeps one caller from taking memory or time from the others
@@ -15,15 +16,18 @@
 #![warn(missing_docs)]
 
 mod api;
+mod error;
 mod files;
 mod guard;
 mod history;
 mod limits;
+mod publisher;
 mod records;
 mod routes;
 mod sessions;
 mod settings;
 mod snapshot;
+mod state;
 
 pub use routes::routes;
 pub use settings::{Audience, Logins, Settings};

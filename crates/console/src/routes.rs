@@ -17,9 +17,11 @@ use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 use tower_service::Service;
 
-use crate::api::{self, ApiError, Console};
+use crate::api;
+use crate::error::ApiError;
 use crate::limits::transfer::{self, CHUNK_BYTES};
 use crate::sessions::{LoginEnd, Sessions};
+use crate::state::Console;
 use crate::{Settings, files, guard};
 
 /// The threads' niceness.

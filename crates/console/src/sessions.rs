@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use base64::Engine;
@@ -16,11 +15,12 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::Logins;
-use crate::api::{ApiError, Console, Publisher};
+use crate::error::ApiError;
 use crate::limits::Limits;
 use crate::limits::room::User;
+use crate::publisher::Publisher;
 use crate::snapshot::{Snapshot, Snapshots};
+use crate::{Logins, Settings};
 
 /// Maximum number of clients. The one that has been idle longest makes room.
 const MAX_SESSIONS: usize = 64;
@@ -59,8 +59,12 @@ pub(crate) struct Session {
 }
 
 impl Sessions {
-    async fn get(self: &Arc<Self>, console: &Console, head: &Parts) -> Result<Session, ApiError> {
-        let settings = &console.settings;
+    pub(crate) async fn get(
+        self: &Arc<Self>,
+        settings: &Settings,
+        limits: &Arc<Limits>,
+        head: &Parts,
+    ) -> Result<Session, ApiError> {
         let authorization = head.headers.get(header::AUTHORIZATION);
         let (authorization, builder) = match (&settings.logins, authorization) {
             (Logins::PerRequest { ca }, Some(value)) => (
@@ -76,7 +80,7 @@ impl Sessions {
                 snapshots: Arc::default(),
                 publisher: Arc::default(),
                 user: head.extensions.get().cloned(),
-                limits: Arc::clone(&console.limits),
+                limits: Arc::clone(limits),
             })
         };
         state.get_or_try_init(connect).await.cloned()
@@ -135,14 +139,6 @@ fn with_login(builder: ClientBuilder, header: &HeaderValue) -> Result<ClientBuil
     parse().ok_or_else(|| {
         ApiError::invalid("the Authorization header is neither `Bearer TOKEN` nor `Basic` with UTF-8")
     })
-}
-
-impl FromRequestParts<Arc<Console>> for Session {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(head: &mut Parts, console: &Arc<Console>) -> Result<Self, ApiError> {
-        console.sessions.get(console, head).await
-    }
 }
 
 impl Session {

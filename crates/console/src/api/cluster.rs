@@ -11,12 +11,13 @@ use tidelog_client::{BrokerDescription, HistoryQuery};
 use tidelog_toolkit::verdict::headline;
 use tidelog_types::UserName;
 
+use super::Answer;
 use super::input::Query;
-use super::{Answer, Console};
 use crate::Logins;
 use crate::history::{Histories, tenths};
 use crate::sessions::Session;
 use crate::snapshot::{Snapshot, lag_of};
+use crate::state::Console;
 
 /// Number of rows in each short list of the overview.
 const TOP: usize = 3;

@@ -9,9 +9,10 @@ use serde_json::json;
 use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId};
 use tidelog_toolkit::lag::{self, partitions_of, readable};
 
+use super::Answer;
 use super::input::{PathParts, Query};
 use super::records::TopicSource;
-use super::{Answer, ApiError};
+use crate::error::ApiError;
 use crate::history::{Histories, tenths};
 use crate::records::sweep::first_from;
 use crate::sessions::Session;

@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use tidelog_toolkit::suggest::near;
 
-use super::ApiError;
+use crate::error::ApiError;
 
 /// Maximum size of a body without records, in bytes.
 const MAX_BODY_BYTES: usize = 64 * 1024;

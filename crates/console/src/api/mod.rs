@@ -1,7 +1,6 @@
 //! The HTTP API, which `docs/http.md` describes.
 
 mod cluster;
-mod error;
 mod groups;
 mod input;
 mod offsets;
@@ -17,31 +16,11 @@ use axum::Router;
 use axum::http::{Method, StatusCode, Uri};
 use axum::routing::{MethodRouter, get, post};
 
-pub(crate) use self::error::ApiError;
-pub(crate) use self::publish::Publisher;
-use crate::Settings;
-use crate::limits::Limits;
-use crate::sessions::Sessions;
+use crate::error::ApiError;
+use crate::state::Console;
 
 /// A handler's result.
 type Answer = Result<axum::Json<serde_json::Value>, ApiError>;
-
-/// The state that all requests share.
-pub(crate) struct Console {
-    pub(crate) settings: Settings,
-    pub(crate) sessions: Arc<Sessions>,
-    pub(crate) limits: Arc<Limits>,
-}
-
-impl Console {
-    pub(crate) fn new(settings: Settings) -> Self {
-        Self {
-            settings,
-            sessions: Arc::default(),
-            limits: Arc::new(Limits::new()),
-        }
-    }
-}
 
 pub(crate) fn routes() -> Router<Arc<Console>> {
     let unknown = async |uri: Uri| {

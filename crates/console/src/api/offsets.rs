@@ -15,10 +15,12 @@ use tidelog_toolkit::verdict::counted;
 
 use super::input::{Object, PathParts};
 use super::records::TopicSource;
-use super::{Answer, ApiError, Console, groups};
+use super::{Answer, groups};
+use crate::error::ApiError;
 use crate::guard;
 use crate::records::cursor;
 use crate::sessions::Session;
+use crate::state::Console;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -22,7 +22,8 @@ mod tests {
     use tower_service::Service;
 
     use super::*;
-    use crate::api::{Console, calls, records};
+    use crate::api::{calls, records};
+    use crate::state::Console;
     use crate::{Audience, Logins, Settings};
 
     #[tokio::test]

@@ -3,28 +3,24 @@
 mod lines;
 mod upload;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use parking_lot::Mutex;
 use serde::Serialize;
 use tidelog_client::{ErrorKind, Producer, Record};
-use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tokio::time::{Instant, timeout_at};
 
 use self::lines::Lines;
 use self::upload::{SMALL_BYTES, Upload};
 use super::input::{PathParts, Query};
-use super::{ApiError, records};
+use super::records;
+use crate::error::ApiError;
 use crate::limits::transfer;
 use crate::sessions::{CHANGE_TIMEOUT, Session};
 
-/// Time for which a topic is taken to exist.
-const KNOWN_FOR: Duration = Duration::from_secs(5);
 /// Time after which every record has its line, because the HTTP listener allows 30 s.
 const TIMEOUT: Duration = Duration::from_secs(25);
 /// The part of that time within which the body must have come.
@@ -42,64 +38,15 @@ struct Receipt {
 
 type Outcome = Result<Receipt, ApiError>;
 
-/// The producer of one login.
-#[derive(Default)]
-pub(crate) struct Publisher {
-    producer: tokio::sync::Mutex<Option<Producer>>,
-    /// The partition counts of topics that were seen since that time.
-    known: Mutex<Option<(Instant, HashMap<String, usize>)>>,
-}
-
-impl Publisher {
-    /// Fails unless a partition exists. A producer would wait for it, once for each record.
-    async fn check(&self, session: &Session, topic: &str, partition: u32) -> Result<(), ApiError> {
-        self.known
-            .lock()
-            .take_if(|(since, _)| since.elapsed() > KNOWN_FOR);
-        let count = self
-            .known
-            .lock()
-            .as_ref()
-            .and_then(|(_, known)| known.get(topic).copied());
-        if count.is_none_or(|count| count <= partition as usize) {
-            let described = session.topic(topic).await?;
-            records::partition(&described, partition)?;
-            let mut known = self.known.lock();
-            let (_, counts) = known.get_or_insert_with(|| (Instant::now(), HashMap::new()));
-            counts.insert(described.name, described.partitions.len());
-        }
-        Ok(())
+/// Fails unless a partition exists. A producer would wait for it, once for each record.
+async fn check(session: &Session, topic: &str, partition: u32) -> Result<(), ApiError> {
+    let count = session.publisher.partition_count(topic);
+    if count.is_none_or(|count| count <= partition as usize) {
+        let described = session.topic(topic).await?;
+        records::partition(&described, partition)?;
+        session.publisher.remember(described);
     }
-
-    pub(crate) fn forget_topics(&self) {
-        *self.known.lock() = None;
-    }
-
-    async fn producer(&self, session: &Session) -> Result<Producer, ApiError> {
-        let mut slot = self.producer.lock().await;
-        if let Some(producer) = &*slot {
-            return Ok(producer.clone());
-        }
-        let builder = session
-            .client
-            .producer()
-            .delivery_timeout(CHANGE_TIMEOUT)
-            .request_timeout(CHANGE_TIMEOUT / 2);
-        Ok(slot
-            .insert(
-                builder
-                    .max_request_size(MAX_MAX_MESSAGE_BYTES as usize)
-                    .build()
-                    .await?,
-            )
-            .clone())
-    }
-
-    /// Starts afresh after a failure, which may have ended the producer or come from a deletion.
-    async fn reset(&self) {
-        self.forget_topics();
-        *self.producer.lock().await = None;
-    }
+    Ok(())
 }
 
 /// Answers with one line or element for each record. The status is that of the first failure.
@@ -113,14 +60,17 @@ pub(super) async fn publish(
     query.allow(&[])?;
     let began = Instant::now();
     // A caller who may not even see the topic gets no room.
-    session.publisher.check(&session, &topic, 0).await?;
+    check(&session, &topic, 0).await?;
     let upload = timeout_at(began + UPLOAD_TIMEOUT, Upload::receive(&session, &headers, body))
         .await
         .map_err(|_| ApiError::unavailable("the body did not come in time; nothing was published"))??;
     let highest = upload.lines.highest_partition;
-    session.publisher.check(&session, &topic, highest).await?;
+    check(&session, &topic, highest).await?;
     let (producer, has_room) = (
-        session.publisher.producer(&session).await?,
+        session
+            .publisher
+            .producer(&session.client, CHANGE_TIMEOUT)
+            .await?,
         upload.claim.is_some(),
     );
     let sending = async move {

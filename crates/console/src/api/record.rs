@@ -7,9 +7,10 @@ use futures::future::join_all;
 use serde_json::json;
 use tidelog_client::ErrorCode;
 
+use super::Answer;
 use super::input::{PathParts, Query};
 use super::records::{SingleRecord, whole};
-use super::{Answer, ApiError};
+use crate::error::ApiError;
 use crate::sessions::Session;
 
 /// Maximum number of groups whose offsets are looked up for one record.

@@ -23,8 +23,8 @@ pub(super) use self::source::TopicSource;
 #[cfg(test)]
 pub(super) use self::wish::PARAMETERS;
 use self::wish::{Start, Wish};
-use super::ApiError;
 use super::input::{PathParts, Query};
+use crate::error::ApiError;
 use crate::limits::room::Claim;
 use crate::limits::{transfer, work};
 use crate::records::lane::Lane;

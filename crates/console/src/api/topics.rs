@@ -11,8 +11,9 @@ use tidelog_client::{
 use tidelog_toolkit::suggest::near;
 use tidelog_toolkit::units::without_unit;
 
+use super::Answer;
 use super::input::{MAX_ROWS, Object, PathParts, Query};
-use super::{Answer, ApiError};
+use crate::error::ApiError;
 use crate::history::{Histories, tenths};
 use crate::sessions::Session;
 

@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 use tidelog_client::Record;
 use tidelog_toolkit::record_input::JsonRecord;
 
-use crate::api::ApiError;
+use crate::error::ApiError;
 
 /// Maximum number of records in a body.
 pub(super) const MAX_RECORDS: usize = 10_000;

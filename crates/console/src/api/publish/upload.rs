@@ -12,8 +12,8 @@ use flate2::bufread::MultiGzDecoder;
 use futures::StreamExt;
 
 use super::lines::{Lines, MAX_RECORDS};
-use crate::api::ApiError;
 use crate::api::input::too_large;
+use crate::error::ApiError;
 use crate::limits::MIB;
 use crate::limits::room::Claim;
 use crate::limits::transfer::Transfer;

@@ -14,7 +14,7 @@ use tidelog_toolkit::position::Position;
 
 use super::source::TopicSource;
 use super::wish::{Start, Wish};
-use crate::api::ApiError;
+use crate::error::ApiError;
 use crate::records::Order;
 use crate::records::cursor::{self, Cursor, Place};
 use crate::records::lane::Lane;

@@ -8,7 +8,7 @@ use tidelog_client::{ConsumedRecord, StoredBatch, TopicDescription};
 use tokio::time::Instant;
 
 use super::source::TopicSource;
-use crate::api::ApiError;
+use crate::error::ApiError;
 use crate::limits::room::Claim;
 use crate::limits::{MIB, transfer, work};
 use crate::records::sweep::{first_from, rendered};

@@ -11,7 +11,7 @@ use tidelog_client::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::ApiError;
+use crate::error::ApiError;
 use crate::limits::room::{Claim, Room};
 use crate::limits::{MIB, work};
 use crate::records::cursor::Place;

@@ -8,8 +8,8 @@ use tidelog_toolkit::moment::moment;
 use tidelog_toolkit::position::Position;
 
 use super::render;
-use crate::api::ApiError;
 use crate::api::input::Query;
+use crate::error::ApiError;
 use crate::records::{Order, Render};
 
 pub(in crate::api) const PARAMETERS: [&str; 13] = [
