@@ -17,9 +17,9 @@ use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rocksdb::{AsColumnFamilyRef, DB};
 use tidelog_types::LocalPartition;
 
+use super::compaction::compact;
 use super::db::Family;
 use super::keys;
-use super::reclaim::compact;
 use super::shared::SharedState;
 
 /// Maximum amount of blob data that one compaction rewrites, as a multiple of the memtable size.

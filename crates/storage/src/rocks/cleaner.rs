@@ -13,10 +13,8 @@
 //!    files.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
 use tidelog_log::StoreError;
 use tidelog_types::Offset;
 
@@ -33,23 +31,6 @@ use super::{log_files, spans};
 /// files. With many files and partitions, choosing would otherwise use a whole core.
 const REST_PER_CHOICE: u32 = 10;
 
-/// Triggers the cleaner's rounds, and stops the thread.
-pub(crate) struct CleanerSignal {
-    /// A cleaner round is due after this many bytes have been written. This limits how much must be
-    /// replayed at startup.
-    round_bytes: u64,
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct State {
-    written_bytes: u64,
-    /// Senders that are dropped when the next round is done.
-    requests: Vec<mpsc::SyncSender<()>>,
-    stopped: bool,
-}
-
 /// State of the cleaner thread.
 pub(crate) struct Cleaner {
     /// Maximum number of bytes that the cleaner moves into RocksDB between two flushes.
@@ -65,66 +46,6 @@ struct Usage {
     file: u32,
     size_bytes: u64,
     live_bytes: u64,
-}
-
-impl CleanerSignal {
-    pub(crate) fn new(round_bytes: u64) -> Self {
-        Self {
-            round_bytes,
-            state: Mutex::default(),
-            changed: Condvar::new(),
-        }
-    }
-
-    pub(crate) fn written(&self, bytes: u64) {
-        let mut state = self.state.lock();
-        state.written_bytes += bytes;
-        if state.written_bytes >= self.round_bytes {
-            self.changed.notify_all();
-        }
-    }
-
-    /// Requests a round. The returned channel closes when the round is done.
-    pub(crate) fn request(&self) -> mpsc::Receiver<()> {
-        let (done, finished) = mpsc::sync_channel(1);
-        let mut state = self.state.lock();
-        if !state.stopped {
-            state.requests.push(done);
-        }
-        self.changed.notify_all();
-        finished
-    }
-
-    /// Stops the cleaner thread.
-    pub(crate) fn stop(&self) {
-        let mut state = self.state.lock();
-        state.stopped = true;
-        state.requests.clear();
-        self.changed.notify_all();
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.state.lock().stopped
-    }
-
-    /// Waits for the next round. Returns whether `round_bytes` were written, and the pending
-    /// requests. Returns `None` once stopped.
-    fn next(&self) -> Option<(bool, Vec<mpsc::SyncSender<()>>)> {
-        let mut state = self.state.lock();
-        loop {
-            if state.stopped {
-                return None;
-            }
-            let is_due = state.written_bytes >= self.round_bytes;
-            if is_due {
-                state.written_bytes = 0;
-            }
-            if is_due || !state.requests.is_empty() {
-                return Some((is_due, std::mem::take(&mut state.requests)));
-            }
-            self.changed.wait(&mut state);
-        }
-    }
 }
 
 impl Cleaner {

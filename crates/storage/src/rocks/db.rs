@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
 use rocksdb::{BoundColumnFamily, DB, DBRawIterator, ReadOptions};
+use tidelog_log::StoreError;
 
 use super::log_files::FileReader;
 
@@ -66,4 +67,8 @@ impl Db {
         options.set_iterate_upper_bound(upper);
         self.inner.raw_iterator_cf_opt(&self.family(family), options)
     }
+}
+
+pub(crate) fn failed(what: &str, error: &rocksdb::Error) -> StoreError {
+    StoreError::Failed(format!("{what} failed: {error}"))
 }

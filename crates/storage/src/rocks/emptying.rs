@@ -10,8 +10,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LocalPartition, Offset};
 
 use super::changes::Changes;
-use super::db::Family;
-use super::engine::failed;
+use super::db::{Family, failed};
 use super::entries::{Entries, Entry, Value};
 use super::journal::{self, Journal, io_failed};
 use super::queue::MAX_GROUP_BYTES;

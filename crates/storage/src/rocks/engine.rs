@@ -11,7 +11,7 @@ use tidelog_types::LocalPartition;
 use tidelog_types::mutant::{self, Mutant};
 
 use super::changes::{Changes, write_logged};
-use super::db::{Db, Family};
+use super::db::{Db, Family, failed};
 use super::journal::Journal;
 use super::keys;
 use super::waits::DiskWaits;
@@ -163,10 +163,6 @@ impl Engine {
         let ended = self.journal.get().map(|(_, sequence)| *sequence);
         ended.unwrap_or_else(|| self.db.inner.latest_sequence_number())
     }
-}
-
-pub(crate) fn failed(what: &str, error: &rocksdb::Error) -> StoreError {
-    StoreError::Failed(format!("{what} failed: {error}"))
 }
 
 /// Returns the error's message without the "the broker must stop" advice that its `Display` output

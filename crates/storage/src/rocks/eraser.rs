@@ -23,13 +23,14 @@ use tidelog_types::{LocalPartition, Offset};
 
 use super::background::BackgroundWatch;
 use super::database_files::{self, BlobFile};
-use super::engine::{cause, failed};
+use super::db::failed;
+use super::engine::cause;
 use super::entries::Entries;
 use super::erasures::Round;
 use super::journal::{self, Journal, io_failed};
 use super::queue::Command;
 use super::shared::SharedState;
-use super::{blobs, contents, deleted_ranges, emptying, freeing, keys, log_files, reclaim, spans};
+use super::{blobs, compaction, contents, deleted_ranges, emptying, freeing, keys, log_files, spans};
 
 /// The eraser works for one part in this many of the time, and rests otherwise.
 const PARTS_OF_TIME: u32 = 10;
@@ -201,7 +202,7 @@ impl Eraser<'_> {
                 keys::partition_start(*locals.start()),
                 keys::partition_end(*locals.end()),
             );
-            reclaim::compact(shared, &from, &until);
+            compaction::compact(shared, &from, &until);
             self.rest(key_bytes)?;
         }
         Ok(())

@@ -13,8 +13,7 @@ use tidelog_log::{PendingErasure, StoreError};
 use tidelog_types::LocalPartition;
 
 use super::changes::Changes;
-use super::db::{Db, Family};
-use super::engine::failed;
+use super::db::{Db, Family, failed};
 use super::keys::{self, MetaKind};
 
 /// The requests that one round fulfils.

@@ -25,7 +25,7 @@ use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 use super::directory::Layout;
 use super::disk_space::filesystem;
 use super::links;
-use super::upkeep::Upkeep;
+use super::stop_signal::StopSignal;
 
 /// Range of the number of bytes freed in one truncation step. A sync may have to wait for one step.
 /// Steps grow towards the upper bound if they are slow, so that fewer steps keep up the same rate.
@@ -101,7 +101,7 @@ impl GradualDeleter {
 
     /// Runs until stopped, or until `is_whole` reports that the store has failed or lacks a file.
     /// In that case all links stay.
-    pub(crate) fn run(mut self, upkeep: &Upkeep, is_whole: impl Fn() -> bool) {
+    pub(crate) fn run(mut self, upkeep: &StopSignal, is_whole: impl Fn() -> bool) {
         let mut pause = TICK;
         while !upkeep.wait(pause) {
             links::remove_abandoned(&self.dir);
@@ -119,7 +119,7 @@ impl GradualDeleter {
 
     /// Works for about a second. Returns the pause until the next call, or `None` if `is_whole`
     /// forbids freeing.
-    fn tick(&mut self, upkeep: &Upkeep, is_whole: impl Fn() -> bool) -> Option<Duration> {
+    fn tick(&mut self, upkeep: &StopSignal, is_whole: impl Fn() -> bool) -> Option<Duration> {
         if self.is_short() {
             if files(&self.names).is_ok_and(|mut links| links.next().is_some()) {
                 is_whole().then(|| self.make_room())?;
@@ -196,7 +196,7 @@ impl GradualDeleter {
     }
 
     /// Frees space from deleted files for about one second.
-    fn free(&mut self, upkeep: &Upkeep) -> io::Result<()> {
+    fn free(&mut self, upkeep: &StopSignal) -> io::Result<()> {
         while self
             .flow
             .front()
@@ -453,7 +453,7 @@ mod tests {
             deleter.min_room_bytes = min_room_bytes;
             std::fs::remove_file(deleter.database.join("000001.blob")).unwrap();
             deleter.forget();
-            assert_eq!(deleter.tick(&Upkeep::default(), || false), None);
+            assert_eq!(deleter.tick(&StopSignal::default(), || false), None);
             assert_eq!(deleter.ends(), ["blob", "log"]);
         }
     }
@@ -462,7 +462,7 @@ mod tests {
     fn deleted_files_are_left_to_next_process() {
         let (dir, mut deleter) = two_files();
         deleter.delete("000001.blob");
-        let upkeep = Upkeep::default();
+        let upkeep = StopSignal::default();
         upkeep.stop();
         deleter.run(&upkeep, || true);
         let mut next = of(&dir);

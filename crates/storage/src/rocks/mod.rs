@@ -22,7 +22,9 @@ mod ballast;
 mod blobs;
 mod changes;
 mod cleaner;
+mod cleaner_signal;
 mod codec;
+mod compaction;
 mod contents;
 mod damage;
 mod database_files;
@@ -50,11 +52,13 @@ mod queue;
 mod read_only;
 mod reader;
 mod reclaim;
+mod reclaim_queue;
 mod recovery;
 mod reference;
 mod replay;
 mod shared;
 mod spans;
+mod stop_signal;
 mod sync_mark;
 mod sync_thread;
 mod sync_times;
@@ -92,7 +96,8 @@ pub use waits::{DiskWaits, Wait, WaitGuard};
 use self::ballast::Ballast;
 use self::blobs::BlobGc;
 use self::changes::Changes;
-use self::cleaner::{Cleaner, CleanerSignal};
+use self::cleaner::Cleaner;
+use self::cleaner_signal::CleanerSignal;
 use self::codec::DirectoryIdentity;
 use self::damage::DamageList;
 use self::db::{Db, Family};
@@ -108,12 +113,13 @@ use self::keys::{FORMAT_LOG_FILES, MetaKind};
 use self::log_files::FileReader;
 use self::options::Budget;
 use self::queue::{Command, Queue};
-use self::reclaim::{ReclaimQueue, Reclaimer};
+use self::reclaim::Reclaimer;
+use self::reclaim_queue::ReclaimQueue;
 use self::recovery::RecoveredLogs;
 use self::shared::SharedState;
+use self::stop_signal::StopSignal;
 use self::sync_thread::Tickets;
 use self::tails::Bounds;
-use self::upkeep::Upkeep;
 use self::writer::Writer;
 use crate::cache::TailCache;
 
@@ -224,7 +230,7 @@ impl RocksStore {
             tickets,
             tails,
             cache: TailCache::new(budget.tail_cache),
-            upkeep: Upkeep::default(),
+            upkeep: StopSignal::default(),
             to_reclaim: ReclaimQueue::default(),
             cleaning: CleanerSignal::new(budget.wals),
             erasures,

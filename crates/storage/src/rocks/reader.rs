@@ -6,8 +6,7 @@ use tidelog_log::{ReadBatches, StoreError};
 use tidelog_types::{EpochEntry, LocalPartition, Offset, PartitionLog};
 
 use super::codec;
-use super::db::{Db, Family};
-use super::engine::failed;
+use super::db::{Db, Family, failed};
 use super::entries::Entries;
 use super::keys::{self, StateId, StateKind};
 use super::tails::Bounds;

@@ -6,8 +6,7 @@ use tidelog_log::StoreError;
 use tidelog_types::DirectoryId;
 
 use super::changes::{Changes, write_unlogged};
-use super::db::Db;
-use super::engine::failed;
+use super::db::{Db, failed};
 use super::journal::{self, io_failed};
 use super::log_files::Scan;
 use super::reference::Reference;

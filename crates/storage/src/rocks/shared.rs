@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use parking_lot::Mutex;
 use tidelog_log::StoreError;
 
-use super::cleaner::CleanerSignal;
+use super::cleaner_signal::CleanerSignal;
 use super::codec::DirectoryIdentity;
 use super::damage::DamageList;
 use super::directory::Layout;
@@ -15,10 +15,10 @@ use super::erasures::Erasures;
 use super::health::Health;
 use super::options::Budget;
 use super::queue::{Command, Queue, Reply};
-use super::reclaim::ReclaimQueue;
+use super::reclaim_queue::ReclaimQueue;
+use super::stop_signal::StopSignal;
 use super::sync_thread::Tickets;
 use super::tails::Tails;
-use super::upkeep::Upkeep;
 use crate::cache::TailCache;
 
 pub(crate) struct SharedState {
@@ -32,7 +32,7 @@ pub(crate) struct SharedState {
     pub(crate) tickets: Arc<Tickets>,
     pub(crate) tails: Tails,
     pub(crate) cache: TailCache,
-    pub(crate) upkeep: Upkeep,
+    pub(crate) upkeep: StopSignal,
     pub(crate) to_reclaim: ReclaimQueue,
     pub(crate) cleaning: CleanerSignal,
     pub(crate) erasures: Erasures,

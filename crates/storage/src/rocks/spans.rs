@@ -16,8 +16,7 @@ use tidelog_types::{LocalPartition, Offset};
 
 use super::changes::{Changes, Run};
 use super::codec::{self, Span};
-use super::db::{Db, Family};
-use super::engine::failed;
+use super::db::{Db, Family, failed};
 use super::entries::{Entries, Value};
 use super::keys::{self, MetaKind};
 use super::log_files::Position;

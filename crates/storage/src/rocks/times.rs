@@ -24,8 +24,7 @@ use tidelog_types::{LocalPartition, LogInterval, LogIntervals, LogTail, Offset, 
 
 use super::changes::Changes;
 use super::codec::{self, TimeEntry};
-use super::db::{Db, Family};
-use super::engine::failed;
+use super::db::{Db, Family, failed};
 use super::entries::Entries;
 use super::keys;
 use super::reader;

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
 use tidelog_log::StoreError;
 
 use super::background::BackgroundWatch;
@@ -19,29 +18,6 @@ use super::sync_mark::SyncMark;
 const TICK: Duration = Duration::from_secs(1);
 /// Maximum number of closed log files that one tick checks. That many full files hold 1 TiB.
 const FILES_PER_TICK: usize = 4096;
-
-/// Stop signal for the directory's maintenance threads.
-#[derive(Default)]
-pub(crate) struct Upkeep {
-    stopped: Mutex<bool>,
-    changed: Condvar,
-}
-
-impl Upkeep {
-    pub(crate) fn stop(&self) {
-        *self.stopped.lock() = true;
-        self.changed.notify_all();
-    }
-
-    /// Sleeps for `time` or until stopped. Returns true if the thread must stop.
-    pub(crate) fn wait(&self, time: Duration) -> bool {
-        let mut stopped = self.stopped.lock();
-        if !*stopped {
-            self.changed.wait_for(&mut stopped, time);
-        }
-        *stopped
-    }
-}
 
 /// Runs until stopped. Returns the sync mark, so that the caller can update it a last time.
 pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
