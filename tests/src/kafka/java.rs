@@ -32,6 +32,11 @@ impl ClassPath {
         Self::fetch(scratch, "mirror-maker")
     }
 
+    /// Returns the class path of a Maven project's dependencies. The jars are kept in `jars`.
+    pub fn of_project(pom: &Path, jars: &Path) -> Result<Self> {
+        Self::copy_dependencies(pom, &[], jars)
+    }
+
     /// Compiles the Java files of the folder `sources` into the folder `classes`, unless they are
     /// unchanged, and adds that to the class path.
     pub fn with_compiled(mut self, sources: &Path, classes: &Path) -> Result<Self> {
@@ -68,22 +73,23 @@ impl ClassPath {
     }
 
     fn fetch(scratch: &Path, profile: &str) -> Result<Self> {
-        let jars = std::path::absolute(scratch)?.join(format!("jars-{profile}"));
+        let jars = scratch.join(format!("jars-{profile}"));
+        Self::copy_dependencies(&pom(), &["--activate-profiles", profile], &jars)
+    }
+
+    fn copy_dependencies(pom: &Path, arguments: &[&str], jars: &Path) -> Result<Self> {
+        let jars = std::path::absolute(jars)?;
         let mut maven = Command::new("mvn");
         let options = std::env::var("MAVEN_OPTS").unwrap_or_default();
         maven
             .env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {options}"))
-            .args([
-                "--batch-mode",
-                "--quiet",
-                "--activate-profiles",
-                profile,
-                "--file",
-            ])
-            .arg(pom())
+            .args(["--batch-mode", "--quiet"])
+            .args(arguments)
+            .arg("--file")
+            .arg(pom)
             .arg("dependency:copy-dependencies")
             .arg(format!("-DoutputDirectory={}", jars.display()));
-        make(&jars, &[pom()], &mut maven)?;
+        make(&jars, &[pom.to_owned()], &mut maven)?;
         Ok(Self(jars.join("*").into()))
     }
 }

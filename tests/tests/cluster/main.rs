@@ -29,6 +29,7 @@ mod revoked;
 mod rights;
 mod secure_clients;
 mod securing;
+mod services;
 mod shipped;
 mod signals;
 mod starting;
