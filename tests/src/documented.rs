@@ -64,9 +64,9 @@ impl Document {
     }
 }
 
-/// Kills all brokers when the script ends, also after a failure, because they would hold its output
-/// open.
-const BEGIN: &str = "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n";
+/// Stops all background commands when the script ends, also after a failure, and waits until their
+/// ports are free.
+const BEGIN: &str = "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n";
 const CHECK_CONFIGS: &str = "tidelog() { if [ \"$1\" = server ]; then command tidelog \"$@\" --check-config; else command tidelog \"$@\" --help; fi; }\n";
 const WAIT_UNTIL_IT_SERVES: &str = "for _ in $(seq 300); do tidelog cluster health >/dev/null 2>&1 && break; sleep 0.1; done\ntidelog cluster health >&2\n";
 

@@ -20,6 +20,7 @@ use tidelog_tests::{ports, python};
 /// The documents, in the order in which a newcomer reads them.
 const DOCUMENTS: &[&str] = &[
     "README.md",
+    "docs/services.md",
     "docs/kafka.md",
     "docs/grpc.md",
     "docs/console.md",
@@ -27,6 +28,7 @@ const DOCUMENTS: &[&str] = &[
     "docs/topics.md",
     "docs/consumer-groups.md",
     "docs/operations.md",
+    "docs/backup.md",
     "docs/security.md",
     "docs/users.md",
 ];
@@ -52,6 +54,14 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "sudo systemctl enable --now tidelog",
         "packages.rs, which runs the unit's command",
     ),
+    (
+        "mvn -q -f examples/java dependency:copy-dependencies",
+        "services.rs",
+    ),
+    (
+        "java -cp examples/java/target/dependency/* examples/java/src/main/java/example/Inventory.java",
+        "services.rs, which compiles the file first",
+    ),
     ("docker-compose up -d", "tests/compose"),
     (
         "docker-compose -f deploy/secure/compose.yml up -d",
@@ -69,12 +79,11 @@ const PORTS: [u16; 12] = [
 #[test]
 fn documented_commands_work_in_order() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
-    let sandbox = Sandbox::create(&root)?;
     let _held = ports::documented()?;
     for name in DOCUMENTS {
         free_ports()?;
         let script = Document::read(&root, name)?.script();
-        sandbox.run(name, &script)?;
+        Sandbox::create(&root)?.run(name, &script)?;
     }
     Ok(())
 }
@@ -107,7 +116,7 @@ fn readme_program_matches_example() -> Result<()> {
     Ok(())
 }
 
-/// The folder in which the commands run.
+/// The folder in which one document's commands run.
 struct Sandbox {
     folder: tempfile::TempDir,
     path: String,
@@ -118,14 +127,16 @@ impl Sandbox {
         let folder = tempfile::tempdir()?;
         // Link the repository without its build folder, so that `target/release` cannot shadow the
         // program under test.
-        for entry in ["crates", "deploy", "docs", "proto", "tests"] {
+        for entry in ["crates", "deploy", "docs", "examples", "proto", "tests"] {
             symlink(root.join(entry), folder.path().join(entry))?;
         }
         let bin = folder.path().join("bin");
         std::fs::create_dir(&bin)?;
         symlink(binary()?, bin.join("tidelog"))?;
         let requirements = python::programs().join("requirements.txt");
-        let python = python::environment(Path::new(env!("CARGO_TARGET_TMPDIR")), &requirements)?;
+        let scratch = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let python = python::environment(scratch, &requirements)?;
+        let kafka = python::environment(scratch, &python::kafka_programs().join("requirements.txt"))?;
         let mut elsewhere = String::new();
         for (command, _) in ELSEWHERE {
             let _ = writeln!(elsewhere, "'{command}') exit 0 ;;");
@@ -141,7 +152,7 @@ impl Sandbox {
                 examples = examples.display()
             ),
         )?;
-        for name in ["docker-compose", "sudo"] {
+        for name in ["docker-compose", "java", "mvn", "sudo"] {
             program(
                 &bin.join(name),
                 &format!("case \"{name} $*\" in\n{elsewhere}{unknown}"),
@@ -156,13 +167,16 @@ impl Sandbox {
                 stand_in.display()
             ),
         )?;
-        // Reuse the existing virtual environment, to avoid downloading the packages twice.
+        // Reuse the existing virtual environments, to avoid downloading the packages twice. The one
+        // that a page calls `stubs` has gRPC, and any other has Kafka's clients.
         program(
             &bin.join("python3"),
             &format!(
-                "if [ \"$1 $2\" = '-m venv' ]; then mkdir \"$3\" && exec ln -s {venv}/bin {venv}/lib {venv}/pyvenv.cfg \"$3\"; fi\n\
-                 exec {venv}/bin/python \"$@\"\n",
-                venv = python.display()
+                "if [ \"$3\" = stubs ]; then venv={grpc}; else venv={kafka}; fi\n\
+                 if [ \"$1 $2\" = '-m venv' ]; then mkdir \"$3\" && exec ln -s $venv/bin $venv/lib $venv/pyvenv.cfg \"$3\"; fi\n\
+                 exec {grpc}/bin/python \"$@\"\n",
+                grpc = python.display(),
+                kafka = kafka.display()
             ),
         )?;
         let path = std::env::var("PATH").unwrap_or_default();
@@ -172,9 +186,7 @@ impl Sandbox {
 
     fn run(&self, name: &str, script: &str) -> Result<()> {
         let file = self.folder.path().join("script.sh");
-        // A document must stop the brokers that it starts. The final `wait` returns when they have
-        // exited.
-        std::fs::write(&file, format!("{script}wait\n"))?;
+        std::fs::write(&file, script)?;
         let output = Command::new("timeout")
             .args(["--kill-after", "10", TIMEOUT_S, "bash"])
             .arg(&file)
