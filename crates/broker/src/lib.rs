@@ -9,7 +9,6 @@ pub mod coordinator;
 pub mod fuzz;
 pub mod group;
 pub mod grpc;
-mod header_login;
 pub mod health;
 pub mod http;
 mod kafka;

@@ -15,6 +15,7 @@
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
+//! - [`Network`]: the unit of limits per client address
 //! - [`GroupLag`]: the rule for a consumer group's lag
 //! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
@@ -35,6 +36,7 @@ pub mod log_state;
 mod murmur2;
 pub mod mutant;
 pub mod names;
+mod network;
 pub mod offset;
 pub mod operation;
 pub mod partition;
@@ -57,6 +59,7 @@ pub use log_state::{
 pub use murmur2::{coordinator_partition, murmur2, partition_for_key};
 pub use mutant::Mutant;
 pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};
+pub use network::Network;
 pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
 pub use operation::{AclOperation, UnknownOperation};
 pub use partition::PartitionRegistration;

@@ -20,8 +20,11 @@ use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider};
 use tidelog_cluster::DiskPace;
 use tidelog_tls::{BrokerCerts, CertsError};
-use tidelog_types::{BrokerId, HostPort, UserName};
+use tidelog_types::{BrokerId, HostPort};
 
+pub use crate::kafka::KafkaSettings;
+pub use crate::service::authorizer::{SecurityMode, SecuritySettings};
+pub use crate::service::topics::TopicDefaults;
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;
 
@@ -125,32 +128,6 @@ pub enum ConsoleMode {
     Off,
 }
 
-/// Settings for TLS, logins and rights.
-#[derive(Debug, Clone, Default)]
-pub struct SecuritySettings {
-    pub mode: SecurityMode,
-    /// Folder with the broker's certificate. `None` exactly if the mode is open.
-    pub certs: Option<PathBuf>,
-    /// Users who have every right.
-    pub super_users: Vec<UserName>,
-    /// True if other hosts can connect and get full access without logging in.
-    pub open_network: bool,
-}
-
-/// A broker's policy towards its callers. It follows from the configuration alone, so no change to
-/// the metadata can open a secure broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum SecurityMode {
-    /// No TLS and no logins. Every caller has full access.
-    #[default]
-    Open,
-    /// TLS and logins are optional. Only changes to users and rules need a right. Other calls that
-    /// a secure broker would refuse are listed.
-    Migrating,
-    /// TLS and a login are required, and a caller may do only what a rule allows.
-    Secure,
-}
-
 /// Limits on the number of client connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLimits {
@@ -194,24 +171,6 @@ impl Default for ConnectionTimes {
             message: Duration::from_secs(30),
         }
     }
-}
-
-/// Settings for Kafka clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct KafkaSettings {
-    /// Kafka's `connections.max.reauth.ms`: the longest SASL session. `None` means no limit.
-    pub max_session: Option<Duration>,
-    /// True if a missing topic is created when a client requests it.
-    pub auto_create_topics: bool,
-}
-
-/// Default settings for a new topic, used when the create request does not specify them.
-#[derive(Debug, Clone, Copy)]
-pub struct TopicDefaults {
-    /// Kafka's `num.partitions`.
-    pub partitions: u32,
-    /// Kafka's `default.replication.factor`, capped at the number of brokers.
-    pub replication_factor: u32,
 }
 
 /// Timings of replication and broker sessions.

@@ -18,9 +18,8 @@ use super::callers::Callers;
 use super::deadline;
 use super::page::Page;
 use super::refusals::{denied, invalid_token, malformed, respond};
-use crate::metrics::history::Span;
 use crate::service::access::Operation;
-use crate::service::load::LoadService;
+use crate::service::load::{LoadService, Span};
 use crate::service::topics::{
     ConfigChanges, MAX_CHANGE_WAIT, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
 };

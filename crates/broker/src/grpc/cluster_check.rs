@@ -1,4 +1,4 @@
-//! Checks that a call is meant for this cluster and this listener.
+//! Checks that a call is meant for this cluster.
 //!
 //! An address can be reused: a client whose cluster no longer exists may reach a different cluster
 //! at the same address. So once a client knows its cluster id, it sends the id with every call, and
@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use tidelog_metadata::peer::PeerPool;
-use tidelog_proto::keys::{CLUSTER_ID, NOT_FOR_CLIENTS, OTHER_CLUSTER};
+use tidelog_proto::keys::{CLUSTER_ID, OTHER_CLUSTER};
 use tidelog_types::ClusterId;
 use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
@@ -50,15 +50,6 @@ impl Interceptor for ClusterIdCheck {
             _ => Ok(request),
         }
     }
-}
-
-/// Builds the error status for a client that calls a listener not meant for clients.
-pub fn not_for_clients(sentence: impl Into<String>) -> Status {
-    let mut refusal = Status::unimplemented(sentence);
-    refusal
-        .metadata_mut()
-        .insert(NOT_FOR_CLIENTS, MetadataValue::from_static("true"));
-    refusal
 }
 
 impl ClusterIdCheck {

@@ -18,8 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::callers::Callers;
 use super::deadline;
 use super::refusals::{malformed, refusal, respond};
-use crate::coordinator::{ReplicaLog, StateLog};
-use crate::service::groups::{GroupService, MAX_REPLICATION_WAIT};
+use crate::service::groups::{GroupService, MAX_REPLICATION_WAIT, ReplicaLog, StateLog};
 use crate::service::{Caller, client_id};
 use session::{Events, Member};
 

@@ -15,7 +15,7 @@ use hyper::body::{Frame, SizeHint};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
-use crate::header_login::{self, Session};
+use crate::net::header_login::{self, Session};
 use crate::net::http::HttpConnection;
 use crate::service::login::Logins;
 

@@ -10,8 +10,8 @@ use tidelog_proto::v1::log_client::LogClient;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 
 use super::log::offset_query_message;
-use crate::partition::QueriedOffset;
 use crate::service::leaders::{Offsets, OtherBrokers};
+use crate::service::log::QueriedOffset;
 use crate::service::offsets::PartitionOffsetQuery;
 
 /// The other brokers, reached through the peer connection pool.

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use tidelog_cluster::security::Operation;
 
 use crate::config::SecurityMode;
-use crate::header_login;
+use crate::net::header_login;
 use crate::net::http::HttpConnection;
 use crate::service::login::{Login, LoginError, Logins};
 use crate::service::security::SecurityService;

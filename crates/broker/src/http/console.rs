@@ -19,10 +19,10 @@ use tidelog_types::{ErrorCode, Refusal};
 use tokio::net::TcpListener;
 
 use super::access::HttpRefusal;
-use super::guard::{self, API};
-use super::{Hosts, StartProgress};
+use super::guard::API;
+use super::{Hosts, StartProgress, guard};
 use crate::config::SecurityMode;
-use crate::header_login;
+use crate::net::header_login;
 use crate::service::login::{Login, Logins};
 
 const LOGIN: &str = "/api/v1/login";

@@ -23,9 +23,9 @@ use serde::Serialize;
 
 use self::access::Access;
 use crate::config::SecurityMode;
-use crate::grpc::cluster_check::not_for_clients;
 use crate::health::Health;
 use crate::metrics::Detail;
+use crate::net::grpc_fallback::not_for_clients;
 pub use console::{ConsoleFactory, serve_alone};
 pub use hosts::Hosts;
 

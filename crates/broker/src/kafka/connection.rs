@@ -290,7 +290,7 @@ async fn write(mut queue: mpsc::Receiver<QueuedRequest>, mut io: impl AsyncWrite
 impl KafkaApi {
     /// Counts and logs the protocol error that closes a connection.
     pub(super) fn close_for(&self, refused: &ProtocolError, caller: &Caller) -> Response {
-        if self.metrics.kafka_refusal(refused) {
+        if self.refused_requests.count(refused) {
             tracing::warn!(
                 %caller,
                 "a connection is closed: {refused}; further ones of this kind are not logged, and \

@@ -12,9 +12,9 @@ use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 use super::cluster::{node_id, nodes};
 use super::response::Response;
 use super::{Call, millis, partition_index, topic_ref};
-use crate::partition::{FetchRequest as Fetch, PartitionData, PartitionFetch};
 use crate::service::authorizer::Direction;
 use crate::service::fetch::PartitionRef;
+use crate::service::log::{FetchRequest as Fetch, PartitionData, PartitionFetch};
 use crate::service::{DecodeResult, TopicRef};
 
 /// A requested topic and its partition indexes, to be echoed in the response.

@@ -10,6 +10,7 @@
 //! - [`sasl`]: the login of a connection
 //! - [`dispatch`]: routes each API to its handler
 //! - [`response`]: the outcome of a request
+//! - [`refused_requests`]: counts the requests that close their connection
 //! - [`cluster`]: discovery of brokers, topics and coordinators
 //! - [`produce`], [`fetch`], [`offsets`]: writing and reading records
 //! - [`overtaking`]: keeps a producer's batches in order after one is refused
@@ -43,6 +44,7 @@ mod partitions;
 mod produce;
 mod producers;
 mod quotas;
+mod refused_requests;
 mod response;
 mod rope;
 mod sasl;
@@ -64,9 +66,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::connection::Kafka;
 use self::consumer_heartbeat::ConnectionMembers;
 use self::overtaking::RefusedBatches;
+pub(crate) use self::refused_requests::RefusedRequests;
 use self::response::Response;
-use crate::config::KafkaSettings;
-use crate::metrics::Metrics;
 use crate::service::authorizer::Direction;
 use crate::service::groups::GroupService;
 use crate::service::log::LogService;
@@ -78,6 +79,15 @@ use crate::service::{Caller, DecodeResult, Listener, TopicRef};
 /// Pause between attempts of an operation that failed with a "not ready yet" error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Settings for Kafka clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct KafkaSettings {
+    /// Kafka's `connections.max.reauth.ms`: the longest SASL session. `None` means no limit.
+    pub max_session: Option<Duration>,
+    /// True if a missing topic is created when a client requests it.
+    pub auto_create_topics: bool,
+}
+
 /// The services and settings of one Kafka listener.
 pub(crate) struct KafkaApi {
     pub(crate) log: LogService,
@@ -87,7 +97,7 @@ pub(crate) struct KafkaApi {
     pub(crate) listener: Listener,
     pub(crate) logins: Arc<Logins>,
     pub(crate) settings: KafkaSettings,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) refused_requests: RefusedRequests,
     /// True once the broker has caught up with the metadata after its start.
     pub(crate) is_caught_up: watch::Receiver<bool>,
     /// Cancelled when the broker stops.

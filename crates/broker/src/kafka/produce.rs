@@ -20,9 +20,9 @@ use super::frames::MemoryGuard;
 use super::overtaking::SentBatch;
 use super::response::{PendingResponse, Response, immediate};
 use super::{Call, millis, partition_index, retry_until_ready};
-use crate::partition::{Acks, AppendInfo};
 use crate::service::authorizer::Direction;
 use crate::service::init_producer::{self, ProducerIdentity};
+use crate::service::log::{Acks, AppendInfo};
 use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
 use crate::service::{DecodeResult, TopicRef};
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 
-use crate::partition::FetchPermit;
+use crate::service::log::FetchPermit;
 
 /// The broker's reaction to a request: a frame, nothing, or closing the connection.
 pub(super) enum Response {

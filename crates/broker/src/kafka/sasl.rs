@@ -19,8 +19,8 @@ use tokio::time::Instant;
 
 use super::response::Response;
 use super::{Call, text};
-use crate::config::SecurityMode;
 use crate::net::{Origin, Usage};
+use crate::service::authorizer::SecurityMode;
 use crate::service::login::scram::Exchange;
 use crate::service::login::{Attempt, Login, LoginError, Logins};
 use crate::service::{LoginCheck, Principal};

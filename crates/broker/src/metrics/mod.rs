@@ -3,25 +3,26 @@
 mod connections;
 mod groups;
 pub mod history;
-mod kafka;
 mod logins;
 mod logs;
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 pub(crate) use connections::ConnectionCounts;
 use connections::Connections;
 pub use groups::{GroupLag, GroupProgress, GroupStats};
-use kafka::RefusedRequests;
 pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};
+
+const NEVER: &str = "writing to a String cannot fail";
 
 /// Level of detail of a scrape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,9 +50,8 @@ pub struct Metrics {
     pub throttle_seconds: Counter<f64, AtomicU64>,
     produce_seconds: Histogram,
     connections: Connections,
-    kafka_refusal: RefusedRequests,
     gauges: Gauges,
-    registry: Registry,
+    registry: Mutex<Registry>,
 }
 
 /// Gauge values, read from the broker's state for each scrape.
@@ -148,8 +148,6 @@ impl Metrics {
         );
         let connections = Connections::default();
         connections.register(&mut registry);
-        let kafka_refusal = RefusedRequests::default();
-        kafka_refusal.register(&mut registry);
         let gauges = Gauges::default();
         gauges.register(&mut registry);
         Self {
@@ -162,9 +160,8 @@ impl Metrics {
             throttle_seconds,
             produce_seconds,
             connections,
-            kafka_refusal,
             gauges,
-            registry,
+            registry: Mutex::new(registry),
         }
     }
 
@@ -173,15 +170,21 @@ impl Metrics {
         self.connections.of(listener)
     }
 
-    /// Counts a Kafka request that caused its connection to be closed. Returns true if it is the
-    /// first with this API, version and reason.
-    pub(crate) fn kafka_refusal(&self, refused: &tidelog_kafka::ProtocolError) -> bool {
-        self.kafka_refusal.count(refused)
+    /// Adds a metric of a front end. The name gets the prefix `tidelog_`.
+    pub fn register(&self, name: &str, help: &str, metric: impl Metric) {
+        self.registry.lock().register(name, help, metric);
     }
 
     /// Records the latency of an acknowledged batch.
     pub fn produced_in(&self, time: Duration) {
         self.produce_seconds.observe(time.as_secs_f64());
+    }
+
+    /// Renders the metrics that have no series by topic or group.
+    pub fn registered(&self) -> String {
+        let mut text = String::new();
+        encode_registry(&mut text, &self.registry.lock()).expect(NEVER);
+        text
     }
 
     /// Renders all metrics as text, including the gauges from `snapshot` and the statistics of this
@@ -193,10 +196,8 @@ impl Metrics {
         groups: &GroupStats,
         detail: Detail,
     ) -> String {
-        const NEVER: &str = "writing to a String cannot fail";
         self.gauges.set(snapshot);
-        let mut text = String::new();
-        encode_registry(&mut text, &self.registry).expect(NEVER);
+        let mut text = self.registered();
         text.push_str(&logs.expose(detail));
         text.push_str(&groups.expose(detail));
         encode_eof(&mut text).expect(NEVER);

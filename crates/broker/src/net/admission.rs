@@ -15,7 +15,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
+
+use tidelog_types::Network;
 
 /// Maximum number of addresses searched for an idle connection.
 const MAX_ADDRESSES_SCANNED: usize = 16;
@@ -64,19 +66,6 @@ pub(crate) struct Admission {
     /// All networks, ordered by number of connections.
     by_open: BTreeSet<(usize, Network)>,
     waiting: usize,
-}
-
-/// The unit of the per-address cap: an IPv4 address or an IPv6 /64.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Network(IpAddr);
-
-impl Network {
-    pub(crate) fn of(address: IpAddr) -> Self {
-        Self(match address.to_canonical() {
-            IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & !u128::from(u64::MAX)).into(),
-            v4 @ IpAddr::V4(_) => v4,
-        })
-    }
 }
 
 /// The connections from one address.
@@ -306,14 +295,5 @@ mod tests {
         assert_eq!(come(4, &[2]), Ok(Some(2)));
         assert_eq!(come(4, &[3, 4]), Err(Full::Address), "it has four of its own");
         assert_eq!(come(4, &[3, 8]), Ok(Some(8)));
-    }
-
-    #[test]
-    fn host_with_many_addresses_counts_as_one() {
-        let network = |text: &str| Network::of(text.parse().unwrap());
-        assert_eq!(network("2001:db8:1:2::1"), network("2001:db8:1:2:ffff:1:2:3"));
-        assert_ne!(network("2001:db8:1:2::1"), network("2001:db8:1:3::1"));
-        assert_eq!(network("::ffff:10.0.0.1"), network("10.0.0.1"));
-        assert_ne!(network("10.0.0.1"), network("10.0.0.2"));
     }
 }

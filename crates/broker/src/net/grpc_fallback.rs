@@ -1,5 +1,9 @@
 //! Handles gRPC clients that connect to a listener for another protocol.
 
+use tidelog_proto::keys::NOT_FOR_CLIENTS;
+use tonic::Status;
+use tonic::metadata::MetadataValue;
+
 use super::connection::{ConnectionContext, Protocol};
 use super::http::Http;
 
@@ -22,4 +26,13 @@ impl<P: Protocol> Protocol for OrGrpc<P> {
             None => {}
         }
     }
+}
+
+/// Builds the error status for a client that calls a listener not meant for clients.
+pub(crate) fn not_for_clients(sentence: impl Into<String>) -> Status {
+    let mut refusal = Status::unimplemented(sentence);
+    refusal
+        .metadata_mut()
+        .insert(NOT_FOR_CLIENTS, MetadataValue::from_static("true"));
+    refusal
 }

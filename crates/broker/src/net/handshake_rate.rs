@@ -6,9 +6,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidelog_types::Network;
 use tokio::time::Instant;
-
-use super::admission::Network;
 
 /// Time between two handshakes of one network, once its burst is used up.
 const INTERVAL: Duration = Duration::from_millis(5);

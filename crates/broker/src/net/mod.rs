@@ -16,6 +16,7 @@
 //!   frames, headers and resets. [`http2`] and [`inbound`] serve gRPC, and apply backpressure to
 //!   senders that outpace the broker. [`grpc_fallback`] handles gRPC clients that connect to a
 //!   listener for another protocol. [`only_grpc`] keeps web pages out.
+//! - [`header_login`] logs in the sender of a gRPC or HTTP request.
 
 pub(crate) mod admission;
 mod connection;
@@ -24,6 +25,7 @@ mod encryption;
 mod gate;
 pub(crate) mod grpc_fallback;
 mod handshake_rate;
+pub(crate) mod header_login;
 pub(crate) mod http;
 mod http2;
 mod inbound;

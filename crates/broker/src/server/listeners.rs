@@ -33,7 +33,7 @@ use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 use crate::grpc::admin::AdminApi;
 use crate::grpc::callers::Callers;
-use crate::grpc::cluster_check::{ClusterIdCheck, not_for_clients};
+use crate::grpc::cluster_check::ClusterIdCheck;
 use crate::grpc::for_brokers::OffsetsForBrokers;
 use crate::grpc::groups::GroupsApi;
 use crate::grpc::log::LogApi;
@@ -42,8 +42,9 @@ use crate::grpc::security::SecurityApi;
 use crate::grpc::{deadline, login};
 use crate::health::Health;
 use crate::http::StartProgress;
-use crate::kafka::{Kafka, KafkaApi};
+use crate::kafka::{Kafka, KafkaApi, RefusedRequests};
 use crate::metrics::Metrics;
+use crate::net::grpc_fallback::not_for_clients;
 use crate::net::sniff::ListenerHint;
 use crate::partition::ReplicaManager;
 use crate::replication::ReplicationService;
@@ -117,8 +118,9 @@ impl Services {
         for clients in bound.clients {
             self.serve_clients(clients, services.clone(), &bound.hints.client);
         }
+        let refused = RefusedRequests::register(&self.metrics);
         for clients in bound.kafka {
-            self.serve_kafka(clients, services.clone(), &bound.hints.kafka);
+            self.serve_kafka(clients, services.clone(), &refused, &bound.hints.kafka);
         }
         self.progress
             .access
@@ -209,7 +211,13 @@ impl Services {
         self.tasks.spawn(listener.serve(self.stop.clone()));
     }
 
-    fn serve_kafka(&self, clients: BoundClients, services: ForClients, hint: &Arc<ListenerHint>) {
+    fn serve_kafka(
+        &self,
+        clients: BoundClients,
+        services: ForClients,
+        refused: &RefusedRequests,
+        hint: &Arc<ListenerHint>,
+    ) {
         let BoundClients {
             name,
             address,
@@ -232,7 +240,7 @@ impl Services {
             security,
             listener: ListenerName::for_clients(&name, &self.authorizer),
             settings: self.kafka,
-            metrics: Arc::clone(&self.metrics),
+            refused_requests: refused.clone(),
             logins,
             is_caught_up,
             stop: self.stop_clients.clone(),

@@ -268,7 +268,7 @@ impl Server {
             about: about(&config, Arc::clone(&health), disk.handle()),
             settings: TopicSettings {
                 defaults: config.topic_defaults,
-                voters: Arc::new(config.voters.clone()),
+                voters: config.voters.iter().map(|voter| voter.id).collect(),
                 clock,
             },
             kafka: config.kafka,

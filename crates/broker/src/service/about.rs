@@ -78,8 +78,7 @@ impl AboutBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{SecurityMode, SecuritySettings};
-    use crate::service::authorizer::Authorizer;
+    use crate::service::authorizer::{Authorizer, SecurityMode, SecuritySettings};
     use crate::service::{Listener, Principal};
 
     struct Broker(Option<Duration>);

@@ -22,7 +22,7 @@ use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, UserName};
 pub(super) use self::quota::Meter;
 use super::authorizer::{RefusalKind, Right};
 use super::{Caller, Principal};
-use crate::config::SecurityMode;
+use crate::service::authorizer::SecurityMode;
 
 impl Caller {
     /// Returns this caller for a call in which, as in Kafka, an operation on the cluster stands for

@@ -8,6 +8,7 @@ mod bucket;
 mod buckets;
 mod refusals;
 mod right;
+mod settings;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,7 +21,6 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::printable::Printable;
 use tokio::sync::watch;
 
-use crate::config::{SecurityMode, SecuritySettings};
 use crate::metrics::Metrics;
 
 pub(super) use bucket::BURST;
@@ -30,6 +30,7 @@ pub(super) use refusals::RefusalKind;
 use refusals::Refusals;
 pub use refusals::{MAX_REFUSALS, RefusedCall};
 pub(super) use right::Right;
+pub use settings::{SecurityMode, SecuritySettings};
 
 /// One broker's security settings, and its view of the users and rules.
 pub struct Authorizer {

@@ -25,9 +25,10 @@ use tidelog_types::{
 
 use super::access::Operation;
 use super::{Caller, TopicRef};
-use crate::coordinator::{ReplicaLog, StateLog};
-use crate::group::{Groups, MemberStream, PendingReply};
+use crate::group::{Groups, PendingReply};
 
+pub use crate::coordinator::{ReplicaLog, StateLog};
+pub use crate::group::MemberStream;
 pub use rights::known_partitions;
 
 /// Maximum time that a commit or deletion waits for replication.

@@ -14,6 +14,11 @@ use super::{Caller, TopicRef};
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 
+pub use crate::partition::{
+    Acks, AppendInfo, DeletedRecords, FetchPermit, FetchRequest, OffsetQuery, PartitionData, PartitionFetch,
+    QueriedOffset,
+};
+
 /// Serves clients' record operations on this broker's partitions. Cheap to clone.
 #[derive(Clone)]
 pub struct LogService {

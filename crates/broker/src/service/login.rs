@@ -23,8 +23,8 @@ use super::authorizer::Authorizer;
 use super::caller::LoginCheck;
 use super::credentials::digest;
 use crate::clock::{WallClock, machine_ms};
-use crate::config::SecurityMode;
 use crate::health::Health;
+use crate::service::authorizer::SecurityMode;
 
 /// Longest sleep while waiting for a login to expire. The clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);

@@ -51,6 +51,7 @@ pub mod topics;
 use tidelog_metadata::ProposeError;
 use tidelog_types::{ErrorCode, Refusal};
 
+pub use crate::metrics::Metrics;
 pub use caller::{Caller, Listener, LoginCheck, Principal, client_id};
 pub use topic_ref::TopicRef;
 

@@ -16,13 +16,13 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::authorizer::{Authorizer, RefusedCall};
-use super::credentials::{self, Secret};
+use super::credentials::Secret;
 use super::login::Login;
 use super::login::derived::is_derived;
 use super::topics::MAX_CHANGE_WAIT;
-use super::{Caller, DecodeResult, refused_proposal};
+use super::{Caller, DecodeResult, credentials, refused_proposal};
 use crate::clock::WallClock;
-use crate::config::SecurityMode;
+use crate::service::authorizer::SecurityMode;
 
 /// Target of the log lines that record security changes. The log's rate limit exempts it.
 pub const AUDIT_TARGET: &str = "tidelog_broker::audit";

@@ -27,7 +27,6 @@ use super::leaders::{Leaders, LogBounds};
 use super::served::served;
 use super::{Caller, TopicRef, refused_proposal};
 use crate::clock::WallClock;
-use crate::config::{TopicDefaults, Voter};
 
 pub use lifetime::{DeletedTopic, NewPartitions, RestoredTopic};
 
@@ -61,9 +60,18 @@ pub struct TopicSettings {
     /// Defaults for new topics.
     pub defaults: TopicDefaults,
     /// The voters of the metadata quorum.
-    pub voters: Arc<Vec<Voter>>,
+    pub voters: Arc<[BrokerId]>,
     /// The clock that timestamps deletions, which determines how long a topic stays restorable.
     pub clock: WallClock,
+}
+
+/// Default settings for a new topic, used when the create request does not specify them.
+#[derive(Debug, Clone, Copy)]
+pub struct TopicDefaults {
+    /// Kafka's `num.partitions`.
+    pub partitions: u32,
+    /// Kafka's `default.replication.factor`, capped at the number of brokers.
+    pub replication_factor: u32,
 }
 
 /// A topic to create.
@@ -308,12 +316,12 @@ impl TopicService {
 
     /// True if `broker` is a voter of the metadata quorum.
     pub fn is_voter(&self, broker: BrokerId) -> bool {
-        self.settings.voters.iter().any(|voter| voter.id == broker)
+        self.settings.voters.contains(&broker)
     }
 
     /// Returns the configured voters that have not registered yet.
     pub fn missing_voters(&self, image: &ClusterImage) -> Vec<BrokerId> {
-        let voters = self.settings.voters.iter().map(|voter| voter.id);
+        let voters = self.settings.voters.iter().copied();
         voters
             .filter(|voter| !image.brokers.contains_key(voter))
             .collect()

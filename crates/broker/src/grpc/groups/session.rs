@@ -15,11 +15,9 @@ use tokio_util::task::TaskTracker;
 use tonic::{Status, Streaming};
 
 use super::convert;
-use crate::coordinator::StateLog;
-use crate::group::MemberStream;
 use crate::grpc::refusals::refusal;
 use crate::service::Caller;
-use crate::service::groups::{GroupService, known_partitions};
+use crate::service::groups::{GroupService, MemberStream, StateLog, known_partitions};
 
 /// Stream of events sent to a member.
 pub(super) type Events = Pin<Box<dyn Stream<Item = Result<v1::SessionEvent, Status>> + Send>>;

@@ -15,11 +15,10 @@ use tidelog_types::{
 
 use super::encode::{FetchKey, PartitionKey};
 use crate::grpc::refusals::topic_ref;
-use crate::partition::{Acks, OffsetQuery};
-use crate::partition::{FetchRequest, PartitionFetch};
 use crate::service::delete_records::{self, PartitionDelete};
 use crate::service::fetch::PartitionRef;
 use crate::service::init_producer::ProducerIdentity;
+use crate::service::log::{Acks, FetchRequest, OffsetQuery, PartitionFetch};
 use crate::service::offsets::PartitionOffsetQuery;
 use crate::service::plain::{PlainRecord, PlainRecords};
 use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest};

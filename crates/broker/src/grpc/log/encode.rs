@@ -6,7 +6,7 @@ use tidelog_record::Record;
 use tidelog_types::Refusal;
 
 use crate::grpc::page::{MAX_UNARY_RESPONSE_BYTES, shorten};
-use crate::partition::{AppendInfo, DeletedRecords, PartitionData, QueriedOffset};
+use crate::service::log::{AppendInfo, DeletedRecords, PartitionData, QueriedOffset};
 
 /// Size of one partition's entry in a fetch response, in bytes, not counting the topic name and the
 /// batches.

@@ -14,9 +14,8 @@ use super::{decode, encode};
 use crate::grpc::encoded;
 use crate::grpc::refusals::refusal;
 use crate::net::http::HttpConnection;
-use crate::partition::PartitionData;
 use crate::service::Caller;
-use crate::service::log::LogService;
+use crate::service::log::{LogService, PartitionData};
 
 /// Memory of each connection for responses that find the shared budget used up, in bytes. It lets a
 /// consumer of batches of the default size go on beside others that do not read their responses.

@@ -134,9 +134,9 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::config::SecurityMode;
     use crate::partition::PartitionFetch;
     use crate::service::access::tests::{Rig, user};
+    use crate::service::authorizer::SecurityMode;
 
     const RATE: usize = 100_000;
     const SECOND: Duration = Duration::from_secs(1);

@@ -7,9 +7,8 @@ use tidelog_group::AssignorName;
 use tokio::sync::watch;
 
 use super::*;
-use crate::config::SecuritySettings;
 use crate::service::Listener;
-use crate::service::authorizer::{Authorizer, RefusedCall};
+use crate::service::authorizer::{Authorizer, RefusedCall, SecuritySettings};
 
 #[test]
 fn internal_topics_are_read_only() {

@@ -17,10 +17,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ring::hmac;
 use tidelog_cluster::security::{Mechanism, Verifier};
+use tidelog_types::Network;
 use tokio::sync::Semaphore;
 
 use super::scram::is_equal;
-use crate::net::admission::Network;
 use crate::service::credentials::{derive_verifier, random};
 
 /// Maximum number of checks that run at once, and of those that run or wait.

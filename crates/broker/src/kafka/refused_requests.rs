@@ -3,9 +3,10 @@
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::registry::Registry;
 use tidelog_kafka::ProtocolError;
 use tidelog_kafka::messages::ApiKey;
+
+use crate::service::Metrics;
 
 /// Highest API version that gets its own metric label. All higher versions share one label, because
 /// a client can send any version number and would otherwise create unlimited series.
@@ -13,18 +14,22 @@ const MAX_VERSION: i16 = 40;
 
 type Labels = [(&'static str, String); 3];
 
-#[derive(Debug, Default)]
-pub(super) struct RefusedRequests {
+/// The counts of all Kafka listeners. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct RefusedRequests {
     refused: Family<Labels, Counter>,
 }
 
 impl RefusedRequests {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
+    /// Creates the metric, and adds it to the broker's.
+    pub(crate) fn register(metrics: &Metrics) -> Self {
+        let refused = Family::default();
+        metrics.register(
             "kafka_requests_refused",
             "Requests of Kafka's clients that ended their connection, by API, version and reason",
-            self.refused.clone(),
+            refused.clone(),
         );
+        Self { refused }
     }
 
     /// Counts a refused request. Returns true if it is the first with this API, version and reason.
@@ -49,8 +54,6 @@ fn labels(refused: &ProtocolError) -> Labels {
 
 #[cfg(test)]
 mod tests {
-    use prometheus_client::encoding::text::encode;
-
     use super::*;
 
     fn unsupported(key: i16, version: i16) -> ProtocolError {
@@ -63,16 +66,14 @@ mod tests {
 
     #[test]
     fn kafka_w42_unsupported_requests_counted_by_api_version() {
-        let requests = RefusedRequests::default();
-        let mut registry = Registry::with_prefix("tidelog");
-        requests.register(&mut registry);
+        let metrics = Metrics::new();
+        let requests = RefusedRequests::register(&metrics);
         assert!(requests.count(&unsupported(0, 2)));
         assert!(!requests.count(&unsupported(0, 2)), "it is no news any more");
         // 32,768 different requests create fewer than 100 series.
         let first = (0..=i16::MAX).filter(|key| requests.count(&unsupported(*key, *key)));
         assert!(first.count() < 100);
-        let mut text = String::new();
-        encode(&mut text, &registry).unwrap();
+        let text = metrics.registered();
         let line = "{api=\"Produce\",version=\"2\",reason=\"unsupported\"} 2\n";
         assert!(text.contains(line), "{text}");
     }

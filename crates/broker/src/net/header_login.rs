@@ -11,8 +11,8 @@ use tidelog_cluster::security::Digest;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::config::SecurityMode;
 use crate::net::http::HttpConnection;
+use crate::service::authorizer::SecurityMode;
 use crate::service::credentials::digest;
 use crate::service::login::{Attempt, Login, LoginError, Logins};
 
