@@ -16,7 +16,7 @@ pub fn target(data: &[u8]) {
     crate::group::codec::fuzz::target(data);
     crate::grpc::groups::convert::fuzz::target(data);
     crate::grpc::log::fuzz::target(data);
-    crate::service::plain::fuzz::target(data);
+    crate::service::log::plain::fuzz::target(data);
     replication(data);
     if let Ok(request) = v1::AlterSecurityRequest::decode(data) {
         let _ = crate::grpc::security::convert::requests(request.changes);

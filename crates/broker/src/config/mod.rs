@@ -23,7 +23,7 @@ use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::{BrokerId, HostPort};
 
 pub use crate::kafka::KafkaSettings;
-pub use crate::service::authorizer::{SecurityMode, SecuritySettings};
+pub use crate::service::access::authorizer::{SecurityMode, SecuritySettings};
 pub use crate::service::topics::TopicDefaults;
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;

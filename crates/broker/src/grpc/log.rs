@@ -23,8 +23,7 @@ use super::refusals::{check_count, refusal, stopping};
 use super::serve::serve;
 use super::{deadline, encoded};
 use crate::service::Caller;
-use crate::service::init_producer;
-use crate::service::log::LogService;
+use crate::service::log::{LogService, init_producer};
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use decode::fuzz;

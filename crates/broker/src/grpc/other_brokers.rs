@@ -10,9 +10,9 @@ use tidelog_proto::v1::log_client::LogClient;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 
 use super::log::offset_query_message;
-use crate::service::leaders::{Offsets, OtherBrokers};
 use crate::service::log::QueriedOffset;
-use crate::service::offsets::PartitionOffsetQuery;
+use crate::service::log::leaders::{Offsets, OtherBrokers};
+use crate::service::log::offsets::PartitionOffsetQuery;
 
 /// The other brokers, reached through the peer connection pool.
 pub struct Peers(pub PeerPool);

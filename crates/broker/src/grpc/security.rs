@@ -14,8 +14,7 @@ use super::callers::Callers;
 use super::deadline;
 use super::refusals::respond;
 use crate::service::Caller;
-use crate::service::security::{Scope, SecurityService};
-use crate::service::security_requests;
+use crate::service::security::{Scope, SecurityService, requests};
 use crate::service::topics::MAX_CHANGE_WAIT;
 
 /// The Security service of one client listener.
@@ -40,7 +39,7 @@ impl SecurityApi {
         let scopes: Vec<_> = request.changes.iter().map(convert::scope).collect();
         let editor = self.service.editor(caller, &scopes)?;
         let requests = convert::requests(request.changes)?;
-        let result = security_requests::alter(editor, requests, request.ignore_missing, within).await?;
+        let result = requests::alter(editor, requests, request.ignore_missing, within).await?;
         Ok(v1::AlterSecurityResponse {
             error: None,
             secrets: result.secrets.iter().map(convert::secret_to).collect(),

@@ -21,7 +21,7 @@ use tidelog_kafka::messages::{
 use tidelog_types::{ErrorCode, Refusal, UserName};
 
 use super::{Call, text};
-use crate::service::credentials::verifier_of_salted;
+use crate::service::login::credentials::verifier_of_salted;
 use crate::service::security::Scope;
 
 pub(super) async fn describe(

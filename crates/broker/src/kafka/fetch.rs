@@ -12,8 +12,8 @@ use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 use super::cluster::{node_id, nodes};
 use super::response::Response;
 use super::{Call, millis, partition_index, topic_ref};
-use crate::service::authorizer::Direction;
-use crate::service::fetch::PartitionRef;
+use crate::service::access::authorizer::Direction;
+use crate::service::log::fetch::PartitionRef;
 use crate::service::log::{FetchRequest as Fetch, PartitionData, PartitionFetch};
 use crate::service::{DecodeResult, TopicRef};
 

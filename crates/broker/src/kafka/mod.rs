@@ -68,7 +68,7 @@ use self::consumer_heartbeat::ConnectionMembers;
 use self::overtaking::RefusedBatches;
 pub(crate) use self::refused_requests::RefusedRequests;
 use self::response::Response;
-use crate::service::authorizer::Direction;
+use crate::service::access::authorizer::Direction;
 use crate::service::groups::GroupService;
 use crate::service::log::LogService;
 use crate::service::login::Logins;

@@ -16,9 +16,9 @@ use tidelog_kafka::messages::{
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 
 use super::{Call, change_timeout, partition_index};
-use crate::service::delete_records::PartitionDelete;
+use crate::service::log::delete_records::PartitionDelete;
+use crate::service::log::offsets::{PartitionEpochQuery, PartitionOffsetQuery};
 use crate::service::log::{OffsetQuery, QueriedOffset};
-use crate::service::offsets::{PartitionEpochQuery, PartitionOffsetQuery};
 use crate::service::{DecodeResult, TopicRef};
 
 /// Special timestamps of ListOffsets.

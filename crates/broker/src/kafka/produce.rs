@@ -20,10 +20,10 @@ use super::frames::MemoryGuard;
 use super::overtaking::SentBatch;
 use super::response::{PendingResponse, Response, immediate};
 use super::{Call, millis, partition_index, retry_until_ready};
-use crate::service::authorizer::Direction;
-use crate::service::init_producer::{self, ProducerIdentity};
+use crate::service::access::authorizer::Direction;
+use crate::service::log::init_producer::{self, ProducerIdentity};
+use crate::service::log::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
 use crate::service::log::{Acks, AppendInfo};
-use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
 use crate::service::{DecodeResult, TopicRef};
 
 /// First Produce version that may carry zstd batches.

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::response::Response;
 use super::{Call, text};
 use crate::net::{Origin, Usage};
-use crate::service::authorizer::SecurityMode;
+use crate::service::access::authorizer::SecurityMode;
 use crate::service::login::scram::Exchange;
 use crate::service::login::{Attempt, Login, LoginError, Logins};
 use crate::service::{LoginCheck, Principal};

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::net::http::HttpConnection;
-use crate::service::authorizer::SecurityMode;
-use crate::service::credentials::digest;
+use crate::service::access::authorizer::SecurityMode;
+use crate::service::login::credentials::digest;
 use crate::service::login::{Attempt, Login, LoginError, Logins};
 
 /// The reason for refusing a request.

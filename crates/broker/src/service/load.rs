@@ -13,11 +13,6 @@ use tidelog_types::{BrokerId, ErrorCode, GroupId, Offset, Refusal, TopicId, Topi
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::ticks;
-
-use super::Caller;
-use super::access::Operation;
-use super::leaders::Leaders;
 use crate::clock::machine_ms;
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
@@ -25,6 +20,10 @@ pub use crate::metrics::history::Span;
 use crate::metrics::history::{Axis, History, STEP, Subject};
 use crate::metrics::{GroupLag, GroupStats, Metrics};
 use crate::partition::ReplicaManager;
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::service::log::leaders::Leaders;
+use crate::ticks;
 
 /// Time for which the groups' figures are cached.
 const CACHE_TTL: Duration = Duration::from_secs(1);

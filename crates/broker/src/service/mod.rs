@@ -9,51 +9,30 @@
 //! partition's entry, it passes a [`DecodeResult`] error, which is returned as the result for that
 //! entry.
 //!
-//! - [`caller`]: the caller's identity
-//! - [`access`], [`authorizer`]: rights and quotas
-//! - `login`: establishes the caller's identity
-//! - [`topic_ref`]: a request's reference to a topic, by name or id
-//! - [`log`]: record operations, implemented in [`produce`], [`fetch`], [`offsets`],
-//!   [`delete_records`] and [`init_producer`]
+//! - [`access`]: the caller, its rights and its quotas
+//! - [`login`]: establishes the caller's identity
+//! - [`log`]: produces, fetches, and looks up offsets
 //! - [`topics`]: creates, changes and describes topics
-//! - [`served`]: waits until a new topic is served
-//! - [`leaders`]: queries local and remote partition leaders
+//! - [`cluster`]: describes and changes the cluster as a whole
 //! - [`groups`]: consumer groups
-//! - [`security`], [`security_requests`]: list and change users, tokens, rules and quotas
-//! - [`credentials`]: makes passwords and tokens
+//! - [`security`]: lists and changes users, tokens, rules and quotas
 //! - [`load`]: sizes, rates and lag, with their history
-//! - [`about`]: the broker's description of itself
 
-pub mod about;
 pub mod access;
-pub mod authorizer;
-mod batch_check;
-pub mod caller;
-pub mod credentials;
-pub mod delete_records;
-pub mod fetch;
+pub mod cluster;
 pub mod groups;
-pub mod init_producer;
-pub mod leaders;
 pub mod load;
 pub mod log;
-pub(crate) mod login;
-pub mod offsets;
-pub mod plain;
-pub mod produce;
-pub(crate) mod producer_ids;
+pub mod login;
 pub mod security;
-pub mod security_requests;
-pub mod served;
-pub mod topic_ref;
 pub mod topics;
 
 use tidelog_metadata::ProposeError;
 use tidelog_types::{ErrorCode, Refusal};
 
 pub use crate::metrics::Metrics;
-pub use caller::{Caller, Listener, LoginCheck, Principal, client_id};
-pub use topic_ref::TopicRef;
+pub use access::caller::{Caller, Listener, LoginCheck, Principal, client_id};
+pub use access::topic_ref::TopicRef;
 
 /// One decoded entry of a request. If decoding failed, the error is returned to the client as the
 /// result for that entry.

@@ -12,9 +12,9 @@ use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicNa
 
 use crate::grpc::page::Page;
 use crate::grpc::refusals::invalid_token;
-use crate::service::about::{AboutBroker, BrokerHealth};
 use crate::service::access::Operation;
-use crate::service::leaders::LogBounds;
+use crate::service::cluster::about::{AboutBroker, BrokerHealth};
+use crate::service::log::leaders::LogBounds;
 use crate::service::{Caller, TopicRef};
 
 pub(super) fn cluster_id(image: &ClusterImage) -> Bytes {

@@ -33,7 +33,7 @@ use crate::group::Groups;
 use crate::group::tests::topics;
 use crate::grpc::callers::Callers;
 use crate::service::Listener;
-use crate::service::authorizer::Authorizer;
+use crate::service::access::authorizer::Authorizer;
 use crate::service::groups::GroupService;
 
 mod storms;

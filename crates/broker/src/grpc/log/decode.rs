@@ -15,14 +15,14 @@ use tidelog_types::{
 
 use super::encode::{FetchKey, PartitionKey};
 use crate::grpc::refusals::topic_ref;
-use crate::service::delete_records::{self, PartitionDelete};
-use crate::service::fetch::PartitionRef;
-use crate::service::init_producer::ProducerIdentity;
+use crate::service::log::delete_records::{self, PartitionDelete};
+use crate::service::log::fetch::PartitionRef;
+use crate::service::log::init_producer::ProducerIdentity;
+use crate::service::log::offsets::PartitionOffsetQuery;
+use crate::service::log::plain::{PlainRecord, PlainRecords};
+use crate::service::log::produce::{PartitionProduce, ProduceData, ProduceRequest};
+use crate::service::log::producer_ids::UNSET_ID;
 use crate::service::log::{Acks, FetchRequest, OffsetQuery, PartitionFetch};
-use crate::service::offsets::PartitionOffsetQuery;
-use crate::service::plain::{PlainRecord, PlainRecords};
-use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest};
-use crate::service::producer_ids::UNSET_ID;
 use crate::service::{DecodeResult, TopicRef};
 
 /// Decodes a produce request. Also returns the partition keys and the correlation id for the

@@ -9,10 +9,10 @@ use tidelog_proto::v1;
 use tidelog_proto::v1::security_change::Change;
 use tidelog_types::{AclHost, ErrorCode, Refusal, UserName};
 
-use crate::service::authorizer::RefusedCall;
-use crate::service::credentials::Secret;
+use crate::service::access::authorizer::RefusedCall;
+use crate::service::login::credentials::Secret;
 use crate::service::security::Scope;
-use crate::service::security_requests::{ChangeRequest, IssuedSecret, Password};
+use crate::service::security::requests::{ChangeRequest, IssuedSecret, Password};
 
 /// The `user` of a rule for every user, and of the default quota.
 pub(super) const EVERY_USER: &str = "*";

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tidelog_types::UserName;
 use tokio::time::{Instant, sleep};
 
+use super::authorizer::{Authorizer, BURST, Direction};
 use crate::partition::FetchRequest;
 use crate::service::Caller;
-use crate::service::authorizer::{Authorizer, BURST, Direction};
 
 /// Longest delay of one request, and the longest throttle time that a response reports.
 const MAX_DELAY: Duration = Duration::from_secs(10);
@@ -135,8 +135,8 @@ mod tests {
 
     use super::*;
     use crate::partition::PartitionFetch;
+    use crate::service::access::authorizer::SecurityMode;
     use crate::service::access::tests::{Rig, user};
-    use crate::service::authorizer::SecurityMode;
 
     const RATE: usize = 100_000;
     const SECOND: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use tidelog_cluster::security::{Entry, PatternType, Permission, Resource, Rule};
 use tidelog_group::AssignorName;
 use tokio::sync::watch;
 
+use super::authorizer::{Authorizer, RefusedCall, SecuritySettings};
 use super::*;
 use crate::service::Listener;
-use crate::service::authorizer::{Authorizer, RefusedCall, SecuritySettings};
 
 #[test]
 fn internal_topics_are_read_only() {

@@ -9,7 +9,7 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::security::{Mechanism, SecurityImage, Verifier};
 use tidelog_types::TopicName;
 
-use crate::service::credentials::{ITERATIONS, SALT_BYTES};
+use super::credentials::{ITERATIONS, SALT_BYTES};
 
 /// The characters of a salt that Kafka's Java tools made.
 const BASE_36: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
@@ -64,7 +64,7 @@ mod tests {
     use tidelog_types::TopicId;
 
     use super::*;
-    use crate::service::credentials::derive_verifier;
+    use crate::service::login::credentials::derive_verifier;
 
     const SHA_256: Mechanism = Mechanism::ScramSha256;
 

@@ -7,9 +7,9 @@
 use tidelog_cluster::security::{Digest, SecurityImage, Token, Verifier};
 use tidelog_tls::Certificate;
 
+use super::credentials::digest;
 use super::{Credential, Login, Logins};
 use crate::service::Principal;
-use crate::service::credentials::digest;
 
 const PREFIX: &str = "console login by ";
 const PASSWORD: &str = "password ";

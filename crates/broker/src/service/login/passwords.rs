@@ -20,8 +20,8 @@ use tidelog_cluster::security::{Mechanism, Verifier};
 use tidelog_types::Network;
 use tokio::sync::Semaphore;
 
+use super::credentials::{derive_verifier, random};
 use super::scram::is_equal;
-use crate::service::credentials::{derive_verifier, random};
 
 /// Maximum number of checks that run at once, and of those that run or wait.
 const MAX_RUNNING: usize = 2;

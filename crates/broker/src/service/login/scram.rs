@@ -8,7 +8,7 @@ use ring::{digest, hmac};
 use tidelog_cluster::security::{Mechanism, Verifier};
 use tidelog_types::{Mutant, mutant};
 
-use crate::service::credentials::{hmac_algorithm, random};
+use super::credentials::{hmac_algorithm, random};
 
 /// Maximum size of a message, in bytes. It bounds what a connection holds before its login.
 const MAX_MESSAGE_BYTES: usize = 2048;

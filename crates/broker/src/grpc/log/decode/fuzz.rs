@@ -3,7 +3,7 @@
 use prost::Message as _;
 
 use super::*;
-use crate::service::plain::fuzz;
+use crate::service::log::plain::fuzz;
 
 /// Decodes `data` as plain records and round-trips them through a batch. Also decodes it as a
 /// produce request.

@@ -3,7 +3,7 @@
 use ring::pbkdf2;
 
 use super::*;
-use crate::service::credentials::derive_verifier;
+use crate::service::login::credentials::derive_verifier;
 
 const SHA_256: Mechanism = Mechanism::ScramSha256;
 

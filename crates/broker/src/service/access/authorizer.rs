@@ -23,13 +23,13 @@ use tokio::sync::watch;
 
 use crate::metrics::Metrics;
 
-pub(super) use bucket::BURST;
+pub(in crate::service) use bucket::BURST;
 use buckets::Buckets;
 pub use buckets::Direction;
-pub(super) use refusals::RefusalKind;
+pub(in crate::service) use refusals::RefusalKind;
 use refusals::Refusals;
 pub use refusals::{MAX_REFUSALS, RefusedCall};
-pub(super) use right::Right;
+pub(in crate::service) use right::Right;
 pub use settings::{SecurityMode, SecuritySettings};
 
 /// One broker's security settings, and its view of the users and rules.
@@ -38,7 +38,7 @@ pub struct Authorizer {
     pub images: watch::Receiver<Arc<ClusterImage>>,
     pub metrics: Arc<Metrics>,
     refusals: Mutex<Refusals>,
-    pub(super) buckets: Buckets,
+    pub(in crate::service) buckets: Buckets,
 }
 
 impl Authorizer {
@@ -70,7 +70,7 @@ impl Authorizer {
     }
 
     /// True if a secure broker gives this right to `user`, which is `None` for an anonymous caller.
-    pub(super) fn grants(
+    pub(in crate::service) fn grants(
         &self,
         user: Option<&UserName>,
         address: Option<IpAddr>,
@@ -88,7 +88,7 @@ impl Authorizer {
     }
 
     /// True if `user` has the operation on the cluster, and no rule denies it `right`.
-    pub(super) fn grants_by_cluster(
+    pub(in crate::service) fn grants_by_cluster(
         &self,
         user: Option<&UserName>,
         address: Option<IpAddr>,
@@ -100,7 +100,7 @@ impl Authorizer {
     }
 
     /// Counts, lists and logs a call that lacks a right.
-    pub(super) fn record(&self, kind: RefusalKind) {
+    pub(in crate::service) fn record(&self, kind: RefusalKind) {
         self.metrics.denials.inc();
         let (address, client_id) = (kind.address, Arc::clone(&kind.client_id));
         let line = self.refusals.lock().record(kind);

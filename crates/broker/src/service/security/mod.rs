@@ -1,7 +1,9 @@
 //! Changes and lists users, tokens, rules, quotas and revoked certificates.
 //!
 //! This works in every security mode, so that an open cluster can be prepared. The module
-//! [`super::security_requests`] turns an operator's requests into edits of the metadata.
+//! [`requests`] turns an operator's requests into edits of the metadata.
+
+pub mod requests;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +17,13 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::authorizer::{Authorizer, RefusedCall};
-use super::credentials::Secret;
-use super::login::Login;
-use super::login::derived::is_derived;
-use super::topics::MAX_CHANGE_WAIT;
-use super::{Caller, DecodeResult, credentials, refused_proposal};
 use crate::clock::WallClock;
-use crate::service::authorizer::SecurityMode;
+use crate::service::access::authorizer::{Authorizer, RefusedCall, SecurityMode};
+use crate::service::login::Login;
+use crate::service::login::credentials::{self, Secret};
+use crate::service::login::derived::is_derived;
+use crate::service::topics::MAX_CHANGE_WAIT;
+use crate::service::{Caller, DecodeResult, refused_proposal};
 
 /// Target of the log lines that record security changes. The log's rate limit exempts it.
 pub const AUDIT_TARGET: &str = "tidelog_broker::audit";

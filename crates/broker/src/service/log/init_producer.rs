@@ -5,9 +5,9 @@ use std::time::Duration;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_types::{ErrorCode, ProducerEpoch, ProducerId, Refusal};
 
-use super::Caller;
-use super::log::LogService;
+use super::LogService;
 use super::producer_ids::UNSET_ID;
+use crate::service::Caller;
 
 /// Maximum time for reserving a block of ids. The caller's timeout may be shorter.
 pub const TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,13 +10,13 @@ use tidelog_record::Batch;
 use tidelog_replica::IfForgotten;
 use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, Sequence};
 
-use super::access::Operation;
-use super::authorizer::Direction;
-use super::log::{LogService, Target};
-use super::plain::{self, PlainRecords};
-use super::{Caller, DecodeResult, TopicRef};
+use super::plain::PlainRecords;
+use super::{LogService, Target, plain};
 use crate::metrics::Metrics;
 use crate::partition::{Acks, AppendInfo, DiskUse, Produce, ProduceCompletion};
+use crate::service::access::Operation;
+use crate::service::access::authorizer::Direction;
+use crate::service::{Caller, DecodeResult, TopicRef};
 
 /// Default and maximum time that a produce waits for replicas.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,6 +2,7 @@
 //! deletes and restores topics, and adds partitions.
 
 mod lifetime;
+mod served;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,12 +22,12 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicIdPartition, Top
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::about::AboutBroker;
-use super::access::Operation;
-use super::leaders::{Leaders, LogBounds};
-use super::served::served;
-use super::{Caller, TopicRef, refused_proposal};
+use self::served::served;
 use crate::clock::WallClock;
+use crate::service::access::Operation;
+use crate::service::cluster::about::AboutBroker;
+use crate::service::log::leaders::{Leaders, LogBounds};
+use crate::service::{Caller, TopicRef, refused_proposal};
 
 pub use lifetime::{DeletedTopic, NewPartitions, RestoredTopic};
 

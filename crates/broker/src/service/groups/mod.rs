@@ -23,9 +23,9 @@ use tidelog_types::{
     coordinator_partition,
 };
 
-use super::access::Operation;
-use super::{Caller, TopicRef};
 use crate::group::{Groups, PendingReply};
+use crate::service::access::Operation;
+use crate::service::{Caller, TopicRef};
 
 pub use crate::coordinator::{ReplicaLog, StateLog};
 pub use crate::group::MemberStream;

@@ -9,8 +9,8 @@ use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Rate, Rule, SecurityIma
 use tidelog_types::{ErrorCode, Refusal, UserName};
 use tokio::time::Instant;
 
-use super::credentials::{self, Secret, TOKEN_PREFIX};
-use super::security::{Editor, Receipt};
+use super::{Editor, Receipt};
+use crate::service::login::credentials::{self, Secret, TOKEN_PREFIX};
 
 /// Maximum number of passwords in one request. Each takes milliseconds to hash.
 const MAX_PASSWORDS: usize = 32;

@@ -7,10 +7,18 @@
 //! A right is checked by name before the resource is looked up, so that a refusal does not reveal
 //! whether the resource exists. The rules for internal topics hold on every broker and for every
 //! user: clients cannot change them, and only clients that understand their format can see them.
+//!
+//! - [`caller`]: the caller's identity
+//! - [`authorizer`]: the rules and the state of quotas
+//! - `quota`: applies quotas to a caller
+//! - [`topic_ref`]: a request's reference to a topic, by name or id
 
+pub mod authorizer;
+pub mod caller;
 mod quota;
 #[cfg(test)]
 mod tests;
+pub mod topic_ref;
 
 use std::sync::Arc;
 
@@ -19,10 +27,9 @@ pub use tidelog_cluster::security::Operation;
 use tidelog_group::Subscription;
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, UserName};
 
+use self::authorizer::{RefusalKind, Right, SecurityMode};
 pub(super) use self::quota::Meter;
-use super::authorizer::{RefusalKind, Right};
-use super::{Caller, Principal};
-use crate::service::authorizer::SecurityMode;
+use crate::service::{Caller, Principal};
 
 impl Caller {
     /// Returns this caller for a call in which, as in Kafka, an operation on the cluster stands for

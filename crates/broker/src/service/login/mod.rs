@@ -3,6 +3,7 @@
 //! A [`Login`] remembers the credential that opened it. It stays valid only while the metadata on
 //! this broker still has that credential.
 
+pub mod credentials;
 mod decoy;
 pub(crate) mod derived;
 mod passwords;
@@ -17,14 +18,13 @@ use tidelog_tls::{BrokerCerts, Certificate, Holder};
 use tidelog_types::{Mutant, Printable, UserName, mutant};
 use tokio::sync::watch;
 
+use self::credentials::digest;
 use self::passwords::Passwords;
 use self::scram::{ClientFirst, Exchange};
-use super::authorizer::Authorizer;
-use super::caller::LoginCheck;
-use super::credentials::digest;
 use crate::clock::{WallClock, machine_ms};
 use crate::health::Health;
-use crate::service::authorizer::SecurityMode;
+use crate::service::access::authorizer::{Authorizer, SecurityMode};
+use crate::service::access::caller::LoginCheck;
 
 /// Longest sleep while waiting for a login to expire. The clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);

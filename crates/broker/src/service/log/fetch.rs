@@ -8,11 +8,11 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, PartitionIndex, Refusal, TopicIdPartition};
 use tokio::time::Instant;
 
-use super::access::{Meter, Operation};
-use super::authorizer::Direction;
-use super::log::LogService;
-use super::{Caller, TopicRef, plain};
+use super::{LogService, plain};
 use crate::partition::{FetchPermit, FetchRequest, FetchResponse, PartitionData};
+use crate::service::access::authorizer::Direction;
+use crate::service::access::{Meter, Operation};
+use crate::service::{Caller, TopicRef};
 
 /// Upper limit of a fetch's `max_wait`.
 pub const MAX_WAIT: Duration = Duration::from_millis(MAX_FETCH_WAIT_MS as u64);

@@ -81,7 +81,7 @@ pub struct Listener {
 
 impl Caller {
     /// Refuses a caller whose login has ended since its request arrived.
-    pub(super) fn check_login(&self) -> Result<(), Refusal> {
+    pub(in crate::service) fn check_login(&self) -> Result<(), Refusal> {
         if self.login.as_ref().is_none_or(|LoginCheck(is_valid)| is_valid()) {
             return Ok(());
         }

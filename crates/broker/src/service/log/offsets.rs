@@ -8,10 +8,10 @@ use tidelog_types::{
 };
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::access::Operation;
-use super::log::LogService;
-use super::{Caller, DecodeResult, TopicRef};
+use super::LogService;
 use crate::partition::{OffsetQuery, QueriedOffset};
+use crate::service::access::Operation;
+use crate::service::{Caller, DecodeResult, TopicRef};
 
 /// Maximum wait for partitions that are not served yet.
 pub const MAX_WAIT: Duration = Duration::from_secs(30);

@@ -6,10 +6,10 @@ use futures::future::join_all;
 use tidelog_cluster::level;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 
-use super::access::Operation;
-use super::log::LogService;
-use super::{Caller, DecodeResult, TopicRef};
+use super::LogService;
 use crate::partition::DeletedRecords;
+use crate::service::access::Operation;
+use crate::service::{Caller, DecodeResult, TopicRef};
 
 /// Default and maximum time to wait for the in-sync replicas.
 pub const TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use tidelog_cluster::sessions::is_stale;
 use tidelog_types::BrokerId;
 
-use super::Caller;
 use crate::health::Health;
+use crate::service::Caller;
 
 /// Space on the data directory's filesystem, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl AboutBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::authorizer::{Authorizer, SecurityMode, SecuritySettings};
+    use crate::service::access::authorizer::{Authorizer, SecurityMode, SecuritySettings};
     use crate::service::{Listener, Principal};
 
     struct Broker(Option<Duration>);

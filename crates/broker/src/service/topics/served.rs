@@ -12,7 +12,7 @@ use tidelog_metadata::Metadata;
 use tidelog_types::{BrokerId, PartitionIndex, TopicId};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::leaders::Leaders;
+use crate::service::log::leaders::Leaders;
 
 /// Maximum time that one request waits at a partition leader. After that the request is sent again,
 /// because the leader's host may have died without closing the connection.

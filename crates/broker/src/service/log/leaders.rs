@@ -10,10 +10,10 @@ use tidelog_cluster::image::TopicImage;
 use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tidelog_types::{BrokerId, Offset, PartitionIndex, Refusal, TopicPartition};
 
-use super::log::LogService;
+use super::LogService;
 use super::offsets::PartitionOffsetQuery;
-use super::{Caller, Listener, Principal, TopicRef};
 use crate::partition::{OffsetQuery, QueriedOffset};
+use crate::service::{Caller, Listener, Principal, TopicRef};
 
 /// Time that another broker gets to respond, on top of the request's own wait.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName, check_topic_id};
 
-use super::Caller;
-use super::access::Operation;
+use super::Operation;
+use crate::service::Caller;
 
 /// A request's reference to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl TopicRef {
     }
 
     /// Authorizes the operation on `found`, the topic that this reference resolved to earlier.
-    pub(super) fn authorize_again(
+    pub(in crate::service) fn authorize_again(
         &self,
         found: &TopicImage,
         caller: &Caller,

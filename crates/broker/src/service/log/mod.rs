@@ -1,4 +1,20 @@
-//! Record operations: produce, fetch, offsets and producer ids.
+//! Record operations.
+//!
+//! - [`produce`], [`fetch`], [`offsets`], [`delete_records`], [`init_producer`]: one call each
+//! - `batch_check`: validates produced batches
+//! - [`plain`]: records outside a batch
+//! - `producer_ids`: allocates producer ids
+//! - [`leaders`]: queries local and remote partition leaders
+
+mod batch_check;
+pub mod delete_records;
+pub mod fetch;
+pub mod init_producer;
+pub mod leaders;
+pub mod offsets;
+pub mod plain;
+pub mod produce;
+pub(crate) mod producer_ids;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +23,12 @@ use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition};
 
-use super::access::Operation;
-use super::batch_check::BatchValidator;
-use super::producer_ids::ProducerIds;
-use super::{Caller, TopicRef};
+use self::batch_check::BatchValidator;
+use self::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
+use crate::service::access::Operation;
+use crate::service::{Caller, TopicRef};
 
 pub use crate::partition::{
     Acks, AppendInfo, DeletedRecords, FetchPermit, FetchRequest, OffsetQuery, PartitionData, PartitionFetch,
@@ -22,21 +38,21 @@ pub use crate::partition::{
 /// Serves clients' record operations on this broker's partitions. Cheap to clone.
 #[derive(Clone)]
 pub struct LogService {
-    pub(super) shared: Arc<LogServiceInner>,
+    shared: Arc<LogServiceInner>,
 }
 
-pub(super) struct LogServiceInner {
-    pub(super) replicas: Arc<ReplicaManager>,
-    pub(super) metadata: Metadata,
-    pub(super) producer_ids: ProducerIds,
-    pub(super) validator: BatchValidator,
-    pub(super) metrics: Arc<Metrics>,
+struct LogServiceInner {
+    replicas: Arc<ReplicaManager>,
+    metadata: Metadata,
+    producer_ids: ProducerIds,
+    validator: BatchValidator,
+    metrics: Arc<Metrics>,
 }
 
 /// A resolved partition for which the metadata names no leader other than this broker.
-pub(super) struct Target {
-    pub(super) id: TopicIdPartition,
-    pub(super) topic: Arc<TopicImage>,
+struct Target {
+    id: TopicIdPartition,
+    topic: Arc<TopicImage>,
 }
 
 impl LogService {
@@ -81,7 +97,7 @@ impl LogService {
 
     /// Resolves a partition and authorizes the operation on its topic. If another broker leads it,
     /// fails with NOT_LEADER_OR_FOLLOWER and names that broker.
-    pub(super) fn resolve(
+    fn resolve(
         &self,
         caller: &Caller,
         operation: Operation,

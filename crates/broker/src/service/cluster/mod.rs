@@ -1,0 +1,3 @@
+//! Describes the cluster and its brokers.
+
+pub mod about;
