@@ -19,7 +19,7 @@ pub mod partition;
 pub mod replication;
 pub mod server;
 pub mod service;
-mod ticks;
+pub mod ticks;
 mod topic_names;
 
 pub use server::{Addresses, Server, StartError};

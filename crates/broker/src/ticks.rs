@@ -10,7 +10,7 @@ use crate::clock::since_1970;
 /// Returns an interval that ticks at every multiple of `period` since the Unix epoch. Its ticks
 /// coincide with those of other such intervals whose period divides this one, so the work done at a
 /// tick must be short. Missed ticks are skipped.
-pub(crate) fn every(period: Duration) -> Interval {
+pub fn every(period: Duration) -> Interval {
     let mut ticks = interval_at(Instant::now() + until_whole(period, since_1970()), period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks

@@ -6,7 +6,7 @@ mod load;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_cluster::image::{ClusterImage, MetadataIndex};
+use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::{BrokerLoad, PartitionCounts};
 use tidelog_proto::v1;
 use tidelog_proto::v1::admin_server::Admin;
@@ -19,26 +19,27 @@ use super::deadline;
 use super::page::Page;
 use super::refusals::{denied, invalid_token, malformed, respond};
 use crate::service::access::Operation;
+use crate::service::cluster::{ClusterDescription, ClusterService};
 use crate::service::load::{LoadService, Span};
-use crate::service::topics::{
-    ConfigChanges, MAX_CHANGE_WAIT, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
-};
-use crate::service::{Caller, TopicRef};
+use crate::service::topics::{ConfigChanges, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService};
+use crate::service::{Caller, MAX_CHANGE_WAIT, Services, TopicRef};
 
 /// The Admin service of one client listener. Responses contain that listener's addresses.
 #[derive(Clone)]
 pub struct AdminApi {
     service: TopicService,
+    cluster: ClusterService,
     load: Arc<LoadService>,
     callers: Callers,
 }
 
 impl AdminApi {
     /// Creates the service for one listener.
-    pub fn new(service: TopicService, load: Arc<LoadService>, callers: Callers) -> Self {
+    pub fn new(services: &Services, callers: Callers) -> Self {
         Self {
-            service,
-            load,
+            service: services.topics.clone(),
+            cluster: services.cluster.clone(),
+            load: Arc::clone(&services.load),
             callers,
         }
     }
@@ -48,11 +49,8 @@ impl AdminApi {
         caller: &Caller,
         request: v1::MetadataRequest,
     ) -> Result<v1::MetadataResponse, Refusal> {
-        caller.authorize_any_user()?;
-        let image = self
-            .service
-            .image_at(MetadataIndex(request.min_metadata_index))
-            .await?;
+        let index = MetadataIndex(request.min_metadata_index);
+        let image = self.cluster.metadata_at(caller, index).await?;
         if request.topics.len() > MAX_TOPICS_PER_REQUEST {
             let text = format!(
                 "{} topics are named in one request; at most {MAX_TOPICS_PER_REQUEST} are taken: ask for all, or in parts",
@@ -225,26 +223,7 @@ impl AdminApi {
     }
 
     fn broker_health(&self, caller: &Caller) -> v1::BrokerStanding {
-        encode::broker_health(self.service.about().current_health().shown_to(caller))
-    }
-
-    fn brokers(&self, caller: &Caller, image: &ClusterImage) -> Vec<v1::BrokerDescription> {
-        let loads = BrokerLoad::by_broker(image);
-        let brokers = image.brokers.values().map(|broker| {
-            let load = loads.get(&broker.id).copied().unwrap_or_default();
-            v1::BrokerDescription {
-                broker_id: broker.id.get(),
-                alive: !broker.fenced,
-                address: caller.listener.address(image, broker.id),
-                directory_id: broker.directory.as_bytes().to_vec().into(),
-                broker_epoch: broker.epoch.0,
-                voter: self.service.is_voter(broker.id),
-                leaders: load.leaders,
-                replicas: load.replicas,
-                slow_disk: broker.disk.is_slow(),
-            }
-        });
-        brokers.collect()
+        encode::broker_health(self.cluster.health(caller))
     }
 }
 
@@ -328,7 +307,6 @@ impl Admin for AdminApi {
         request: Request<v1::ListTopicsRequest>,
     ) -> Result<Response<v1::ListTopicsResponse>, Status> {
         let caller = self.callers.of(&request);
-        caller.authorize_any_user().map_err(denied)?;
         let request = request.into_inner();
         let page = request.page.unwrap_or_default();
         let size = match page.size {
@@ -337,7 +315,7 @@ impl Admin for AdminApi {
         } as usize;
         let foreign = || malformed(invalid_token().message);
         let token = Some(page.token.as_str()).filter(|token| !token.is_empty());
-        let (topics, more) = if request.deleted {
+        let listed = if request.deleted {
             let after = token.map(|token| token.parse().map(TopicId));
             let after = after.transpose().map_err(|_| foreign())?;
             self.service.list_deleted(&caller, after, size)
@@ -346,6 +324,7 @@ impl Admin for AdminApi {
             self.service
                 .list(&caller, after.as_ref(), request.include_internal, size)
         };
+        let (topics, more) = listed.map_err(denied)?;
         let next_token = match topics.last() {
             Some(last) if more && request.deleted => last.id.to_string(),
             Some(last) if more => last.name.to_string(),
@@ -363,22 +342,20 @@ impl Admin for AdminApi {
         request: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
         let caller = self.callers.of(&request);
-        caller.authorize_any_user().map_err(denied)?;
-        let image = self.service.image();
-        let counts = PartitionCounts::of(&image);
-        let leader = self.service.metadata_leader();
-        let missing = self.service.missing_voters(&image);
+        let cluster = self.cluster.describe(&caller).map_err(denied)?;
+        let (image, leader) = (&cluster.image, cluster.metadata_leader);
+        let counts = PartitionCounts::of(image);
         Ok(Response::new(v1::DescribeClusterResponse {
-            cluster_id: encode::cluster_id(&image),
+            cluster_id: encode::cluster_id(image),
             metadata_leader: leader.map_or(0, |leader| leader.broker.get()),
             metadata_term: leader.map_or(0, |leader| leader.term),
             metadata_index: image.index.0,
-            brokers: self.brokers(&caller, &image),
+            brokers: brokers(&caller, &cluster),
             under_replicated: counts.under_replicated,
             under_min_isr: counts.under_min_isr,
             offline: counts.offline,
             answered_by: Some(self.broker_health(&caller)),
-            missing_voters: missing.into_iter().map(BrokerId::get).collect(),
+            missing_voters: cluster.missing_voters().map(BrokerId::get).collect(),
             feature_level: image.feature_level.0,
         }))
     }
@@ -389,7 +366,7 @@ impl Admin for AdminApi {
     ) -> Result<Response<v1::UpdateFeaturesResponse>, Status> {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
-        let raised = self.service.raise_feature_level(&caller, within).await;
+        let raised = self.cluster.raise_feature_level(&caller, within).await;
         Ok(respond(raised.map(|(level, index)| v1::UpdateFeaturesResponse {
             error: None,
             metadata_index: index.0,
@@ -402,9 +379,9 @@ impl Admin for AdminApi {
         request: Request<v1::DescribeBrokerRequest>,
     ) -> Result<Response<v1::DescribeBrokerResponse>, Status> {
         let caller = self.callers.of(&request);
-        caller.authorize_cluster(Operation::Describe).map_err(denied)?;
+        let about = self.cluster.describe_broker(&caller).map_err(denied)?;
         Ok(Response::new(encode::about(
-            self.service.about(),
+            about,
             self.load.listener_connections(),
         )))
     }
@@ -430,6 +407,26 @@ impl Admin for AdminApi {
             Err(refusal) => Err(denied(refusal)),
         }
     }
+}
+
+fn brokers(caller: &Caller, cluster: &ClusterDescription) -> Vec<v1::BrokerDescription> {
+    let image = &cluster.image;
+    let loads = BrokerLoad::by_broker(image);
+    let brokers = image.brokers.values().map(|broker| {
+        let load = loads.get(&broker.id).copied().unwrap_or_default();
+        v1::BrokerDescription {
+            broker_id: broker.id.get(),
+            alive: !broker.fenced,
+            address: caller.listener.address(image, broker.id),
+            directory_id: broker.directory.as_bytes().to_vec().into(),
+            broker_epoch: broker.epoch.0,
+            voter: cluster.voters.contains(&broker.id),
+            leaders: load.leaders,
+            replicas: load.replicas,
+            slow_disk: broker.disk.is_slow(),
+        }
+    });
+    brokers.collect()
 }
 
 /// Returns the topic that a request refers to by name, id or both.

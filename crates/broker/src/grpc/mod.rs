@@ -4,6 +4,7 @@
 //! The `refusals` module documents which errors become a gRPC status and which are part of the
 //! response.
 //!
+//! - `routes`: assembles the services of a listener
 //! - [`log`], [`admin`], [`groups`], [`security`]: the services
 //! - [`callers`]: identifies the caller
 //! - `refusals`: encodes errors
@@ -13,6 +14,7 @@
 //! - `deadline`: call timeouts
 //! - `encoded`: responses whose memory is counted until they are sent
 //! - `page`: pagination
+//! - `reflection`: describes the services to tools
 //! - `serve`: request streams
 
 pub mod admin;
@@ -26,6 +28,10 @@ pub mod log;
 pub(crate) mod login;
 pub mod other_brokers;
 mod page;
+mod reflection;
 mod refusals;
+mod routes;
 pub mod security;
 mod serve;
+
+pub(crate) use routes::{client_routes, peer_routes};

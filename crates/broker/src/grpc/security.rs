@@ -13,9 +13,8 @@ use tonic::{Request, Response, Status};
 use super::callers::Callers;
 use super::deadline;
 use super::refusals::respond;
-use crate::service::Caller;
 use crate::service::security::{Scope, SecurityService, requests};
-use crate::service::topics::MAX_CHANGE_WAIT;
+use crate::service::{Caller, MAX_CHANGE_WAIT};
 
 /// The Security service of one client listener.
 #[derive(Clone)]

@@ -5,19 +5,17 @@ use std::sync::{Arc, OnceLock};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use tidelog_cluster::security::Operation;
 
 use crate::config::SecurityMode;
 use crate::net::header_login;
 use crate::net::http::HttpConnection;
-use crate::service::login::{Login, LoginError, Logins};
-use crate::service::security::SecurityService;
-use crate::service::{Caller, Listener, Principal, client_id};
+use crate::service::login::{Login, LoginError};
+use crate::service::{Caller, Principal, Services, client_id};
 
 /// The access rules of the HTTP listener, which serves before the broker knows its users.
 pub(crate) struct Access {
     pub(super) mode: SecurityMode,
-    services: OnceLock<(Arc<Logins>, SecurityService)>,
+    services: OnceLock<Services>,
 }
 
 /// A refused request's status and text.
@@ -31,12 +29,12 @@ impl Access {
         }
     }
 
-    pub(crate) fn set_services(&self, logins: Arc<Logins>, security: SecurityService) {
-        let _ = self.services.set((logins, security));
+    pub(crate) fn set_services(&self, services: Services) {
+        let _ = self.services.set(services);
     }
 
-    pub(super) fn services(&self) -> Option<&(Arc<Logins>, SecurityService)> {
-        self.services.get()
+    pub(super) fn services(&self) -> Result<&Services, HttpRefusal> {
+        self.services.get().ok_or_else(starting)
     }
 
     /// Metrics need DESCRIBE on the cluster, because they name topics and groups.
@@ -44,11 +42,8 @@ impl Access {
         if self.mode == SecurityMode::Open {
             return Ok(());
         }
-        let allowed = self
-            .caller(request)
-            .await?
-            .0
-            .authorize_cluster(Operation::Describe);
+        let (caller, _) = self.caller(request).await?;
+        let allowed = self.services()?.cluster.describe_broker(&caller).map(drop);
         allowed.map_err(|refusal| HttpRefusal(StatusCode::FORBIDDEN, refusal.message))
     }
 
@@ -64,12 +59,8 @@ impl Access {
 
     /// Returns the sender of a request, and its login if it has one.
     pub(super) async fn caller(&self, request: &Parts) -> Result<(Caller, Option<Login>), HttpRefusal> {
-        let Some(((logins, _), connection)) = self.services.get().zip(connection(request)) else {
-            return Err(HttpRefusal(
-                StatusCode::SERVICE_UNAVAILABLE,
-                LoginError::Starting.to_string(),
-            ));
-        };
+        let services = self.services()?;
+        let (logins, connection) = (&services.logins, connection(request).ok_or_else(starting)?);
         let session = header_login::session(logins, connection, &request.headers)
             .await
             .map_err(|error| {
@@ -86,7 +77,7 @@ impl Access {
             .and_then(|agent| agent.to_str().ok());
         let login = session.map(|session| session.login.clone());
         let caller = Caller {
-            listener: Listener::for_clients("http", &logins.authorizer),
+            listener: services.listener("http"),
             principal: login.as_ref().map_or(Principal::Anonymous, Login::principal),
             login: login.clone().map(|login| logins.checker(login)),
             cluster_right: None,
@@ -96,6 +87,10 @@ impl Access {
         };
         Ok((caller, login))
     }
+}
+
+fn starting() -> HttpRefusal {
+    HttpRefusal(StatusCode::SERVICE_UNAVAILABLE, LoginError::Starting.to_string())
 }
 
 fn connection(request: &Parts) -> Option<&Arc<HttpConnection>> {

@@ -23,6 +23,7 @@ use super::guard::API;
 use super::{Hosts, StartProgress, guard};
 use crate::config::SecurityMode;
 use crate::net::header_login;
+use crate::service::Services;
 use crate::service::login::{Login, Logins};
 
 const LOGIN: &str = "/api/v1/login";
@@ -74,7 +75,7 @@ async fn admit(State(progress): State<Arc<StartProgress>>, request: Request, nex
 
 /// Checks a request to the API. Returns the response if it is a login or a logout.
 async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<Response>, ApiRefusal> {
-    let Some((logins, security)) = progress.access.services() else {
+    let Ok(Services { logins, security, .. }) = progress.access.services() else {
         let text = if progress.access.shows_reasons(head).await {
             format!("this broker is starting: {}", progress.step.lock())
         } else {

@@ -53,7 +53,7 @@ pub(super) struct Node {
 
 /// Returns the brokers that serve clients, with their addresses for the caller's listener.
 pub(super) fn nodes(call: &Call, image: &ClusterImage) -> BTreeMap<BrokerId, Node> {
-    let serving = serving(&image.brokers, call.api.topics.about().broker);
+    let serving = serving(&image.brokers, call.api.cluster.local());
     serving
         .filter_map(|id| Some((id, node(call, image, id)?)))
         .collect()
@@ -87,13 +87,13 @@ pub(super) fn node_id(id: BrokerId) -> NodeId {
 /// Returns the controller id to report, which is the broker that admin clients send their requests
 /// to. Every broker can forward admin requests, so this broker reports its own id.
 fn controller(call: &Call, nodes: &BTreeMap<BrokerId, Node>) -> NodeId {
-    let local = nodes.get(&call.api.topics.about().broker);
+    let local = nodes.get(&call.api.cluster.local());
     let node = local.or_else(|| nodes.values().next());
     node.map_or(NodeId(-1), |node| node.id)
 }
 
 pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataResponse {
-    if call.caller.authorize_any_user().is_err() {
+    if call.api.cluster.describe(&call.caller).is_err() {
         // The response has no field for the error.
         return MetadataResponse::default();
     }
@@ -111,7 +111,7 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
     // still listed in this response. If one response both names a partition's new leader and omits
     // the old leader from the broker list, librdkafka forgets the new leader for up to a second.
     let mut listed = nodes(&call, &call.api.topics.image());
-    let image = call.api.topics.image_after_failovers().await;
+    let image = call.api.cluster.image_after_failovers().await;
     let nodes = nodes(&call, &image);
     listed.extend(nodes.clone());
     let include_operations = request.include_topic_authorized_operations;
@@ -176,7 +176,7 @@ async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) -> HashSet<
             wait: Some(AUTO_CREATE_WAIT),
             ..NewTopic::default()
         };
-        let within = crate::service::topics::MAX_CHANGE_WAIT;
+        let within = crate::service::MAX_CHANGE_WAIT;
         let refused = call.api.topics.create(&call.caller, new, within).await.err()?;
         tracing::debug!(caller = %call.caller, %name, %refused, "a topic was not made when it was asked for");
         (refused.code == ErrorCode::TopicAuthorizationFailed).then(|| name.to_string())
@@ -191,7 +191,7 @@ fn named_topic(
     include_operations: bool,
     requested: RequestedTopic,
 ) -> MetadataResponseTopic {
-    let find = |topic: TopicRef| topic.find_authorized(image, &call.caller, Operation::Describe);
+    let find = |topic: TopicRef| topic.describe(image, &call.caller);
     let refused =
         |refused: Refusal| MetadataResponseTopic::default().with_error_code(call.code(refused.code));
     match requested {
@@ -276,12 +276,15 @@ pub(super) fn partition(
 }
 
 pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
-    if let Err(refused) = call.caller.authorize_any_user() {
-        let (code, message) = call.code_and_message(&refused);
-        return DescribeClusterResponse::default()
-            .with_error_code(code)
-            .with_error_message(message);
-    }
+    let image = match call.api.cluster.describe(&call.caller) {
+        Ok(cluster) => cluster.image,
+        Err(refused) => {
+            let (code, message) = call.code_and_message(&refused);
+            return DescribeClusterResponse::default()
+                .with_error_code(code)
+                .with_error_message(message);
+        }
+    };
     if call.version() >= 1 && request.endpoint_type != BROKERS {
         let (code, message) = match request.endpoint_type {
             CONTROLLERS => (
@@ -294,7 +297,6 @@ pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
             .with_error_code(code)
             .with_error_message(Some(text(message)));
     }
-    let image = call.api.topics.image();
     let nodes = nodes(&call, &image);
     let with_fenced = request.include_fenced_brokers;
     let brokers = image
@@ -373,7 +375,7 @@ fn coordinator(
         }
         // The remaining clients do not display an error from FindCoordinator. Return this broker as
         // the coordinator, so that they get the error from InitProducerId instead.
-        TRANSACTION => call.api.topics.about().broker,
+        TRANSACTION => call.api.cluster.local(),
         _ => {
             let text = "only groups have coordinators here: share groups and others are not offered";
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));

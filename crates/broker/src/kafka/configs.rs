@@ -23,9 +23,10 @@ use tidelog_types::{ErrorCode, Refusal};
 use tracing::{Level, enabled};
 
 use super::{Call, text};
-use crate::service::TopicRef;
 use crate::service::access::Operation;
-use crate::service::topics::{ConfigChanges, MAX_CHANGE_WAIT};
+use crate::service::cluster::BrokerConfigs;
+use crate::service::topics::ConfigChanges;
+use crate::service::{MAX_CHANGE_WAIT, TopicRef};
 
 /// Kafka's config resource types.
 pub(super) const TOPIC: i8 = 2;
@@ -87,43 +88,37 @@ pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> Des
 }
 
 fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<EffectiveConfig>, Refusal> {
-    authorize_other(
-        call,
-        (resource.resource_type, &resource.resource_name),
-        Operation::DescribeConfigs,
-    )?;
+    let (name, operation) = (&resource.resource_name, Operation::DescribeConfigs);
     match resource.resource_type {
         TOPIC => {
-            let topic = TopicRef::named(resource.resource_name.as_str());
-            let topic = call
-                .api
-                .topics
-                .with_configs(&call.caller, &topic, Operation::DescribeConfigs)?;
+            let topic = TopicRef::named(name.as_str());
+            let topic = call.api.topics.with_configs(&call.caller, &topic, operation)?;
             Ok(topic.configs.effective_for_kafka(replication_factor(&topic)))
         }
-        // An empty name requests the dynamic cluster-wide defaults. There are none.
-        BROKER if resource.resource_name.is_empty() => Ok(Vec::new()),
-        BROKER => check_broker(call, &resource.resource_name).map(|()| broker_configs(call)),
-        LOGGERS => check_broker(call, &resource.resource_name).map(|()| vec![root_logger()]),
-        // Groups have no configs of their own.
-        GROUP => Ok(Vec::new()),
-        _ => Err(no_configs(resource.resource_type)),
+        GROUP => with_group_configs(call, name, operation).map(|()| Vec::new()),
+        kind => {
+            let broker = call.api.cluster.with_configs(&call.caller, operation)?;
+            match kind {
+                // An empty name requests the dynamic cluster-wide defaults. There are none.
+                BROKER if name.is_empty() => Ok(Vec::new()),
+                BROKER => check_broker(&broker, name).map(|()| broker_configs(call, &broker)),
+                LOGGERS => check_broker(&broker, name).map(|()| vec![root_logger()]),
+                _ => Err(no_configs(kind)),
+            }
+        }
     }
 }
 
-/// Authorizes an operation on the configs of a resource that is not a topic.
-fn authorize_other(call: &Call, (kind, name): (i8, &StrBytes), operation: Operation) -> Result<(), Refusal> {
-    match kind {
-        TOPIC => Ok(()),
-        GROUP => name
-            .parse()
-            .map_or(Ok(()), |group| call.caller.authorize_group(operation, &group)),
-        _ => call.caller.authorize_cluster(operation),
-    }
+/// A name that is not a valid group id has no configs either, and needs no right.
+fn with_group_configs(call: &Call, name: &str, operation: Operation) -> Result<(), Refusal> {
+    let groups = &call.api.groups;
+    name.parse().map_or(Ok(()), |group| {
+        groups.with_configs(&call.caller, &group, operation)
+    })
 }
 
-fn check_broker(call: &Call, name: &str) -> Result<(), Refusal> {
-    let id = call.api.topics.about().broker.to_string();
+fn check_broker(configs: &BrokerConfigs, name: &str) -> Result<(), Refusal> {
+    let id = configs.broker.to_string();
     if name != id {
         let text = format!("this is broker {id}, and knows the configs of no other: ask that one");
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
@@ -156,19 +151,18 @@ fn replication_factor(topic: &TopicImage) -> u32 {
 }
 
 /// Returns this broker's configs: its identity and the defaults for new topics.
-fn broker_configs(call: &Call) -> Vec<EffectiveConfig> {
-    let defaults = call.api.topics.defaults();
+fn broker_configs(call: &Call, broker: &BrokerConfigs) -> Vec<EffectiveConfig> {
+    let defaults = broker.topic_defaults;
     let config = |name, value: String| EffectiveConfig {
         name,
         value,
         is_default: true,
     };
-    let about = call.api.topics.about();
     let max_session = call.api.settings.max_session.unwrap_or_default();
     vec![
-        config("broker.id", about.broker.to_string()),
-        config("node.id", about.broker.to_string()),
-        config("log.dirs", about.data_dir.to_string()),
+        config("broker.id", broker.broker.to_string()),
+        config("node.id", broker.broker.to_string()),
+        config("log.dirs", broker.data_dir.to_string()),
         config("log.cleanup.policy", "delete".to_owned()),
         config("log.retention.ms", new_retention()),
         config("message.max.bytes", DEFAULT_MAX_MESSAGE_BYTES.to_string()),
@@ -277,7 +271,10 @@ pub(super) async fn alter(
         // A broker has no dynamic configs, so deleting them succeeds as a no-op. Kafka's tools send
         // such deletions to clear throttles.
         let altered = if resource.resource_type == BROKER && only_deletes {
-            authorize_other(call, named, Operation::AlterConfigs)
+            call.api
+                .cluster
+                .with_configs(&call.caller, Operation::AlterConfigs)
+                .map(drop)
         } else {
             alter_one(call, named, validate_only, changes).await
         };
@@ -348,15 +345,19 @@ async fn alter_one(
     validate_only: bool,
     changes: impl FnOnce(&TopicImage) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
-    authorize_other(call, (kind, name), Operation::AlterConfigs)?;
-    match kind {
-        TOPIC => {}
-        BROKER | LOGGERS => {
-            let text =
-                "a broker's settings stand in its configuration: change them there, and start it again";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
-        }
-        _ => return Err(no_configs(kind)),
+    if kind == GROUP {
+        with_group_configs(call, name, Operation::AlterConfigs)?;
+        return Err(no_configs(kind));
+    }
+    if kind != TOPIC {
+        call.api
+            .cluster
+            .with_configs(&call.caller, Operation::AlterConfigs)?;
+        let text = "a broker's settings stand in its configuration: change them there, and start it again";
+        return Err(match kind {
+            BROKER | LOGGERS => Refusal::new(ErrorCode::InvalidRequest, text),
+            _ => no_configs(kind),
+        });
     }
     let topics = &call.api.topics;
     let topic = TopicRef::named(name.as_str());

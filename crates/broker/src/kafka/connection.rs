@@ -50,12 +50,12 @@ struct QueuedRequest {
 }
 
 /// The Kafka protocol on one listener.
-pub(crate) struct Kafka {
+pub(super) struct KafkaProtocol {
     api: Arc<KafkaApi>,
 }
 
-impl Kafka {
-    pub(crate) fn new(api: KafkaApi) -> Self {
+impl KafkaProtocol {
+    pub(super) fn new(api: KafkaApi) -> Self {
         Self { api: Arc::new(api) }
     }
 
@@ -195,7 +195,7 @@ fn queued(reply: Reply) -> (PendingResponse, bool) {
     (immediate(reply.response), reply.is_last)
 }
 
-impl Protocol for Kafka {
+impl Protocol for KafkaProtocol {
     async fn serve(&self, context: ConnectionContext) {
         let ConnectionContext {
             io,

@@ -52,6 +52,7 @@ mod tools;
 mod topics;
 mod unsupported;
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -59,22 +60,16 @@ use std::time::Duration;
 use tidelog_kafka::apis::ServedRequest;
 use tidelog_kafka::{Request, RequestInfo, StrBytes, errors, messages};
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicId};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::connection::Kafka;
+use self::connection::KafkaProtocol;
 use self::consumer_heartbeat::ConnectionMembers;
 use self::overtaking::RefusedBatches;
-pub(crate) use self::refused_requests::RefusedRequests;
+use self::refused_requests::RefusedRequests;
 use self::response::Response;
+use crate::net::Protocol;
 use crate::service::access::authorizer::Direction;
-use crate::service::groups::GroupService;
-use crate::service::log::LogService;
-use crate::service::login::Logins;
-use crate::service::security::SecurityService;
-use crate::service::topics::TopicService;
-use crate::service::{Caller, DecodeResult, Listener, TopicRef};
+use crate::service::{Caller, DecodeResult, Listener, Services, TopicRef};
 
 /// Pause between attempts of an operation that failed with a "not ready yet" error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -88,20 +83,48 @@ pub struct KafkaSettings {
     pub auto_create_topics: bool,
 }
 
+/// The Kafka front end of one broker.
+pub(crate) struct Kafka {
+    services: Services,
+    settings: KafkaSettings,
+    refused_requests: RefusedRequests,
+}
+
+impl Kafka {
+    /// Creates the front end, and registers its metrics.
+    pub(crate) fn new(services: Services, settings: KafkaSettings) -> Self {
+        Self {
+            refused_requests: RefusedRequests::register(&services.metrics),
+            services,
+            settings,
+        }
+    }
+
+    /// Returns the protocol for the listener with this name.
+    pub(crate) fn protocol(&self, listener: &str) -> impl Protocol + use<> {
+        KafkaProtocol::new(KafkaApi {
+            listener: self.services.listener(listener),
+            services: self.services.clone(),
+            settings: self.settings,
+            refused_requests: self.refused_requests.clone(),
+        })
+    }
+}
+
 /// The services and settings of one Kafka listener.
-pub(crate) struct KafkaApi {
-    pub(crate) log: LogService,
-    pub(crate) topics: TopicService,
-    pub(crate) groups: GroupService,
-    pub(crate) security: SecurityService,
-    pub(crate) listener: Listener,
-    pub(crate) logins: Arc<Logins>,
-    pub(crate) settings: KafkaSettings,
-    pub(crate) refused_requests: RefusedRequests,
-    /// True once the broker has caught up with the metadata after its start.
-    pub(crate) is_caught_up: watch::Receiver<bool>,
-    /// Cancelled when the broker stops.
-    pub(crate) stop: CancellationToken,
+struct KafkaApi {
+    services: Services,
+    listener: Listener,
+    settings: KafkaSettings,
+    refused_requests: RefusedRequests,
+}
+
+impl Deref for KafkaApi {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.services
+    }
 }
 
 /// State shared by the requests of one connection.

@@ -37,7 +37,7 @@ pub(super) async fn list_reassignments(
     _: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let mut answer = ListPartitionReassignmentsResponse::default().with_error_message(None);
-    if let Err(refused) = call.caller.authorize_cluster(Operation::Describe) {
+    if let Err(refused) = call.api.cluster.list_reassignments(&call.caller) {
         (answer.error_code, answer.error_message) = call.code_and_message(&refused);
     }
     answer
@@ -101,7 +101,7 @@ pub(super) async fn describe(
 }
 
 fn find(call: &Call, image: &ClusterImage, name: &str) -> Result<Arc<TopicImage>, Refusal> {
-    valid(name)?.find_authorized(image, &call.caller, Operation::Describe)
+    valid(name)?.describe(image, &call.caller)
 }
 
 fn valid(name: &str) -> Result<TopicRef, Refusal> {
@@ -149,11 +149,10 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
     let elected = if is_preferred {
         let named = request.topic_partitions.as_deref();
         let named = named.map(|named| existing(&call, &before, named));
-        let (topics, within) = (&call.api.topics, change_timeout(request.timeout_ms));
-        topics.elect_preferred_leaders(&call.caller, named, within).await
+        let (cluster, within) = (&call.api.cluster, change_timeout(request.timeout_ms));
+        cluster.elect_preferred_leaders(&call.caller, named, within).await
     } else {
-        let allowed = call.caller.authorize_cluster(Operation::Alter);
-        allowed.map(|()| Arc::clone(&before))
+        call.api.cluster.elect_unclean_leaders(&call.caller)
     };
     let mut answer = ElectLeadersResponse::default();
     if let Err(refused) = &elected

@@ -16,13 +16,13 @@ type Labels = [(&'static str, String); 3];
 
 /// The counts of all Kafka listeners. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct RefusedRequests {
+pub(super) struct RefusedRequests {
     refused: Family<Labels, Counter>,
 }
 
 impl RefusedRequests {
     /// Creates the metric, and adds it to the broker's.
-    pub(crate) fn register(metrics: &Metrics) -> Self {
+    pub(super) fn register(metrics: &Metrics) -> Self {
         let refused = Family::default();
         metrics.register(
             "kafka_requests_refused",

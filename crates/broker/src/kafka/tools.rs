@@ -19,15 +19,14 @@ use tidelog_types::{BrokerId, ErrorCode, TopicPartition};
 use super::cluster::{node_id, nodes};
 use super::configs::{BROKER, TOPIC};
 use super::{Call, text};
-use crate::service::access::Operation;
 
 /// Kafka's topic name for the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
 /// DescribeLogDirs: reports the size of each partition on this broker.
 pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    let sizes = match call.api.log.sizes_here(&call.caller) {
-        Ok(sizes) => sizes,
+    let about = match call.api.cluster.describe_broker(&call.caller) {
+        Ok(about) => about,
         // Before version 3 there is no error field, and clients take an empty list for a refusal.
         Err(_) if call.version() < 3 => return DescribeLogDirsResponse::default(),
         Err(refused) => return DescribeLogDirsResponse::default().with_error_code(call.code(refused.code)),
@@ -42,7 +41,7 @@ pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
         })
     };
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (partition, size_bytes) in sizes {
+    for (partition, size_bytes) in call.api.log.sizes_here(&call.caller) {
         if is_wanted(&partition) {
             let entry = DescribeLogDirsPartition::default()
                 .with_partition_index(partition.partition.0.cast_signed())
@@ -55,7 +54,6 @@ pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
             .with_name(TopicName(text(name.as_str())))
             .with_partitions(partitions)
     });
-    let about = call.api.topics.about();
     let space = (about.disk)();
     let directory = DescribeLogDirsResult::default()
         .with_log_dir(text(&about.data_dir))
@@ -70,15 +68,17 @@ pub(super) async fn list_with_configs(
     call: Call,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
-    if let Err(refused) = call.caller.authorize_cluster(Operation::DescribeConfigs) {
-        return ListConfigResourcesResponse::default().with_error_code(call.code(refused.code));
-    }
+    let (topics, brokers) = match call.api.cluster.list_with_configs(&call.caller) {
+        Ok(listed) => listed,
+        Err(refused) => {
+            return ListConfigResourcesResponse::default().with_error_code(call.code(refused.code));
+        }
+    };
     // Version 0 lists only client metrics subscriptions, and there are none.
     let is_wanted = |kind| {
         let kinds = &request.resource_types;
         call.version() >= 1 && (kinds.is_empty() || kinds.contains(&kind))
     };
-    let image = call.api.topics.image();
     let resource = |kind, name: &str| {
         ConfigResource::default()
             .with_resource_type(kind)
@@ -86,13 +86,10 @@ pub(super) async fn list_with_configs(
     };
     let mut found = Vec::new();
     if is_wanted(TOPIC) {
-        let caller = call.caller.by_cluster_right(Operation::DescribeConfigs);
-        let topics = caller.topics(&image, None);
-        found.extend(topics.map(|topic| resource(TOPIC, topic.name.as_str())));
+        found.extend(topics.iter().map(|topic| resource(TOPIC, topic.as_str())));
     }
     if is_wanted(BROKER) {
-        let brokers = image.brokers.keys();
-        found.extend(brokers.map(|broker| resource(BROKER, &broker.to_string())));
+        found.extend(brokers.iter().map(|broker| resource(BROKER, &broker.to_string())));
     }
     ListConfigResourcesResponse::default().with_config_resources(found)
 }
@@ -101,17 +98,19 @@ pub(super) async fn list_with_configs(
 /// so the offsets are approximated. An unfenced broker is reported as caught up, because a lagging
 /// broker would have lost its session.
 pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    if let Err(refused) = call.caller.authorize_cluster(Operation::Describe) {
-        let (code, message) = call.code_and_message(&refused);
-        let answer = DescribeQuorumResponse::default().with_error_code(code);
-        return if call.version() < 2 {
-            answer
-        } else {
-            answer.with_error_message(message)
-        };
-    }
-    let topics = &call.api.topics;
-    let image = topics.image();
+    let cluster = match call.api.cluster.describe_quorum(&call.caller) {
+        Ok(cluster) => cluster,
+        Err(refused) => {
+            let (code, message) = call.code_and_message(&refused);
+            let answer = DescribeQuorumResponse::default().with_error_code(code);
+            return if call.version() < 2 {
+                answer
+            } else {
+                answer.with_error_message(message)
+            };
+        }
+    };
+    let image = &cluster.image;
     let applied = image.index.0.cast_signed();
     let state = |broker: BrokerId| {
         let serves = image.broker(broker).is_some_and(|known| !known.fenced);
@@ -125,9 +124,9 @@ pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> Des
         .brokers
         .keys()
         .copied()
-        .chain(topics.missing_voters(&image))
-        .partition(|broker| topics.is_voter(*broker));
-    let leader = topics.metadata_leader();
+        .chain(cluster.missing_voters())
+        .partition(|broker| cluster.voters.contains(broker));
+    let leader = cluster.metadata_leader;
     let partition = PartitionData::default()
         .with_error_code(match leader {
             Some(_) => 0,
@@ -141,7 +140,7 @@ pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> Des
     let topic = TopicData::default()
         .with_topic_name(TopicName(text(METADATA)))
         .with_partitions(vec![partition]);
-    let nodes = nodes(&call, &image).into_values().map(|node| {
+    let nodes = nodes(&call, image).into_values().map(|node| {
         // The Java client accepts only upper-case listener names.
         let listener = Listener::default()
             .with_name(text("PLAINTEXT"))

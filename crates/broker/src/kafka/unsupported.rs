@@ -13,27 +13,23 @@ use tidelog_kafka::messages::{
 use tidelog_kafka::versions::GROUP_VERSION;
 use tidelog_types::ErrorCode;
 
-use super::{Call, text};
-use crate::service::access::Operation;
-
-const NO_MOVES: &str = "reassignments are not offered: brokers place replicas when a partition is created";
-const NO_FEATURES: &str =
-    "feature versions cannot change: group.version is always 1, and there are no others";
+use super::Call;
 
 /// Refuses each partition separately, because the Java client does not show a top-level error.
 pub(super) async fn move_replicas(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    if let Err(refused) = call.caller.authorize_cluster(Operation::Alter) {
-        let (code, message) = call.code_and_message(&refused);
+    let refusal = call.api.cluster.reassign(&call.caller);
+    let (code, message) = call.code_and_message(&refusal);
+    if refusal.code == ErrorCode::ClusterAuthorizationFailed {
         return AlterPartitionReassignmentsResponse::default()
             .with_error_code(code)
             .with_error_message(message);
     }
     let refused = ReassignablePartitionResponse::default()
-        .with_error_code(call.code(ErrorCode::InvalidReplicaAssignment))
-        .with_error_message(Some(text(NO_MOVES)));
+        .with_error_code(code)
+        .with_error_message(message);
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|one| refused.clone().with_partition_index(one.partition_index));
@@ -50,23 +46,19 @@ pub(super) async fn move_replicas(
 /// in Kafka. Scripts send such a request to enable KIP-848.
 pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let mut answer = UpdateFeaturesResponse::default().with_error_message(None);
-    if let Err(refused) = call.caller.authorize_cluster(Operation::Alter) {
+    let updates = request.feature_updates;
+    let names_current = updates
+        .iter()
+        .all(|update| (update.feature.as_str(), update.max_version_level) == GROUP_VERSION);
+    if let Err(refused) = call.api.cluster.set_kafka_features(&call.caller, names_current) {
         (answer.error_code, answer.error_message) = call.code_and_message(&refused);
-        return answer;
-    }
-    for update in request.feature_updates {
-        if (update.feature.as_str(), update.max_version_level) != GROUP_VERSION {
-            return UpdateFeaturesResponse::default()
-                .with_error_code(call.code(ErrorCode::InvalidRequest))
-                .with_error_message(Some(text(NO_FEATURES)));
-        }
-        if call.version() < 2 {
-            answer.results.push(
-                UpdatableFeatureResult::default()
-                    .with_error_message(None)
-                    .with_feature(update.feature),
-            );
-        }
+    } else if call.version() < 2 {
+        let results = updates.into_iter().map(|update| {
+            UpdatableFeatureResult::default()
+                .with_error_message(None)
+                .with_feature(update.feature)
+        });
+        answer.results = results.collect();
     }
     answer
 }

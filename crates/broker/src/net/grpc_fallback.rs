@@ -1,11 +1,16 @@
 //! Handles gRPC clients that connect to a listener for another protocol.
 
+use std::sync::Arc;
+
+use axum::Router;
 use tidelog_proto::keys::NOT_FOR_CLIENTS;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
+use tonic::service::Routes;
 
 use super::connection::{ConnectionContext, Protocol};
 use super::http::Http;
+use super::sniff::ListenerHint;
 
 /// A listener's own protocol, plus a gRPC fallback for clients that connect by mistake.
 pub(crate) struct OrGrpc<P> {
@@ -35,4 +40,18 @@ pub(crate) fn not_for_clients(sentence: impl Into<String>) -> Status {
         .metadata_mut()
         .insert(NOT_FOR_CLIENTS, MetadataValue::from_static("true"));
     refusal
+}
+
+/// Routes to `services`, and responds to any other method with the listener's description.
+pub(crate) fn with_fallback(
+    services: Routes,
+    hint: &Arc<ListenerHint>,
+    refusal: fn(String) -> Status,
+) -> Router {
+    let hint = Arc::clone(hint);
+    let other = async move |request: axum::extract::Request| {
+        let text = format!("there is no {}: {}", request.uri().path(), hint.sentence());
+        refusal(text).into_http::<axum::body::Body>()
+    };
+    services.into_axum_router().fallback(other)
 }

@@ -10,14 +10,14 @@ use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic::service::Routes;
 
 use super::bound::BoundListeners;
 use crate::config::{Config, ConnectionTimes, SecurityMode};
 use crate::http::{self, ConsoleFactory, Hosts, StartProgress};
-use crate::kafka::Kafka;
 use crate::metrics::Metrics;
 use crate::net::deadlines::Deadlines;
-use crate::net::grpc_fallback::OrGrpc;
+use crate::net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
 use crate::net::http::{Http, grpc, http};
 use crate::net::sniff::ListenerHint;
 use crate::net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
@@ -38,7 +38,7 @@ pub(super) struct ListenerFactory {
     http: Arc<Gate>,
     times: ConnectionTimes,
     mode: SecurityMode,
-    pub(super) certs: Option<Arc<BrokerCerts>>,
+    certs: Option<Arc<BrokerCerts>>,
     metrics: Arc<Metrics>,
     tasks: TaskTracker,
 }
@@ -127,17 +127,17 @@ impl ListenerFactory {
         )
     }
 
-    /// Builds a Kafka listener. Its first-request timeout and response timeout are both as long as
-    /// the idle timeout, because some clients connect long before their first request, and read
-    /// responses only when their application polls. `routes` handles gRPC clients that connect by
-    /// mistake.
-    pub(super) fn for_kafka(
+    /// Builds a client listener for a protocol that is not HTTP, such as Kafka's. Its first-request
+    /// timeout and response timeout are both as long as the idle timeout, because some clients
+    /// connect long before their first request, and read responses only when their application
+    /// polls. A gRPC client that connects by mistake gets an error that names the right listener.
+    pub(super) fn for_protocol<P>(
         &self,
         name: &str,
         (socket, hint): (TcpListener, Arc<ListenerHint>),
-        protocol: Kafka,
-        routes: Router,
-    ) -> Listener<OrGrpc<Kafka>> {
+        protocol: P,
+    ) -> Listener<OrGrpc<P>> {
+        let routes = with_fallback(Routes::default(), &hint, not_for_clients);
         let deadlines = Deadlines {
             first_request: self.times.idle,
             response: Some(self.times.idle),

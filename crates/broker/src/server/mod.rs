@@ -14,7 +14,8 @@
 //! There are no globals and no `process::exit`, so several brokers can run in one process.
 //!
 //! - `data_dir`: creates the private data directory
-//! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and services
+//! - `services`: assembles the services that the front ends call
+//! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and the front ends
 //! - `certs`: renewed and revoked certificates
 //! - `hooks`: callbacks from the replicas to the broker
 //! - `follow`: the background tasks
@@ -34,12 +35,12 @@ mod listener_factory;
 mod listeners;
 mod metrics_collector;
 mod readiness;
-mod reflection;
+mod services;
 mod stall;
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_group::{GroupConfig, Topics};
@@ -55,6 +56,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use listeners::Listeners;
+use metrics_collector::MetricsCollector;
+use services::Components;
+
 pub use addresses::Addresses;
 
 use crate::clock::WallClock;
@@ -68,15 +73,11 @@ use crate::metrics::Metrics;
 use crate::open_files::{OpenFiles, TooFewOpenFiles};
 use crate::partition::{Hooks, Limits, ReplicaManager, StoreEvents};
 use crate::replication::Links;
-use crate::service::access::authorizer::Authorizer;
-use crate::service::cluster::about::{AboutBroker, DiskSpace};
-use crate::service::topics::TopicSettings;
 use bound::BoundListeners;
-use disk::{DiskHandle, DiskWatch};
+use disk::DiskWatch;
 use health::HealthChecker;
 use hooks::{Fatal, GroupsSlot};
 use listener_factory::ListenerFactory;
-use listeners::Services;
 use stall::{Database, StallReceiver, StallWatch};
 
 /// Timeout for moving leaderships away during shutdown.
@@ -205,7 +206,7 @@ impl Server {
             .logins
             .open
             .set((config.security.mode != SecurityMode::Secure).into());
-        if let Some(certs) = certs {
+        if let Some(certs) = certs.clone() {
             tasks.spawn(certs::follow_revocations(
                 Arc::clone(&certs),
                 metadata.subscribe(),
@@ -222,7 +223,7 @@ impl Server {
         let hooks = hooks::hooks(
             &metadata,
             &fatal,
-            (disk.handle(), clock.clone()),
+            (disk.handle(), clock),
             Arc::clone(&registration),
             Arc::clone(&groups),
         );
@@ -250,34 +251,20 @@ impl Server {
             hanging.clone(),
             disk.handle(),
         ));
-        let services = Services {
-            metadata: metadata.clone(),
-            controller: controller.clone(),
-            replicas: Arc::clone(&replicas),
+        let services = Components {
+            config: &config,
+            metadata: &metadata,
+            replicas: &replicas,
             groups: group_service,
-            authorizer: Authorizer::new(
-                config.security.clone(),
-                metadata.subscribe(),
-                Arc::clone(&metrics),
-            ),
-            metrics,
-            health: Arc::clone(&health),
-            registration: Arc::clone(&registration),
+            metrics: &metrics,
+            health: &health,
+            registration: &registration,
             disk: disk.handle(),
-            hanging: hanging.clone(),
-            about: about(&config, Arc::clone(&health), disk.handle()),
-            settings: TopicSettings {
-                defaults: config.topic_defaults,
-                voters: config.voters.iter().map(|voter| voter.id).collect(),
-                clock,
-            },
-            kafka: config.kafka,
-            listener_factory,
-            progress,
-            stop_clients: stop_clients.clone(),
-            stop: stop.clone(),
-            tasks: tasks.clone(),
-        };
+            certs,
+            tasks: &tasks,
+            stop: &stop_clients,
+        }
+        .start_services();
         let bring_up = follow::BringUp {
             metadata: metadata.clone(),
             store: Arc::clone(&store),
@@ -288,7 +275,27 @@ impl Server {
             fatal,
             stopping: stop_clients.clone(),
         };
-        services.serve(bound);
+        let listeners = Listeners {
+            services: &services,
+            kafka: config.kafka,
+            metadata: &metadata,
+            controller: &controller,
+            replicas: &replicas,
+            hanging: &hanging,
+            factory: &listener_factory,
+            stop: &stop,
+        };
+        listeners.serve(bound);
+        let collector = MetricsCollector {
+            metadata: metadata.clone(),
+            replicas: Arc::clone(&replicas),
+            metrics,
+            disk: disk.handle(),
+            hanging: hanging.clone(),
+            load: Arc::clone(&services.load),
+        };
+        progress.access.set_services(services);
+        progress.set_running(Arc::clone(&health), Arc::new(collector));
         let stall = stall_watch(&config, &bring_up, hanging_now);
         tasks.spawn(stall.run(stop_clients.child_token()));
         follow::start(&tasks, bring_up, disk, stop_if_it_fails.disarm());
@@ -610,22 +617,6 @@ fn stall_watch(
         registration: Arc::clone(&broker.registration),
         hanging,
         fatal: broker.fatal.clone(),
-    }
-}
-
-fn about(config: &Config, health: Arc<dyn Health>, disk: DiskHandle) -> AboutBroker {
-    AboutBroker {
-        broker: config.broker_id,
-        version: config.version.as_str().into(),
-        started: Instant::now(),
-        heartbeat_interval: config.replication.heartbeat,
-        health,
-        data_dir: config.data_dir.to_string_lossy().into(),
-        disk: Arc::new(move || DiskSpace {
-            total_bytes: disk.total_bytes(),
-            free_bytes: disk.free_bytes(),
-            used_bytes: disk.used_bytes(),
-        }),
     }
 }
 

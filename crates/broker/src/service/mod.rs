@@ -17,8 +17,10 @@
 //! - [`groups`]: consumer groups
 //! - [`security`]: lists and changes users, tokens, rules and quotas
 //! - [`load`]: sizes, rates and lag, with their history
+//! - `change`: proposes a caller's change of the metadata
 
 pub mod access;
+mod change;
 pub mod cluster;
 pub mod groups;
 pub mod load;
@@ -27,23 +29,45 @@ pub mod login;
 pub mod security;
 pub mod topics;
 
-use tidelog_metadata::ProposeError;
-use tidelog_types::{ErrorCode, Refusal};
+use std::sync::Arc;
+
+use tidelog_types::Refusal;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 pub use crate::metrics::Metrics;
+pub use crate::ticks;
 pub use access::caller::{Caller, Listener, LoginCheck, Principal, client_id};
 pub use access::topic_ref::TopicRef;
+pub use change::MAX_CHANGE_WAIT;
+
+/// Everything that a front end needs from its broker. Cheap to clone.
+#[derive(Clone)]
+pub struct Services {
+    pub log: log::LogService,
+    pub topics: topics::TopicService,
+    pub cluster: cluster::ClusterService,
+    pub groups: groups::GroupService,
+    pub security: security::SecurityService,
+    pub load: Arc<load::LoadService>,
+    pub logins: Arc<login::Logins>,
+    pub metrics: Arc<Metrics>,
+    /// True once the broker has caught up with the metadata after its start.
+    pub is_caught_up: watch::Receiver<bool>,
+    /// Tracks the tasks of front ends, so that a shutdown can wait for them.
+    pub tasks: TaskTracker,
+    /// Cancelled when the broker stops serving clients.
+    pub stop: CancellationToken,
+}
+
+impl Services {
+    /// Refers to the client listener with this name, for the callers that use it.
+    pub fn listener(&self, name: &str) -> Listener {
+        Listener::for_clients(name, &self.logins.authorizer)
+    }
+}
 
 /// One decoded entry of a request. If decoding failed, the error is returned to the client as the
 /// result for that entry.
 pub type DecodeResult<T> = Result<T, Refusal>;
-
-/// Converts a failed metadata proposal to a refusal: NOT_CONTROLLER if nothing changed,
-/// REQUEST_TIMED_OUT if the outcome is unknown.
-fn refused_proposal(error: ProposeError) -> Refusal {
-    let code = match error {
-        ProposeError::NoLeader(_) => ErrorCode::NotController,
-        ProposeError::Indeterminate(_) | ProposeError::Stopped(_) => ErrorCode::RequestTimedOut,
-    };
-    Refusal::new(code, error.to_string())
-}

@@ -12,7 +12,6 @@ use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicNa
 
 use crate::grpc::page::Page;
 use crate::grpc::refusals::invalid_token;
-use crate::service::access::Operation;
 use crate::service::cluster::about::{AboutBroker, BrokerHealth};
 use crate::service::log::leaders::LogBounds;
 use crate::service::{Caller, TopicRef};
@@ -147,7 +146,7 @@ pub(super) fn topics_of(
 }
 
 fn named_topic(caller: &Caller, image: &ClusterImage, name: &str) -> v1::TopicMetadata {
-    match TopicRef::named(name).find_authorized(image, caller, Operation::Describe) {
+    match TopicRef::named(name).describe(image, caller) {
         Ok(topic) => topic_metadata(&topic),
         Err(error) => v1::TopicMetadata {
             name: name.to_owned(),

@@ -94,34 +94,34 @@ impl<L: StateLog> Member<L> {
             if let Some(MemberRequest::Subscribe(subscribe)) = &message.request {
                 subscription = convert::subscription(subscribe.clone())?;
             }
-            self.caller.authorize_member(&self.group, &subscription)?;
+            let member = (&self.group, &subscription);
+            let (service, caller) = (&self.service, &self.caller);
             let forwarded = match message.request {
                 Some(MemberRequest::Heartbeat(heartbeat)) => {
                     let epoch = MemberEpoch(heartbeat.member_epoch);
-                    stream.send(|stream| Command::Heartbeat { stream, epoch }).await
+                    let command = |stream| Command::Heartbeat { stream, epoch };
+                    service.forward(caller, member, stream, command).await?
                 }
                 Some(MemberRequest::Revoked(revoked)) => {
-                    let owned = self.service.resolve(&convert::partitions(revoked.owned)?)?;
+                    let owned = service.resolve(&convert::partitions(revoked.owned)?)?;
                     let command = |stream| Command::Revoked {
                         stream,
                         version: AssignmentVersion(revoked.assignment_version),
                         owned: owned.into_iter().collect(),
                     };
-                    stream.send(command).await
+                    service.forward(caller, member, stream, command).await?
                 }
                 Some(MemberRequest::Subscribe(_)) => {
                     let subscription = subscription.clone();
-                    stream
-                        .send(|stream| Command::Subscribe { stream, subscription })
-                        .await
+                    let command = |stream| Command::Subscribe { stream, subscription };
+                    service.forward(caller, member, stream, command).await?
                 }
                 Some(MemberRequest::Leave(v1::Leave { keep_instance })) => {
-                    stream
-                        .send(|stream| Command::Leave {
-                            stream,
-                            keep_instance,
-                        })
-                        .await
+                    let command = |stream| Command::Leave {
+                        stream,
+                        keep_instance,
+                    };
+                    service.forward(caller, member, stream, command).await?
                 }
                 Some(MemberRequest::Join(_)) => {
                     let message = "a stream joins once: open another one to join again";

@@ -1,5 +1,7 @@
 //! Tests of the size and timing of fetch responses.
 
+use std::time::Instant;
+
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 
 use super::*;

@@ -1,8 +1,8 @@
 //! Authorization: the checks that the services make before they act for a [`Caller`].
 //!
 //! A method named `authorize…` is for a right that the call needs. If the right is missing, it
-//! records that, and on a secure broker it fails. A method named `may…` is for leaving something
-//! out of a response, and records nothing.
+//! records that, and on a secure broker it fails. Only services can call these methods. A method
+//! named `may…` is for leaving something out of a response, and records nothing.
 //!
 //! A right is checked by name before the resource is looked up, so that a refusal does not reveal
 //! whether the resource exists. The rules for internal topics hold on every broker and for every
@@ -44,7 +44,7 @@ impl Caller {
 
     /// Refuses an operation that the caller may not perform on `topic`, with
     /// TOPIC_AUTHORIZATION_FAILED. For an internal topic, the error may be INVALID_TOPIC_EXCEPTION.
-    pub fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
+    pub(super) fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
         self.check_internal(operation, topic)?;
         if operation == Operation::Create && self.has(Right::Cluster(Operation::Create)) {
             return Ok(());
@@ -72,12 +72,12 @@ impl Caller {
     }
 
     /// Refuses an operation on a group with GROUP_AUTHORIZATION_FAILED.
-    pub fn authorize_group(&self, operation: Operation, group: &GroupId) -> Result<(), Refusal> {
+    pub(super) fn authorize_group(&self, operation: Operation, group: &GroupId) -> Result<(), Refusal> {
         self.require(Right::Group(operation, group.as_str()))
     }
 
     /// Refuses an operation on the cluster with CLUSTER_AUTHORIZATION_FAILED.
-    pub fn authorize_cluster(&self, operation: Operation) -> Result<(), Refusal> {
+    pub(super) fn authorize_cluster(&self, operation: Operation) -> Result<(), Refusal> {
         self.require(Right::Cluster(operation))
     }
 
@@ -100,7 +100,7 @@ impl Caller {
 
     /// Refuses a caller that is no user, with CLUSTER_AUTHORIZATION_FAILED. This is the check for
     /// calls that need no rule.
-    pub fn authorize_any_user(&self) -> Result<(), Refusal> {
+    pub(super) fn authorize_any_user(&self) -> Result<(), Refusal> {
         self.require(Right::Login)
     }
 
@@ -111,7 +111,11 @@ impl Caller {
 
     /// Refuses a member that may not read its group, or may not describe every topic that its
     /// subscription can cover.
-    pub fn authorize_member(&self, group: &GroupId, subscription: &Subscription) -> Result<(), Refusal> {
+    pub(super) fn authorize_member(
+        &self,
+        group: &GroupId,
+        subscription: &Subscription,
+    ) -> Result<(), Refusal> {
         self.authorize_group(Operation::Read, group)?;
         for topic in subscription.topics() {
             self.require(Right::Topic(Operation::Describe, topic.as_str()))?;

@@ -28,8 +28,13 @@ impl TopicRef {
         }
     }
 
+    /// Finds the topic in an image, for a caller that may describe it.
+    pub fn describe(&self, image: &ClusterImage, caller: &Caller) -> Result<Arc<TopicImage>, Refusal> {
+        self.find_authorized(image, caller, Operation::Describe)
+    }
+
     /// Finds the topic in an image, and authorizes the operation on it.
-    pub fn find_authorized(
+    pub(in crate::service) fn find_authorized(
         &self,
         image: &ClusterImage,
         caller: &Caller,
@@ -104,7 +109,7 @@ impl TopicRef {
 
     /// Finds a deleted but still restorable topic in an image, and authorizes the operation on it.
     /// If several deleted topics have the requested name, fails with an error that lists their ids.
-    pub fn find_deleted(
+    pub(in crate::service) fn find_deleted(
         &self,
         image: &ClusterImage,
         caller: &Caller,

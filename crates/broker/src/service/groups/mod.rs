@@ -155,6 +155,19 @@ impl<L: StateLog> GroupService<L> {
         self.redirecting(&group, self.groups.join(join)).await
     }
 
+    /// Passes on a command from a member's stream, if the member still has the rights for its
+    /// `subscription`. Returns false if the coordinator is gone.
+    pub async fn forward(
+        &self,
+        caller: &Caller,
+        (group, subscription): (&GroupId, &Subscription),
+        stream: &MemberStream,
+        command: impl FnOnce(StreamId) -> Command,
+    ) -> Result<bool, Refusal> {
+        caller.authorize_member(group, subscription)?;
+        Ok(stream.send(command).await)
+    }
+
     /// Returns a new stream id for a member that polls for its assignment with heartbeats
     /// (KIP-848). The id identifies the member's connection.
     pub fn new_stream_id(&self) -> StreamId {
@@ -496,6 +509,16 @@ impl<L: StateLog> GroupService<L> {
             .await?;
         tracing::info!(%caller, %group, "group deleted");
         Ok(())
+    }
+
+    /// Authorizes an operation on a group's configs. A group has none of its own.
+    pub fn with_configs(
+        &self,
+        caller: &Caller,
+        group: &GroupId,
+        operation: Operation,
+    ) -> Result<(), Refusal> {
+        caller.authorize_group(operation, group)
     }
 
     /// Returns the settings shared by all groups.

@@ -77,8 +77,7 @@ impl LogService {
 
     /// Returns the log size of each replica on this broker's disk, in bytes. Topics that the
     /// caller may not describe are left out.
-    pub fn sizes_here(&self, caller: &Caller) -> Result<BTreeMap<TopicPartition, u64>, Refusal> {
-        caller.authorize_cluster(Operation::Describe)?;
+    pub fn sizes_here(&self, caller: &Caller) -> BTreeMap<TopicPartition, u64> {
         let caller = caller.by_cluster_right(Operation::Describe);
         let image = self.shared.metadata.image();
         let partitions = self.shared.replicas.partitions().into_iter();
@@ -92,7 +91,7 @@ impl LogService {
             };
             Some((named, partition.size_bytes()))
         });
-        Ok(sizes.collect())
+        sizes.collect()
     }
 
     /// Resolves a partition and authorizes the operation on its topic. If another broker leads it,

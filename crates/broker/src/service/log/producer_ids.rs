@@ -9,7 +9,7 @@ use tidelog_types::{ErrorCode, ProducerId, Refusal};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::service::refused_proposal;
+use crate::service::change::refused_proposal;
 
 /// The producer id that a request has if the client sets none, because protobuf fields default
 /// to 0. This id is never allocated. Otherwise the records of all such clients would be attributed

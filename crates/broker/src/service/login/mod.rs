@@ -88,7 +88,7 @@ pub(crate) struct Attempt<'a> {
 }
 
 /// Checks the logins of one broker.
-pub(crate) struct Logins {
+pub struct Logins {
     pub(crate) authorizer: Arc<Authorizer>,
     passwords: Passwords,
     clock: WallClock,

@@ -19,11 +19,11 @@ use tokio::time::Instant;
 
 use crate::clock::WallClock;
 use crate::service::access::authorizer::{Authorizer, RefusedCall, SecurityMode};
+use crate::service::change::refused_proposal;
 use crate::service::login::Login;
 use crate::service::login::credentials::{self, Secret};
 use crate::service::login::derived::is_derived;
-use crate::service::topics::MAX_CHANGE_WAIT;
-use crate::service::{Caller, DecodeResult, refused_proposal};
+use crate::service::{Caller, DecodeResult, MAX_CHANGE_WAIT};
 
 /// Target of the log lines that record security changes. The log's rate limit exempts it.
 pub const AUDIT_TARGET: &str = "tidelog_broker::audit";

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{MAX_CREATE_WAIT, TopicService, served, topic_name};
 use crate::service::access::Operation;
+use crate::service::change::change;
 use crate::service::{Caller, TopicRef};
 
 /// A topic that was deleted.
@@ -70,9 +71,14 @@ impl TopicService {
             at_once,
         };
         let authorize = || topic.authorize_again(&found, caller, Operation::Delete);
-        let outcome = self
-            .change(caller, authorize, proposal::delete_topic(command), within)
-            .await?;
+        let outcome = change(
+            &self.metadata,
+            caller,
+            authorize,
+            proposal::delete_topic(command),
+            within,
+        )
+        .await?;
         let restorable_until_ms = outcome.result?;
         let can_be_restored = restorable_until_ms.is_some();
         tracing::info!(%caller, topic = %found.name, id = %found.id, can_be_restored, "topic deleted");
@@ -112,7 +118,7 @@ impl TopicService {
             topic_id,
             name: name.clone(),
         });
-        let outcome = self.change(caller, authorize, restore, within).await?;
+        let outcome = change(&self.metadata, caller, authorize, restore, within).await?;
         let name = outcome.result?;
         tracing::info!(%caller, topic = %name, id = %topic_id, "topic restored");
         self.until_served(topic_id, outcome.index, began + within).await?;
@@ -131,7 +137,7 @@ impl TopicService {
         let began = Instant::now();
         let (found, proposal) = self.growth(caller, topic, new)?;
         let authorize = || topic.authorize_again(&found, caller, Operation::Alter);
-        let outcome = self.change(caller, authorize, proposal, within).await?;
+        let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         let partitions = outcome.result?;
         tracing::info!(%caller, topic = %found.name, partitions, "partitions added");
         self.until_served(found.id, outcome.index, began + within).await?;
@@ -156,14 +162,15 @@ impl TopicService {
         caller: &Caller,
         after: Option<TopicId>,
         size: usize,
-    ) -> (Vec<Arc<TopicImage>>, bool) {
+    ) -> Result<(Vec<Arc<TopicImage>>, bool), Refusal> {
+        caller.authorize_any_user()?;
         let image = self.metadata.image();
         let topics = image.deleted_topics();
         let mut shown = topics.filter(|topic| {
             after.is_none_or(|after| topic.id > after) && caller.may(Operation::Describe, &topic.name)
         });
         let topics = shown.by_ref().take(size).cloned().collect();
-        (topics, shown.next().is_some())
+        Ok((topics, shown.next().is_some()))
     }
 
     fn growth(

@@ -1,14 +1,15 @@
-//! Creates, changes and describes topics, and describes the cluster. The submodule `lifetime`
-//! deletes and restores topics, and adds partitions.
+//! Creates, changes and describes topics. The submodule `lifetime` deletes and restores topics,
+//! and adds partitions.
 
 mod lifetime;
 mod served;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::FeatureLevel;
 use tidelog_cluster::command::{AlterTopicConfigs, CreateTopic};
 use tidelog_cluster::configs::{
     CLEANUP_POLICY, NEW_TOPIC_RETENTION_MS, RETENTION_MS, TopicConfigs, with_lowercase_flags,
@@ -16,23 +17,20 @@ use tidelog_cluster::configs::{
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::proposal::{self, CreatedTopic, Proposal};
-use tidelog_cluster::{FeatureLevel, Outcome};
-use tidelog_metadata::{Authorize, Metadata, MetadataLeader};
-use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
+use tidelog_metadata::Metadata;
+use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicName};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::served::served;
 use crate::clock::WallClock;
 use crate::service::access::Operation;
-use crate::service::cluster::about::AboutBroker;
+use crate::service::change::change;
 use crate::service::log::leaders::{Leaders, LogBounds};
-use crate::service::{Caller, TopicRef, refused_proposal};
+use crate::service::{Caller, TopicRef};
 
 pub use lifetime::{DeletedTopic, NewPartitions, RestoredTopic};
 
-/// Maximum time that a metadata change may take to commit.
-pub const MAX_CHANGE_WAIT: Duration = Duration::from_secs(10);
 /// Default and maximum wait for a new topic's leaders.
 pub const MAX_CREATE_WAIT: Duration = Duration::from_secs(30);
 /// Number of brokers that must be registered before a topic can be created with the default
@@ -40,11 +38,6 @@ pub const MAX_CREATE_WAIT: Duration = Duration::from_secs(30);
 /// replicas. If the number of voters or the default replication factor is lower, that lower number
 /// applies.
 const STARTING_REPLICATION_FACTOR: u32 = 3;
-/// Maximum wait for metadata that a client has already seen on another broker.
-const MAX_METADATA_WAIT: Duration = Duration::from_secs(5);
-/// Maximum time to wait for a broker to be fenced after its connection broke. This is long enough
-/// even if the dead broker was the metadata leader and ran in a container.
-const MAX_FAILOVER_WAIT: Duration = Duration::from_secs(2);
 
 /// Serves clients' requests to describe and change topics. Cheap to clone.
 #[derive(Clone)]
@@ -52,7 +45,6 @@ pub struct TopicService {
     metadata: Metadata,
     leaders: Leaders,
     settings: TopicSettings,
-    about: AboutBroker,
 }
 
 /// Settings of the topic service.
@@ -124,12 +116,11 @@ impl ConfigChanges {
 
 impl TopicService {
     /// Creates the service of one broker.
-    pub fn new(metadata: Metadata, leaders: Leaders, settings: TopicSettings, about: AboutBroker) -> Self {
+    pub fn new(metadata: Metadata, leaders: Leaders, settings: TopicSettings) -> Self {
         Self {
             metadata,
             leaders,
             settings,
-            about,
         }
     }
 
@@ -146,9 +137,14 @@ impl TopicService {
         let command = self.creation(caller, topic)?;
         let name = command.name.clone();
         let authorize = || caller.authorize(Operation::Create, &name);
-        let outcome = self
-            .change(caller, authorize, proposal::create_topic(command), within)
-            .await?;
+        let outcome = change(
+            &self.metadata,
+            caller,
+            authorize,
+            proposal::create_topic(command),
+            within,
+        )
+        .await?;
         let created = outcome.result?;
         tracing::info!(%caller, topic = %name, id = %created.topic_id, partitions = created.partitions, "topic created");
         let until = (began + within.min(MAX_CREATE_WAIT)).min(Instant::now() + wait);
@@ -186,7 +182,7 @@ impl TopicService {
     ) -> Result<MetadataIndex, Refusal> {
         let (found, proposal) = self.alteration(caller, topic, changes)?;
         let authorize = || topic.authorize_again(&found, caller, Operation::AlterConfigs);
-        let outcome = self.change(caller, authorize, proposal, within).await?;
+        let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         outcome.result?;
         tracing::info!(%caller, topic = %found.name, "topic configs altered");
         Ok(outcome.index)
@@ -202,49 +198,6 @@ impl TopicService {
         let (_, proposal) = self.alteration(caller, topic, changes)?;
         self.dry_run(&proposal)?;
         Ok(self.metadata.applied_index())
-    }
-
-    /// Raises the cluster to the newest feature level that this broker supports, and returns that
-    /// level. Fails with UNSUPPORTED_VERSION while any registered broker does not support it.
-    pub async fn raise_feature_level(
-        &self,
-        caller: &Caller,
-        within: Duration,
-    ) -> Result<(FeatureLevel, MetadataIndex), Refusal> {
-        let authorize = || caller.authorize_cluster(Operation::Alter);
-        authorize()?;
-        let level = FeatureLevel::NEWEST;
-        let outcome = self
-            .change(caller, authorize, proposal::raise_feature_level(level), within)
-            .await?;
-        outcome.result?;
-        tracing::info!(%caller, %level, "the cluster was raised to a feature level");
-        Ok((level, outcome.index))
-    }
-
-    /// Moves leaderships back to the preferred (first) replicas where possible, as the cluster also
-    /// does periodically. `None` stands for all partitions. Returns the resulting metadata.
-    pub async fn elect_preferred_leaders(
-        &self,
-        caller: &Caller,
-        partitions: Option<BTreeSet<TopicIdPartition>>,
-        within: Duration,
-    ) -> Result<Arc<ClusterImage>, Refusal> {
-        let authorize = || caller.authorize_cluster(Operation::Alter);
-        authorize()?;
-        let image = self.metadata.image();
-        // Below level 4 there is only the election of all. It serves if it would move no other.
-        let moves_others = |named: &BTreeSet<_>| {
-            let mut all = image.topics().flat_map(|topic| topic.iter());
-            all.any(|(id, known)| known.leader != known.replicas.first().copied() && !named.contains(&id))
-        };
-        let proposal = partitions
-            .filter(|named| image.feature_level >= FOURTH || moves_others(named))
-            .map_or_else(proposal::elect_preferred_leaders, proposal::elect_leaders_of);
-        let outcome = self.change(caller, authorize, proposal, within).await?;
-        let moved = outcome.result?;
-        tracing::info!(%caller, moved, "leaderships went back to the preferred leaders");
-        self.image_at(outcome.index).await
     }
 
     /// Returns a topic's metadata. Its configs are for callers with DESCRIBE_CONFIGS only.
@@ -276,66 +229,18 @@ impl TopicService {
         after: Option<&TopicName>,
         with_internal: bool,
         size: usize,
-    ) -> (Vec<Arc<TopicImage>>, bool) {
+    ) -> Result<(Vec<Arc<TopicImage>>, bool), Refusal> {
+        caller.authorize_any_user()?;
         let image = self.metadata.image();
         let topics = caller.topics(&image, after);
         let mut shown = topics.filter(|topic| with_internal || !topic.name.is_internal());
         let topics = shown.by_ref().take(size).cloned().collect();
-        (topics, shown.next().is_some())
-    }
-
-    /// Returns this broker's metadata, after waiting briefly until it has reached `index`.
-    pub async fn image_at(&self, index: MetadataIndex) -> Result<Arc<ClusterImage>, Refusal> {
-        let reached = self.metadata.wait_for_index(index);
-        if let Ok(true) = tokio::time::timeout(MAX_METADATA_WAIT, reached).await {
-            return Ok(self.metadata.image());
-        }
-        let text = format!(
-            "this broker has read the metadata up to {} only, {index} was asked for; ask again or ask another",
-            self.metadata.applied_index()
-        );
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        Ok((topics, shown.next().is_some()))
     }
 
     /// Returns this broker's current metadata.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.metadata.image()
-    }
-
-    /// Waits briefly for any failover in progress to finish, and returns the metadata. Kafka
-    /// clients request metadata as soon as a connection breaks. If the response still names the
-    /// dead leader, some clients wait several seconds before they ask again.
-    pub async fn image_after_failovers(&self) -> Arc<ClusterImage> {
-        self.metadata.wait_for_failovers(MAX_FAILOVER_WAIT).await;
-        self.metadata.image()
-    }
-
-    /// Returns the metadata leader, as far as this broker knows.
-    pub fn metadata_leader(&self) -> Option<MetadataLeader> {
-        self.metadata.leader()
-    }
-
-    /// True if `broker` is a voter of the metadata quorum.
-    pub fn is_voter(&self, broker: BrokerId) -> bool {
-        self.settings.voters.contains(&broker)
-    }
-
-    /// Returns the configured voters that have not registered yet.
-    pub fn missing_voters(&self, image: &ClusterImage) -> Vec<BrokerId> {
-        let voters = self.settings.voters.iter().copied();
-        voters
-            .filter(|voter| !image.brokers.contains_key(voter))
-            .collect()
-    }
-
-    /// Returns the defaults for new topics.
-    pub fn defaults(&self) -> TopicDefaults {
-        self.settings.defaults
-    }
-
-    /// Returns this broker's description of itself.
-    pub fn about(&self) -> &AboutBroker {
-        &self.about
     }
 
     fn creation(&self, caller: &Caller, topic: NewTopic) -> Result<CreateTopic, Refusal> {
@@ -387,24 +292,6 @@ impl TopicService {
             remove: changes.remove,
         };
         Ok((found, proposal::alter_topic_configs(command)))
-    }
-
-    /// Proposes a caller's change. `authorize` repeats the checks of its rights, because they may
-    /// have passed on old metadata.
-    async fn change<A>(
-        &self,
-        caller: &Caller,
-        authorize: impl Fn() -> Result<(), Refusal> + Sync,
-        proposal: Proposal<A>,
-        within: Duration,
-    ) -> Result<Outcome<A>, Refusal> {
-        let again: Authorize<'_> = &|| caller.check_login().and_then(|()| authorize());
-        let (again, within) = (
-            caller.is_restricted().then_some(again),
-            within.min(MAX_CHANGE_WAIT),
-        );
-        let changed = self.metadata.propose_authorized(proposal, again, within);
-        changed.await.map_err(refused_proposal)
     }
 
     /// Evaluates a proposal against the local metadata without submitting it.

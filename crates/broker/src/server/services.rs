@@ -1,0 +1,130 @@
+//! Assembles the services that the front ends call.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use tidelog_metadata::Metadata;
+use tidelog_tls::BrokerCerts;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::disk::DiskHandle;
+use super::readiness;
+use crate::config::Config;
+use crate::controller::Registration;
+use crate::coordinator::ReplicaLog;
+use crate::group::Groups;
+use crate::grpc::other_brokers::Peers;
+use crate::health::Health;
+use crate::metrics::Metrics;
+use crate::partition::ReplicaManager;
+use crate::service::Services;
+use crate::service::access::authorizer::Authorizer;
+use crate::service::cluster::ClusterService;
+use crate::service::cluster::about::{AboutBroker, DiskSpace};
+use crate::service::groups::GroupService;
+use crate::service::load::LoadService;
+use crate::service::log::LogService;
+use crate::service::log::leaders::Leaders;
+use crate::service::login::Logins;
+use crate::service::security::SecurityService;
+use crate::service::topics::{TopicService, TopicSettings};
+
+/// The components that the services are built on.
+pub(super) struct Components<'a> {
+    pub(super) config: &'a Config,
+    pub(super) metadata: &'a Metadata,
+    pub(super) replicas: &'a Arc<ReplicaManager>,
+    pub(super) groups: Groups<ReplicaLog>,
+    pub(super) metrics: &'a Arc<Metrics>,
+    pub(super) health: &'a Arc<dyn Health>,
+    pub(super) registration: &'a Arc<OnceLock<Registration>>,
+    pub(super) disk: DiskHandle,
+    pub(super) certs: Option<Arc<BrokerCerts>>,
+    pub(super) tasks: &'a TaskTracker,
+    /// Stops the services.
+    pub(super) stop: &'a CancellationToken,
+}
+
+impl Components<'_> {
+    /// Creates the services, and starts their tasks.
+    pub(super) fn start_services(self) -> Services {
+        let Self {
+            config,
+            metadata,
+            replicas,
+            metrics,
+            ..
+        } = self;
+        let clock = replicas.clock();
+        let groups = self.groups.clone();
+        let log = LogService::new(Arc::clone(replicas), metadata.clone(), Arc::clone(metrics));
+        let others = Arc::new(Peers(metadata.peers().clone()));
+        let leaders = Leaders::new(metadata.broker(), log.clone(), others);
+        let load = LoadService::new(
+            metadata.clone(),
+            Arc::clone(replicas),
+            groups.clone(),
+            leaders.clone(),
+            Arc::clone(metrics),
+        );
+        self.tasks.spawn(Arc::clone(&load).record(self.stop.clone()));
+        let authorizer = Authorizer::new(config.security.clone(), metadata.subscribe(), Arc::clone(metrics));
+        let settings = TopicSettings {
+            defaults: config.topic_defaults,
+            voters: config.voters.iter().map(|voter| voter.id).collect(),
+            clock: clock.clone(),
+        };
+        let is_caught_up = self.watch_catching_up();
+        let images = metadata.clone();
+        Services {
+            log,
+            topics: TopicService::new(metadata.clone(), leaders, settings.clone()),
+            cluster: ClusterService::new(metadata.clone(), settings, self.about()),
+            groups: GroupService::new(groups, Arc::new(move || images.image())),
+            security: SecurityService::new(metadata.clone(), Arc::clone(&authorizer), clock.clone()),
+            load,
+            logins: Logins::new(
+                authorizer,
+                clock.clone(),
+                is_caught_up.clone(),
+                Arc::clone(self.health),
+                self.certs,
+            ),
+            metrics: Arc::clone(metrics),
+            is_caught_up,
+            tasks: self.tasks.clone(),
+            stop: self.stop.clone(),
+        }
+    }
+
+    fn watch_catching_up(&self) -> watch::Receiver<bool> {
+        let (caught_up, is_caught_up) = watch::channel(false);
+        let (registration, stop) = (Arc::clone(self.registration), self.stop.clone());
+        self.tasks.spawn(async move {
+            let caught_up_once = readiness::caught_up(&registration);
+            if stop.run_until_cancelled(caught_up_once).await.is_some() {
+                caught_up.send_replace(true);
+            }
+        });
+        is_caught_up
+    }
+
+    fn about(&self) -> AboutBroker {
+        let (config, disk) = (self.config, self.disk.clone());
+        AboutBroker {
+            broker: config.broker_id,
+            version: config.version.as_str().into(),
+            started: Instant::now(),
+            heartbeat_interval: config.replication.heartbeat,
+            health: Arc::clone(self.health),
+            data_dir: config.data_dir.to_string_lossy().into(),
+            disk: Arc::new(move || DiskSpace {
+                total_bytes: disk.total_bytes(),
+                free_bytes: disk.free_bytes(),
+                used_bytes: disk.used_bytes(),
+            }),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Proposes a caller's change of the metadata.
+
+use std::time::Duration;
+
+use tidelog_cluster::Outcome;
+use tidelog_cluster::proposal::Proposal;
+use tidelog_metadata::{Authorize, Metadata, ProposeError};
+use tidelog_types::{ErrorCode, Refusal};
+
+use super::Caller;
+
+/// Maximum time that a metadata change may take to commit.
+pub const MAX_CHANGE_WAIT: Duration = Duration::from_secs(10);
+
+/// Proposes a caller's change. `authorize` repeats the checks of its rights, because they may
+/// have passed on old metadata.
+pub(super) async fn change<A>(
+    metadata: &Metadata,
+    caller: &Caller,
+    authorize: impl Fn() -> Result<(), Refusal> + Sync,
+    proposal: Proposal<A>,
+    within: Duration,
+) -> Result<Outcome<A>, Refusal> {
+    let again: Authorize<'_> = &|| caller.check_login().and_then(|()| authorize());
+    let (again, within) = (
+        caller.is_restricted().then_some(again),
+        within.min(MAX_CHANGE_WAIT),
+    );
+    let changed = metadata.propose_authorized(proposal, again, within);
+    changed.await.map_err(refused_proposal)
+}
+
+/// Converts a failed metadata proposal to a refusal: NOT_CONTROLLER if nothing changed,
+/// REQUEST_TIMED_OUT if the outcome is unknown.
+pub(super) fn refused_proposal(error: ProposeError) -> Refusal {
+    let code = match error {
+        ProposeError::NoLeader(_) => ErrorCode::NotController,
+        ProposeError::Indeterminate(_) | ProposeError::Stopped(_) => ErrorCode::RequestTimedOut,
+    };
+    Refusal::new(code, error.to_string())
+}
