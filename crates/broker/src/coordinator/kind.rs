@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_cluster::image::ClusterImage;
 use tidelog_coordinator::Machine;
 use tidelog_types::{Refusal, TopicName};
 
@@ -15,12 +16,15 @@ pub trait Kind: Send + Sync + 'static {
         + Send
         + Sync;
     /// The part of the cluster metadata that the state machines depend on.
-    type View: Send + Sync + 'static;
+    type View: PartialEq + Send + Sync + 'static;
     /// Tracks the pending requests of a state machine and delivers its effects.
     type Replies: Replies<Self::Machine>;
 
     /// Returns the name of the topic that stores the state.
     fn state_topic() -> TopicName;
+
+    /// Extracts the state machines' view from the cluster metadata.
+    fn view(image: &ClusterImage) -> Self::View;
 
     /// Creates an empty state machine. `view` comes from metadata at least as new as the metadata
     /// that made this broker the partition's leader.
@@ -44,15 +48,17 @@ pub trait Kind: Send + Sync + 'static {
     ) -> Result<Option<<Self::Machine as Machine>::Record>, impl Display>;
 }
 
+/// A request to a kind of coordinator.
+pub(super) type Request<K> = <<K as Kind>::Replies as Replies<<K as Kind>::Machine>>::Request;
+
 /// Tracks the pending requests of one state machine and delivers its effects. If this value is
 /// dropped, the pending requests get no reply.
 pub trait Replies<M: Machine>: Default + Send + 'static {
     /// Type of the incoming requests.
     type Request: Send + 'static;
 
-    /// Accepts a request and returns its command. Returns `None` if the request was answered
-    /// directly from the machine's state.
-    fn admit(&mut self, request: Self::Request, machine: &M) -> Option<M::Command>;
+    /// Accepts a request and returns its command.
+    fn admit(&mut self, request: Self::Request) -> M::Command;
 
     /// Delivers an effect. If the recipient is not reading its messages, drops the recipient and
     /// returns the effect.

@@ -14,21 +14,30 @@
 //!
 //! - `kind`: the traits that each kind of coordinator implements; consumer groups (`crate::group`)
 //!   are the first kind
-//! - `runtime`: this broker's shards and the handles to them
+//! - `list`: all kinds on this broker, which get role changes and metadata
+//! - `runtime`: the shards of one kind, and the handles to them
+//! - `reply`: carries replies to waiting callers
+//! - `leader`: finds the broker that coordinates a partition
 //! - `shard`, `load`: the shard task
 //! - `log`: a shard's interface to the replicated log
 //! - `replica_log`: the implementation of that interface on this broker's replicas
 
 mod kind;
+mod leader;
+mod list;
 mod load;
 mod log;
 #[cfg(test)]
 pub(crate) mod memory_log;
 mod replica_log;
+mod reply;
 mod runtime;
 mod shard;
 
 pub use kind::{Kind, Replies};
+pub use leader::{leader, redirected};
+pub use list::{Coordinators, Host};
 pub use log::{ReadRecords, StateLog};
 pub use replica_log::ReplicaLog;
+pub use reply::{PendingReply, ReplySender, Waiters};
 pub use runtime::{Runtime, ShardHandle};

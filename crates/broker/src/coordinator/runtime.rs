@@ -3,25 +3,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_coordinator::{Leadership, Machine, NotServed};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, Refusal};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::kind::{Kind, Replies};
+use super::kind::{Kind, Request};
 use super::log::StateLog;
-use super::shard::{Phase, Shard, SharedPhase};
+use super::reply::{PendingReply, ReplySender};
+use super::shard::{Message, Phase, Shard, SharedPhase};
 use crate::partition::{Role, RoleChange};
 
 /// Maximum number of requests queued for one shard.
 const MAX_WAITING_REQUESTS: usize = 1024;
-
-type Request<K> = <<K as Kind>::Replies as Replies<<K as Kind>::Machine>>::Request;
 
 /// The coordinators of one kind on this broker. Cheap to clone.
 pub struct Runtime<K: Kind, L> {
@@ -41,6 +41,7 @@ struct Inner<K: Kind, L> {
     log: Arc<L>,
     view: watch::Receiver<Arc<K::View>>,
     shards: RwLock<BTreeMap<PartitionIndex, ShardHandle<K>>>,
+    next_id: AtomicU64,
     runtime: Handle,
     tasks: TaskTracker,
     /// Cancelled on broker shutdown, which ends every shard.
@@ -51,7 +52,7 @@ struct Inner<K: Kind, L> {
 pub struct ShardHandle<K: Kind> {
     epoch: LeaderEpoch,
     phase: Arc<SharedPhase>,
-    requests: mpsc::Sender<Request<K>>,
+    requests: mpsc::Sender<Message<K>>,
     /// Cancelled when this broker stops leading the partition in `epoch`.
     cancel: CancellationToken,
 }
@@ -82,6 +83,7 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
             log,
             view,
             shards: RwLock::default(),
+            next_id: AtomicU64::new(1),
             runtime: Handle::current(),
             tasks,
             cancel,
@@ -101,9 +103,14 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         Arc::clone(&self.inner.view.borrow())
     }
 
+    /// Returns a number for a request or a stream that no other of this kind has on this broker.
+    pub fn next_id(&self) -> u64 {
+        self.inner.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
     /// Starts or stops a shard when one of this broker's replicas of the state topic changes role.
     /// Fast and non-blocking.
-    pub fn follow_role(&self, image: &ClusterImage, change: RoleChange) {
+    pub(super) fn follow_role(&self, image: &ClusterImage, change: RoleChange) {
         let state_topic = image.topic_by_name(&K::state_topic());
         if state_topic.is_none_or(|topic| topic.id != change.partition.topic_id) {
             return;
@@ -183,7 +190,32 @@ impl<K: Kind> ShardHandle<K> {
     /// Queues a request, waiting for space in the queue. An error means that the shard has ended
     /// and the request was dropped.
     pub async fn send(&self, request: Request<K>) -> Result<(), Refusal> {
-        let sent = self.requests.send(request).await;
+        self.queue(Message::Request(request)).await
+    }
+
+    /// Queues a request that has a reply. The shard takes requests in the order of the calls.
+    pub async fn request<R>(
+        &self,
+        request: impl FnOnce(ReplySender<R>) -> Request<K>,
+    ) -> Result<PendingReply<R>, Refusal> {
+        let (sender, reply) = oneshot::channel();
+        self.send(request(sender)).await?;
+        Ok(PendingReply::new::<K::Machine>(reply))
+    }
+
+    /// Runs `query` on the shard's machine, between two commands.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&K::Machine) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let (done, result) = oneshot::channel();
+        let read = Box::new(move |machine: &K::Machine| drop(done.send(query(machine))));
+        self.queue(Message::Read(read)).await?;
+        result.await.map_err(|_| K::Machine::refusal(NotServed::NotHere))
+    }
+
+    async fn queue(&self, message: Message<K>) -> Result<(), Refusal> {
+        let sent = self.requests.send(message).await;
         sent.map_err(|_| K::Machine::refusal(NotServed::NotHere))
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::kind::{Kind, Replies};
+use super::kind::{Kind, Replies, Request};
 use super::load::load;
 use super::log::StateLog;
 
@@ -51,6 +51,23 @@ impl SharedPhase {
     }
 }
 
+/// An entry of a shard's queue.
+pub(super) enum Message<K: Kind> {
+    Request(Request<K>),
+    Read(Query<K::Machine>),
+}
+
+/// Reads a machine's state between two commands. It is dropped if the shard stops serving.
+type Query<M> = Box<dyn FnOnce(&M) + Send>;
+
+impl<K: Kind> Message<K> {
+    fn refuse(self, replies: &mut K::Replies, why: &Refusal) {
+        if let Self::Request(request) = self {
+            replies.refuse(request, why);
+        }
+    }
+}
+
 /// State of a shard's task.
 pub(super) struct Shard<K: Kind, L> {
     pub(super) kind: Arc<K>,
@@ -58,7 +75,7 @@ pub(super) struct Shard<K: Kind, L> {
     pub(super) partition: PartitionIndex,
     pub(super) epoch: LeaderEpoch,
     pub(super) leadership: Leadership,
-    pub(super) requests: mpsc::Receiver<<K::Replies as Replies<K::Machine>>::Request>,
+    pub(super) requests: mpsc::Receiver<Message<K>>,
     pub(super) view: watch::Receiver<Arc<K::View>>,
     pub(super) phase: Arc<SharedPhase>,
     /// Cancelled when the leadership ends or the broker stops.
@@ -175,7 +192,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         });
         tracing::debug!(%topic, %partition, %epoch, %why, ?next, "coordinating no more");
         while let Ok(request) = self.requests.try_recv() {
-            replies.refuse(request, &why);
+            request.refuse(&mut replies, &why);
         }
         replies.end(&why);
         next
@@ -217,7 +234,7 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     /// Serves until the leadership ends or the log returns an error, and returns which happened.
     async fn serve(
         &mut self,
-        requests: &mut mpsc::Receiver<<K::Replies as Replies<K::Machine>>::Request>,
+        requests: &mut mpsc::Receiver<Message<K>>,
         view: &mut watch::Receiver<Arc<K::View>>,
         cancel: &CancellationToken,
     ) -> Shutdown {
@@ -245,12 +262,16 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
                         // Check the leadership before every request, because the previous request
                         // may have waited a long time for space in the log.
                         if let Err(error) = self.log.check(partition, epoch) {
-                            self.replies.refuse(request, &K::Machine::refusal(NotServed::Log(error.clone())));
+                            request.refuse(&mut self.replies, &K::Machine::refusal(NotServed::Log(error.clone())));
                             return Shutdown::Refused(error);
                         }
-                        if let Some(command) = self.replies.admit(request, self.executor.machine()) {
-                            self.executor.take(command, self.clock.now(self.log));
-                            self.work(More::Maybe).await;
+                        match request {
+                            Message::Read(read) => read(self.executor.machine()),
+                            Message::Request(request) => {
+                                let command = self.replies.admit(request);
+                                self.executor.take(command, self.clock.now(self.log));
+                                self.work(More::Maybe).await;
+                            }
                         }
                     }
                 }

@@ -1,22 +1,16 @@
 //! Sends commands to the group coordinators of this broker.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use tidelog_coordinator::{Machine as _, NotServed};
 use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
 };
 use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicName, coordinator_partition};
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio::sync::mpsc;
 
 use super::kind::GroupKind;
 use super::replies::{Receiver, Request};
-use crate::coordinator::{Runtime, ShardHandle, StateLog};
+use crate::coordinator::{PendingReply, Runtime, ShardHandle, StateLog};
 use crate::metrics::{GroupProgress, GroupStats};
 
 /// Maximum number of events queued for one member's stream.
@@ -25,36 +19,23 @@ const MAX_WAITING_EVENTS: usize = 64;
 /// The groups that this broker coordinates. Cheap to clone.
 pub struct Groups<L> {
     runtime: Runtime<GroupKind, L>,
-    next_id: Arc<AtomicU64>,
 }
 
 impl<L> Clone for Groups<L> {
     fn clone(&self) -> Self {
         Self {
             runtime: self.runtime.clone(),
-            next_id: Arc::clone(&self.next_id),
         }
     }
 }
 
 impl<L: StateLog> Groups<L> {
-    /// Creates a handle without any groups. Must be called within a tokio runtime. Before a
-    /// leadership is passed to [`Self::runtime`], `topics` must already reflect the metadata that
-    /// granted it.
-    pub fn new(
-        log: Arc<L>,
-        config: GroupConfig,
-        topics: watch::Receiver<Arc<Topics>>,
-        tasks: TaskTracker,
-        cancel: CancellationToken,
-    ) -> Self {
-        Self {
-            runtime: Runtime::new(GroupKind { config }, log, topics, tasks, cancel),
-            next_id: Arc::new(AtomicU64::new(1)),
-        }
+    /// Creates a handle to the coordinators of `runtime`.
+    pub fn new(runtime: Runtime<GroupKind, L>) -> Self {
+        Self { runtime }
     }
 
-    /// Returns the coordinator runtime, which must be notified of this broker's leadership changes.
+    /// Returns the coordinator runtime.
     pub fn runtime(&self) -> &Runtime<GroupKind, L> {
         &self.runtime
     }
@@ -78,7 +59,7 @@ impl<L: StateLog> Groups<L> {
             join: Box::new(join),
         };
         shard
-            .send(Request::Command(command, Some(Receiver::Stream(stream, sender))))
+            .send(Request(command, Some(Receiver::Stream(stream, sender))))
             .await?;
         Ok(MemberStream {
             stream,
@@ -89,7 +70,7 @@ impl<L: StateLog> Groups<L> {
 
     /// Returns an id that no other stream on this broker has.
     pub fn new_stream_id(&self) -> StreamId {
-        StreamId(self.next_id.fetch_add(1, Ordering::Relaxed))
+        StreamId(self.runtime.next_id())
     }
 
     /// Queues a command that has a reply. The coordinator takes commands in the order of the calls.
@@ -97,24 +78,17 @@ impl<L: StateLog> Groups<L> {
         &self,
         group: &GroupId,
         command: impl FnOnce(RequestId) -> Command,
-    ) -> Result<PendingReply, Refusal> {
-        let request = RequestId(self.next_id.fetch_add(1, Ordering::Relaxed));
-        let (sender, reply) = oneshot::channel();
-        let message = Request::Command(command(request), Some(Receiver::Reply(request, sender)));
-        self.shard(group)?.send(message).await?;
-        Ok(PendingReply {
-            reply,
-            since: Instant::now(),
-        })
+    ) -> Result<PendingReply<Reply>, Refusal> {
+        let request = RequestId(self.runtime.next_id());
+        let message = |sender| Request(command(request), Some(Receiver::Reply(request, sender)));
+        self.shard(group)?.request(message).await
     }
 
     /// Reports that the stream of a member that polls its coordinator has ended. The member's
     /// session stays alive.
     pub async fn disconnect(&self, group: &GroupId, stream: StreamId) {
         if let Ok(shard) = self.shard(group) {
-            let _ = shard
-                .send(Request::Command(Command::Disconnected { stream }, None))
-                .await;
+            let _ = shard.send(Request(Command::Disconnected { stream }, None)).await;
         }
     }
 
@@ -125,7 +99,7 @@ impl<L: StateLog> Groups<L> {
         query: impl FnOnce(&Coordinator, &GroupId) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let (shard, group) = (self.shard(group)?, group.clone());
-        read(&shard, move |coordinator| query(coordinator, &group)).await?
+        shard.read(move |coordinator| query(coordinator, &group)).await?
     }
 
     /// Lists up to `max` of this broker's groups with ids after `after`, sorted by id. Fails with
@@ -137,7 +111,9 @@ impl<L: StateLog> Groups<L> {
             let after = after.clone();
             let listed = async {
                 shard.check()?;
-                read(&shard, move |coordinator| coordinator.list(after.as_ref(), max)).await
+                shard
+                    .read(move |coordinator| coordinator.list(after.as_ref(), max))
+                    .await
             };
             groups.extend(
                 listed
@@ -157,7 +133,7 @@ impl<L: StateLog> Groups<L> {
         for shard in self.runtime.shards().into_values() {
             let rest = stats.rest();
             if shard.check().is_ok()
-                && let Ok(more) = read(&shard, move |coordinator| progress(rest, coordinator)).await
+                && let Ok(more) = shard.read(move |coordinator| progress(rest, coordinator)).await
             {
                 stats.add(more);
             }
@@ -209,46 +185,6 @@ fn incomplete_list_error(partition: PartitionIndex, error: &Refusal) -> Refusal 
     Refusal::new(error.code, message)
 }
 
-fn not_here() -> Refusal {
-    Coordinator::refusal(NotServed::NotHere)
-}
-
-async fn read<T: Send + 'static>(
-    shard: &ShardHandle<GroupKind>,
-    read: impl FnOnce(&Coordinator) -> T + Send + 'static,
-) -> Result<T, Refusal> {
-    let (done, answer) = oneshot::channel();
-    let read = Box::new(move |coordinator: &Coordinator| drop(done.send(read(coordinator))));
-    shard.send(Request::Read(read)).await?;
-    answer.await.map_err(|_| not_here())
-}
-
-/// The pending reply to a queued command. The reply arrives once the command's records are
-/// replicated.
-pub struct PendingReply {
-    reply: oneshot::Receiver<Result<Reply, Refusal>>,
-    since: Instant,
-}
-
-impl PendingReply {
-    pub async fn wait(self) -> Result<Reply, Refusal> {
-        self.reply.await.unwrap_or_else(|_| Err(not_here()))
-    }
-
-    /// Waits until `timeout` after the command was queued. After REQUEST_TIMED_OUT the command may
-    /// still take effect.
-    pub async fn wait_for(self, timeout: Duration) -> Result<Reply, Refusal> {
-        let reply = tokio::time::timeout_at(self.since + timeout, self.wait()).await;
-        reply.unwrap_or_else(|_| {
-            let message = format!(
-                "not replicated within {} ms; it may or may not have happened: ask again",
-                timeout.as_millis()
-            );
-            Err(Refusal::new(ErrorCode::RequestTimedOut, message))
-        })
-    }
-}
-
 /// One member's stream to its coordinator. When the stream ends, the holder of this value must send
 /// the command `Broken` or `Disconnected`.
 pub struct MemberStream {
@@ -267,7 +203,7 @@ impl MemberStream {
     /// Queues a command on behalf of this stream's member. Returns false if the coordinator is
     /// gone.
     pub async fn send(&self, command: impl FnOnce(StreamId) -> Command) -> bool {
-        let request = Request::Command(command(self.stream), None);
+        let request = Request(command(self.stream), None);
         self.shard.send(request).await.is_ok()
     }
 }

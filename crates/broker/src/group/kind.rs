@@ -4,16 +4,18 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_cluster::image::ClusterImage;
 use tidelog_group::{Coordinator, GroupConfig, Record, Topics};
 use tidelog_types::TopicName;
 
 use super::codec;
 use super::replies::GroupReplies;
+use super::topics::topics_of;
 use crate::coordinator::Kind;
 
 /// Group coordinators on `__consumer_offsets`, with the settings shared by all groups.
 pub struct GroupKind {
-    pub(super) config: GroupConfig,
+    pub config: GroupConfig,
 }
 
 impl Kind for GroupKind {
@@ -23,6 +25,10 @@ impl Kind for GroupKind {
 
     fn state_topic() -> TopicName {
         TopicName::consumer_offsets()
+    }
+
+    fn view(image: &ClusterImage) -> Topics {
+        topics_of(image)
     }
 
     fn machine(&self, topics: Arc<Topics>) -> Coordinator {

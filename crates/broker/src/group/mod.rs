@@ -16,7 +16,6 @@ mod replies;
 pub(crate) mod tests;
 mod topics;
 
-pub use handle::{Groups, MemberStream, PendingReply};
+pub use handle::{Groups, MemberStream};
 pub use kind::GroupKind;
 pub use replies::{GroupReplies, Receiver, Request};
-pub use topics::topics_of;

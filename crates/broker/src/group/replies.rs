@@ -4,35 +4,28 @@ use std::collections::HashMap;
 
 use tidelog_group::{Command, Coordinator, Effect, Reply, RequestId, StreamId};
 use tidelog_types::Refusal;
+use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot};
 
-use crate::coordinator::Replies;
+use crate::coordinator::{Replies, ReplySender, Waiters};
 
-type ReplySender = oneshot::Sender<Result<Reply, Refusal>>;
-
-/// A message to a group coordinator's task.
-pub enum Request {
-    /// A command. If its effects do not go to an existing member stream, it comes with a new
-    /// destination for them.
-    Command(Command, Option<Receiver>),
-    /// Reads the committed state.
-    Read(Box<dyn FnOnce(&Coordinator) + Send>),
-}
+/// A command to a group coordinator. If its effects do not go to an existing member stream, it
+/// comes with a new destination for them.
+pub struct Request(pub(super) Command, pub(super) Option<Receiver>);
 
 /// The destination of a command's effects.
 pub enum Receiver {
     /// A member's stream. If the channel fills up, the member is disconnected, and has to resume
     /// its session on a new stream.
     Stream(StreamId, mpsc::Sender<Effect>),
-    Reply(RequestId, ReplySender),
+    Reply(RequestId, ReplySender<Reply>),
 }
 
 /// The member streams and pending requests of one coordinator.
 #[derive(Default)]
 pub struct GroupReplies {
     streams: HashMap<StreamId, mpsc::Sender<Effect>>,
-    waiters: HashMap<RequestId, ReplySender>,
+    waiters: Waiters<RequestId, Reply>,
 }
 
 impl Receiver {
@@ -50,32 +43,22 @@ impl Receiver {
 impl Replies<Coordinator> for GroupReplies {
     type Request = Request;
 
-    fn admit(&mut self, request: Request, coordinator: &Coordinator) -> Option<Command> {
-        let (command, receiver) = match request {
-            Request::Command(command, receiver) => (command, receiver),
-            Request::Read(read) => {
-                read(coordinator);
-                return None;
-            }
-        };
+    fn admit(&mut self, Request(command, receiver): Request) -> Command {
         match receiver {
             Some(Receiver::Stream(stream, events)) => drop(self.streams.insert(stream, events)),
-            Some(Receiver::Reply(request, reply)) => drop(self.waiters.insert(request, reply)),
+            Some(Receiver::Reply(request, reply)) => self.waiters.insert(request, reply),
             None => {}
         }
         if let Command::Disconnected { stream } | Command::Broken { stream } = &command {
             self.streams.remove(stream);
         }
-        Some(command)
+        command
     }
 
     fn send(&mut self, effect: Effect) -> Result<(), Effect> {
         let stream = match effect {
             Effect::Reply { request, reply } => {
-                if let Some(waiter) = self.waiters.remove(&request) {
-                    // The caller may have timed out.
-                    let _ = waiter.send(Ok(reply));
-                }
+                self.waiters.reply(&request, reply);
                 return Ok(());
             }
             Effect::End { stream, .. } => {
@@ -105,7 +88,7 @@ impl Replies<Coordinator> for GroupReplies {
     }
 
     fn refuse(&mut self, request: Request, error: &Refusal) {
-        if let Request::Command(_, Some(receiver)) = request {
+        if let Request(_, Some(receiver)) = request {
             receiver.fail(error);
         }
     }
@@ -114,8 +97,6 @@ impl Replies<Coordinator> for GroupReplies {
         for (stream, events) in self.streams {
             Receiver::Stream(stream, events).fail(error);
         }
-        for (request, reply) in self.waiters {
-            Receiver::Reply(request, reply).fail(error);
-        }
+        self.waiters.end(error);
     }
 }

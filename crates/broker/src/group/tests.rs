@@ -17,9 +17,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::GroupKind;
 use super::handle::{Groups, MemberStream};
-use crate::coordinator::StateLog as _;
 use crate::coordinator::memory_log::MemoryLog;
+use crate::coordinator::{Runtime, StateLog as _};
 use crate::service::Caller;
 use crate::service::groups::GroupService;
 
@@ -56,13 +57,13 @@ impl Rig {
     fn with(config: GroupConfig) -> Self {
         let log = MemoryLog::new();
         let (topics, view) = watch::channel(topics(&[("orders", 3)]));
-        let groups = Groups::new(
+        let groups = Groups::new(Runtime::new(
+            GroupKind { config },
             Arc::clone(&log),
-            config,
             view,
             TaskTracker::new(),
             CancellationToken::new(),
-        );
+        ));
         let group: GroupId = "inventory".parse().unwrap();
         let partition = coordinator_partition(&group);
         Self {

@@ -6,7 +6,7 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_group::{Topic, Topics};
 
 /// Extracts the topics from a cluster image.
-pub fn topics_of(image: &ClusterImage) -> Topics {
+pub(super) fn topics_of(image: &ClusterImage) -> Topics {
     let topic = |topic: &Arc<tidelog_cluster::image::TopicImage>| {
         (
             topic.name.clone(),

@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
-use tidelog_group::Topics;
 use tidelog_metadata::Metadata;
 use tidelog_storage::{OpenError, RocksStore};
 use tidelog_types::BrokerEpoch;
@@ -15,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::disk::{DiskWatch, damage};
 use super::hooks::Fatal;
 use crate::controller::{BrokerStatus, Registration, RegistrationConfig};
-use crate::group::topics_of;
+use crate::coordinator::Coordinators;
 use crate::partition::ReplicaManager;
 
 /// The components needed to join the cluster.
@@ -25,7 +24,7 @@ pub(super) struct BringUp {
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) registration: Arc<OnceLock<Registration>>,
     pub(super) registration_config: RegistrationConfig,
-    pub(super) topics: watch::Sender<Arc<Topics>>,
+    pub(super) coordinators: Coordinators,
     pub(super) fatal: Fatal,
     /// Cancelled when the broker starts to shut down. Losing the registration and the metadata log
     /// is then expected and not logged as a warning.
@@ -102,7 +101,7 @@ impl BringUp {
             let epoch = status.borrow_and_update().epoch;
             let image = Arc::clone(&images.borrow_and_update());
             self.note_registration(&mut registered, epoch);
-            self.note_topics(&image);
+            self.coordinators.follow_image(&image);
             self.follow_level(&image, &mut has_warned).await?;
             self.replicas
                 .apply_image_on(image)
@@ -155,18 +154,5 @@ impl BringUp {
             }
         }
         *registered = epoch;
-    }
-
-    /// Updates the topics that the group coordinators see. Call this before applying `image` to the
-    /// replicas, so that a coordinator started by that image sees its topics.
-    fn note_topics(&self, image: &ClusterImage) {
-        let topics = topics_of(image);
-        self.topics.send_if_modified(|known| {
-            let changed = **known != topics;
-            if changed {
-                *known = Arc::new(topics);
-            }
-            changed
-        });
     }
 }

@@ -17,8 +17,7 @@ use tokio::sync::watch;
 use super::disk::DiskHandle;
 use crate::clock::WallClock;
 use crate::controller::{Registration, SelfFence};
-use crate::coordinator::ReplicaLog;
-use crate::group::Groups;
+use crate::coordinator::Coordinators;
 use crate::partition::{DiskRoom, Hooks, RoleChange};
 
 /// Time that an ISR change may take to commit before its outcome counts as unknown.
@@ -46,9 +45,6 @@ impl Fatal {
     }
 }
 
-/// Holds the group coordinators once they are created.
-pub(super) type GroupsSlot = Arc<OnceLock<Groups<ReplicaLog>>>;
-
 struct BrokerHooks {
     metadata: Metadata,
     fatal: Fatal,
@@ -57,18 +53,17 @@ struct BrokerHooks {
     registration: Arc<OnceLock<Registration>>,
     /// The registration's self-fence, cached because every produce checks it.
     session: OnceLock<SelfFence>,
-    groups: GroupsSlot,
+    coordinators: Coordinators,
 }
 
-/// Creates the hooks. The broker's registration and the group coordinators do not exist yet,
-/// because they are created after the replicas. They are therefore passed as `OnceLock`s that are
-/// filled later.
+/// Creates the hooks. The broker's registration and its coordinators are filled in later, because
+/// they are created after the replicas.
 pub(super) fn hooks(
     metadata: &Metadata,
     fatal: &Fatal,
     (disk, clock): (DiskHandle, WallClock),
     registration: Arc<OnceLock<Registration>>,
-    groups: GroupsSlot,
+    coordinators: Coordinators,
 ) -> Arc<dyn Hooks> {
     Arc::new(BrokerHooks {
         metadata: metadata.clone(),
@@ -77,7 +72,7 @@ pub(super) fn hooks(
         clock,
         registration,
         session: OnceLock::new(),
-        groups,
+        coordinators,
     })
 }
 
@@ -91,9 +86,7 @@ impl Hooks for BrokerHooks {
     }
 
     fn role_changed(&self, change: RoleChange) {
-        if let Some(groups) = self.groups.get() {
-            groups.runtime().follow_role(&self.metadata.image(), change);
-        }
+        self.coordinators.follow_role(&self.metadata.image(), change);
     }
 
     fn store_failed(&self, error: &StoreError) {

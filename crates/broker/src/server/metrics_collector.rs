@@ -10,7 +10,7 @@ use tidelog_types::TopicPartition;
 use super::disk::DiskHandle;
 use super::stall::StallReceiver;
 use crate::http::MetricsSource;
-use crate::metrics::{Detail, LogStat, LogStats, Metrics, Snapshot};
+use crate::metrics::{Detail, LogStat, LogStats, Snapshot};
 use crate::partition::{Partition, ReplicaManager};
 use crate::service::load::LoadService;
 
@@ -18,7 +18,6 @@ use crate::service::load::LoadService;
 pub(super) struct MetricsCollector {
     pub(super) metadata: Metadata,
     pub(super) replicas: Arc<ReplicaManager>,
-    pub(super) metrics: Arc<Metrics>,
     pub(super) disk: DiskHandle,
     pub(super) hanging: StallReceiver,
     pub(super) load: Arc<LoadService>,
@@ -26,11 +25,7 @@ pub(super) struct MetricsCollector {
 
 impl MetricsSource for MetricsCollector {
     fn expose(&self, detail: Detail) -> BoxFuture<'_, String> {
-        Box::pin(async move {
-            let groups = self.load.group_stats().await;
-            self.metrics
-                .expose(&self.snapshot(), &self.logs(), &groups, detail)
-        })
+        Box::pin(async move { self.load.expose(&self.snapshot(), &self.logs(), detail).await })
     }
 }
 

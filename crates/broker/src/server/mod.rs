@@ -14,7 +14,7 @@
 //! There are no globals and no `process::exit`, so several brokers can run in one process.
 //!
 //! - `data_dir`: creates the private data directory
-//! - `services`: assembles the services that the front ends call
+//! - `services`: assembles the coordinators, and the services that the front ends call
 //! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and the front ends
 //! - `certs`: renewed and revoked certificates
 //! - `hooks`: callbacks from the replicas to the broker
@@ -43,19 +43,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_group::{GroupConfig, Topics};
 use tidelog_log::StoreError;
 use tidelog_metadata::peer::{PeerPool, PeerTls};
 use tidelog_metadata::{Metadata, MetadataConfig, RaftConfig};
 use tidelog_replica::Settings;
 use tidelog_storage::{OpenError, RocksOptions, RocksStore};
 use tidelog_tls::{BrokerCerts, CertsError};
-use tidelog_types::{DirectoryId, TopicName};
+use tidelog_types::DirectoryId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use crate::coordinator::Coordinators;
 use listeners::Listeners;
 use metrics_collector::MetricsCollector;
 use services::Components;
@@ -65,8 +65,6 @@ pub use addresses::Addresses;
 use crate::clock::WallClock;
 use crate::config::{Config, SecurityMode};
 use crate::controller::{Controller, ControllerConfig, Registration, RegistrationConfig};
-use crate::coordinator::ReplicaLog;
-use crate::group::{Groups, topics_of};
 use crate::health::Health;
 use crate::http::{ConsoleFactory, StartProgress};
 use crate::metrics::Metrics;
@@ -76,7 +74,7 @@ use crate::replication::Links;
 use bound::BoundListeners;
 use disk::DiskWatch;
 use health::HealthChecker;
-use hooks::{Fatal, GroupsSlot};
+use hooks::Fatal;
 use listener_factory::ListenerFactory;
 use stall::{Database, StallReceiver, StallWatch};
 
@@ -219,13 +217,13 @@ impl Server {
         let (fatal, failure) = Fatal::new();
         let disk = watch_disk(&config, &store).await;
         let registration = Arc::new(OnceLock::<Registration>::new());
-        let groups = GroupsSlot::default();
+        let coordinators = Coordinators::default();
         let hooks = hooks::hooks(
             &metadata,
             &fatal,
             (disk.handle(), clock),
             Arc::clone(&registration),
-            Arc::clone(&groups),
+            coordinators.clone(),
         );
         progress.set_step("loading the replicas");
         let replicas = match load_replicas(&config, &store, events, hooks).await {
@@ -238,9 +236,6 @@ impl Server {
             }
         };
 
-        let (topics, group_service) =
-            start_groups(&config, &metadata, &replicas, &tasks, stop_clients.clone());
-        let _ = groups.set(group_service.clone());
         let links = Links::start(&replicas, metadata.peers().clone(), stop.child_token());
 
         let (hanging_now, hanging) = watch::channel(None);
@@ -255,7 +250,7 @@ impl Server {
             config: &config,
             metadata: &metadata,
             replicas: &replicas,
-            groups: group_service,
+            coordinators: &coordinators,
             metrics: &metrics,
             health: &health,
             registration: &registration,
@@ -271,7 +266,7 @@ impl Server {
             replicas: Arc::clone(&replicas),
             registration: Arc::clone(&registration),
             registration_config: registration_config(&config, &bound, &store, &replicas),
-            topics,
+            coordinators,
             fatal,
             stopping: stop_clients.clone(),
         };
@@ -289,7 +284,6 @@ impl Server {
         let collector = MetricsCollector {
             metadata: metadata.clone(),
             replicas: Arc::clone(&replicas),
-            metrics,
             disk: disk.handle(),
             hanging: hanging.clone(),
             load: Arc::clone(&services.load),
@@ -568,27 +562,6 @@ fn registration_config(
     }
 }
 
-/// Starts the group coordinators. Also returns the sender through which they receive topic metadata
-/// updates.
-fn start_groups(
-    config: &Config,
-    metadata: &Metadata,
-    replicas: &Arc<ReplicaManager>,
-    tasks: &TaskTracker,
-    stop_clients: CancellationToken,
-) -> (watch::Sender<Arc<Topics>>, Groups<ReplicaLog>) {
-    let (topics, topics_view) = watch::channel(Arc::new(topics_of(&metadata.image())));
-    let images = metadata.clone();
-    let log = ReplicaLog::new(
-        replicas,
-        Arc::new(move || images.image()),
-        TopicName::consumer_offsets(),
-    );
-    let config = group_config(config);
-    let groups = Groups::new(Arc::new(log), config, topics_view, tasks.clone(), stop_clients);
-    (topics, groups)
-}
-
 async fn watch_disk(config: &Config, store: &Arc<RocksStore>) -> DiskWatch {
     let probed = Arc::clone(store);
     DiskWatch::new(move || probed.space(), config.reserve_bytes).await
@@ -627,16 +600,6 @@ fn controller_config(config: &Config) -> ControllerConfig {
         slow_disk: config.replication.slow_disk,
         auto_finalize: config.auto_finalize,
         ..ControllerConfig::default()
-    }
-}
-
-fn group_config(config: &Config) -> GroupConfig {
-    GroupConfig {
-        heartbeat_interval: config.groups.heartbeat,
-        session_timeout: config.groups.session,
-        offsets_retention: config.groups.offsets_retention,
-        initial_rebalance_delay: config.groups.initial_rebalance_delay,
-        ..GroupConfig::default()
     }
 }
 

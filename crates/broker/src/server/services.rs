@@ -1,8 +1,9 @@
-//! Assembles the services that the front ends call.
+//! Assembles the coordinators, and the services that the front ends call.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
 use tidelog_tls::BrokerCerts;
 use tokio::sync::watch;
@@ -13,8 +14,8 @@ use super::disk::DiskHandle;
 use super::readiness;
 use crate::config::Config;
 use crate::controller::Registration;
-use crate::coordinator::ReplicaLog;
-use crate::group::Groups;
+use crate::coordinator::{Coordinators, Host};
+use crate::group::{GroupKind, Groups};
 use crate::grpc::other_brokers::Peers;
 use crate::health::Health;
 use crate::metrics::Metrics;
@@ -36,7 +37,7 @@ pub(super) struct Components<'a> {
     pub(super) config: &'a Config,
     pub(super) metadata: &'a Metadata,
     pub(super) replicas: &'a Arc<ReplicaManager>,
-    pub(super) groups: Groups<ReplicaLog>,
+    pub(super) coordinators: &'a Coordinators,
     pub(super) metrics: &'a Arc<Metrics>,
     pub(super) health: &'a Arc<dyn Health>,
     pub(super) registration: &'a Arc<OnceLock<Registration>>,
@@ -48,7 +49,7 @@ pub(super) struct Components<'a> {
 }
 
 impl Components<'_> {
-    /// Creates the services, and starts their tasks.
+    /// Starts the coordinators and the services.
     pub(super) fn start_services(self) -> Services {
         let Self {
             config,
@@ -58,7 +59,16 @@ impl Components<'_> {
             ..
         } = self;
         let clock = replicas.clock();
-        let groups = self.groups.clone();
+        let host = Host {
+            metadata,
+            replicas,
+            tasks: self.tasks,
+            stop: self.stop,
+        };
+        let groups = GroupKind {
+            config: group_config(config),
+        };
+        let groups = Groups::new(self.coordinators.start(groups, &host));
         let log = LogService::new(Arc::clone(replicas), metadata.clone(), Arc::clone(metrics));
         let others = Arc::new(Peers(metadata.peers().clone()));
         let leaders = Leaders::new(metadata.broker(), log.clone(), others);
@@ -126,5 +136,15 @@ impl Components<'_> {
                 used_bytes: disk.used_bytes(),
             }),
         }
+    }
+}
+
+fn group_config(config: &Config) -> GroupConfig {
+    GroupConfig {
+        heartbeat_interval: config.groups.heartbeat,
+        session_timeout: config.groups.session,
+        offsets_retention: config.groups.offsets_retention,
+        initial_rebalance_delay: config.groups.initial_rebalance_delay,
+        ..GroupConfig::default()
     }
 }

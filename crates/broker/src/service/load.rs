@@ -18,6 +18,7 @@ use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 pub use crate::metrics::history::Span;
 use crate::metrics::history::{Axis, History, STEP, Subject};
+use crate::metrics::{Detail, LogStats, Snapshot};
 use crate::metrics::{GroupLag, GroupStats, Metrics};
 use crate::partition::ReplicaManager;
 use crate::service::Caller;
@@ -122,6 +123,12 @@ impl LoadService {
         })
     }
 
+    /// Renders all metrics as text, with those of the coordinators.
+    pub async fn expose(&self, snapshot: &Snapshot, logs: &LogStats, detail: Detail) -> String {
+        let groups = self.group_stats().await;
+        self.metrics.expose(snapshot, logs, &groups, detail)
+    }
+
     /// Returns the current load.
     pub async fn describe(&self, caller: &Caller) -> Result<Load, Refusal> {
         caller.authorize_any_user()?;
@@ -221,7 +228,7 @@ impl LoadService {
     }
 
     /// Returns the offsets of this broker's groups, with the bounds of their partitions.
-    pub async fn group_stats(&self) -> Arc<GroupStats> {
+    async fn group_stats(&self) -> Arc<GroupStats> {
         let mut cache = self.group_stats.lock().await;
         if let Some((_, stats)) = cache.as_ref().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return Arc::clone(stats);

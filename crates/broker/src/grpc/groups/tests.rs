@@ -28,9 +28,10 @@ use tonic::Streaming;
 use tonic::transport::{Channel, Server};
 
 use super::GroupsApi;
+use crate::coordinator::Runtime;
 use crate::coordinator::memory_log::MemoryLog;
-use crate::group::Groups;
 use crate::group::tests::topics;
+use crate::group::{GroupKind, Groups};
 use crate::grpc::callers::Callers;
 use crate::service::Listener;
 use crate::service::access::authorizer::Authorizer;
@@ -115,13 +116,15 @@ impl Rig {
         let (sender, view) = watch::channel(topics(existing));
         let tasks = TaskTracker::new();
         let cancel = CancellationToken::new();
-        let groups = Groups::new(
+        let groups = Groups::new(Runtime::new(
+            GroupKind {
+                config: GroupConfig::default(),
+            },
             Arc::clone(&log),
-            GroupConfig::default(),
             view,
             tasks.clone(),
             cancel,
-        );
+        ));
         if leader == 1 {
             for partition in (0..CONSUMER_OFFSETS_PARTITIONS).map(PartitionIndex) {
                 groups

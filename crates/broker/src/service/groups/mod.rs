@@ -23,7 +23,8 @@ use tidelog_types::{
     coordinator_partition,
 };
 
-use crate::group::{Groups, PendingReply};
+use crate::coordinator::{PendingReply, leader, redirected};
+use crate::group::{GroupKind, Groups};
 use crate::service::access::Operation;
 use crate::service::{Caller, TopicRef};
 
@@ -72,7 +73,7 @@ pub struct GroupOffsets {
 /// A change of committed offsets that was queued at its coordinator.
 pub struct PendingCommit {
     /// `None` if every partition was refused for a missing right.
-    reply: Option<PendingReply>,
+    reply: Option<PendingReply<Reply>>,
     /// The partitions that were refused for a missing right.
     failures: Vec<CommitFailure>,
 }
@@ -142,7 +143,7 @@ impl<L: StateLog> GroupService<L> {
     pub fn coordinator(&self, caller: &Caller, group: &GroupId) -> Result<(BrokerId, LeaderEpoch), Refusal> {
         tracing::trace!(%caller, %group, "asks for its coordinator");
         caller.authorize_group(Operation::Describe, group)?;
-        self.leader(group).ok_or_else(|| {
+        leader::<GroupKind>(&self.image(), coordinator_partition(group)).ok_or_else(|| {
             let message = format!("group {group} has no coordinator at this moment: ask again");
             Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
         })
@@ -566,10 +567,7 @@ impl<L: StateLog> GroupService<L> {
 
     /// Adds the current coordinator to a NOT_COORDINATOR refusal.
     pub fn redirected(&self, group: &GroupId, error: Refusal) -> Refusal {
-        match error.code {
-            ErrorCode::NotCoordinator if error.leader.is_none() => error.with_leader(self.leader(group)),
-            _ => error,
-        }
+        redirected::<GroupKind>(&self.image(), coordinator_partition(group), error)
     }
 
     async fn redirecting<T>(
@@ -578,16 +576,6 @@ impl<L: StateLog> GroupService<L> {
         call: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {
         call.await.map_err(|error| self.redirected(group, error))
-    }
-
-    fn leader(&self, group: &GroupId) -> Option<(BrokerId, LeaderEpoch)> {
-        let image = self.image();
-        let topic = image.topic_by_name(&TopicName::consumer_offsets())?;
-        let registration = image.partition(TopicIdPartition {
-            topic_id: topic.id,
-            partition: coordinator_partition(group),
-        })?;
-        Some((registration.leader?, registration.leader_epoch))
     }
 }
 

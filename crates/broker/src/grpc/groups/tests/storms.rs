@@ -8,7 +8,6 @@ use tokio::task::JoinSet;
 
 use super::*;
 use crate::coordinator::Kind;
-use crate::group::GroupKind;
 
 const PARTITIONS: u32 = 100;
 /// Number of connections that the members share. Several are needed, because a broker accepts only
