@@ -52,19 +52,14 @@ mod mutate;
 mod tests {
     use super::*;
 
-    fn unhex(text: &str) -> Vec<u8> {
-        let digit = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-        (0..text.len()).step_by(2).map(digit).collect()
-    }
-
     /// Encodes a fixture line as input for the group fuzz target: key length, key, value.
     fn group_record(line: &str) -> Vec<u8> {
         let fields: Vec<&str> = line.split(' ').collect();
-        let key = unhex(fields[1]);
+        let key = hex::decode(fields[1]).unwrap();
         let value = if fields[2] == "-" {
             Vec::new()
         } else {
-            unhex(fields[2])
+            hex::decode(fields[2]).unwrap()
         };
         [&[key.len() as u8][..], &key, &value].concat()
     }

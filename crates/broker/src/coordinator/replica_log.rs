@@ -82,7 +82,7 @@ impl StateLog for ReplicaLog {
             batch,
             acks: Acks::All,
             if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Groups,
+            purpose: DiskUse::Coordinator,
             permit,
         };
         // Do not wait for the acknowledgement here. The coordinator task waits for the high

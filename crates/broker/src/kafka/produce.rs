@@ -12,7 +12,6 @@ use tidelog_kafka::messages::{
     InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId as KafkaId, TopicName,
 };
 use tidelog_record::{BatchHeader, Compression};
-use tidelog_replica::IfForgotten;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::cluster::{no_transactions, node_id, nodes};
@@ -49,7 +48,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         if let (Some(sent), Ok(produce)) = (sent, produce)
             && refused.refusal_before(sent).is_some()
         {
-            produce.if_forgotten = IfForgotten::MustWait;
+            produce.follows_refusal = true;
         }
     }
     let accepted = call.api.log.append(&call.caller, produce).await;
@@ -168,7 +167,8 @@ fn decode_one(
         topic: topic.clone(),
         partition: partition_index(index)?,
         leader_epoch: None,
-        if_forgotten: IfForgotten::AlwaysContinues,
+        continues_sequence: true,
+        follows_refusal: false,
         data: ProduceData::Batch(records),
     })
 }

@@ -95,11 +95,11 @@ pub enum DiskUse {
     /// Client records that a follower replicates. They are refused later than `Produce`, so that
     /// with equally sized disks a follower can store everything that its leader accepted.
     Replication,
-    /// Records of group members and committed offsets. They are refused later than client records,
-    /// so that consumers can continue while producers are refused.
-    Groups,
-    /// Group records copied by a follower.
-    GroupReplication,
+    /// A coordinator's records, such as committed offsets. They are refused later than client
+    /// records, so that consumers can continue while producers are refused.
+    Coordinator,
+    /// A coordinator's records that are copied by a follower.
+    CoordinatorReplication,
 }
 
 /// A change of a local partition's role.

@@ -126,10 +126,10 @@ async fn full_disk_refuses_only_affected_uses() {
     assert_eq!(refused.code, ErrorCode::DiskFull);
     assert!(refused.code.is_retriable());
     assert!(refused.message.contains("broker 1"), "{}", refused.message);
-    let _waits = append(DiskUse::Groups).await.unwrap();
+    let _waits = append(DiskUse::Coordinator).await.unwrap();
 
-    rig.disk.refuse(&[DiskUse::Produce, DiskUse::Groups]);
-    let refused = append(DiskUse::Groups).await.unwrap_err();
+    rig.disk.refuse(&[DiskUse::Produce, DiskUse::Coordinator]);
+    let refused = append(DiskUse::Coordinator).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::DiskFull);
     rig.disk.refuse(&[]);
     let _waits = append(DiskUse::Produce).await.unwrap();
@@ -284,7 +284,7 @@ async fn offsets_topic_follower_pauses_last() {
     let fetches = |id| next_fetch(&rig.partition(id)).is_some();
     assert!([id, groups].map(|id| fetched(&rig.partition(id), Vec::new(), 0)) == [true, true]);
     rig.disk
-        .refuse(&[DiskUse::Produce, DiskUse::Replication, DiskUse::Groups]);
+        .refuse(&[DiskUse::Produce, DiskUse::Replication, DiskUse::Coordinator]);
     assert!(!fetches(id) && fetches(groups));
     queued.0.lock().clear();
     rig.manager.resume_fetching();

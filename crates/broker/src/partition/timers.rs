@@ -78,7 +78,7 @@ impl ReplicaManager {
             && context
                 .hooks
                 .disk()
-                .admits(DiskUse::GroupReplication, RESUME_BYTES)
+                .admits(DiskUse::CoordinatorReplication, RESUME_BYTES)
         {
             context.fetching_paused.store(false, Ordering::Release);
             let mut promised_bytes = 0;

@@ -122,8 +122,8 @@ impl DiskHandle {
         match purpose {
             DiskUse::Produce => self.reserve_bytes,
             DiskUse::Replication => self.reserve_bytes / 2,
-            DiskUse::Groups => self.reserve_bytes / 8 * 3,
-            DiskUse::GroupReplication => self.reserve_bytes / 4,
+            DiskUse::Coordinator => self.reserve_bytes / 8 * 3,
+            DiskUse::CoordinatorReplication => self.reserve_bytes / 4,
         }
     }
 
@@ -226,11 +226,11 @@ const MARKS: [(DiskUse, &str); 4] = [
         "the disk is filled up to half of its reserve: replicas of topics stop fetching here",
     ),
     (
-        DiskUse::Groups,
+        DiskUse::Coordinator,
         "the disk is filled up to three eighths of its reserve: groups' commits and joins are refused",
     ),
     (
-        DiskUse::GroupReplication,
+        DiskUse::CoordinatorReplication,
         "the disk is filled up to a quarter of its reserve: no replica here fetches any more",
     ),
 ];

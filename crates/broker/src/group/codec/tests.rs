@@ -9,21 +9,6 @@ const FIXTURE: &str = include_str!("../fixtures/offsets-v1.txt");
 const CLASSIC: &str = include_str!("../fixtures/offsets-v1-classic.txt");
 const CORRUPT: &str = include_str!("../fixtures/offsets-v1-corrupt.txt");
 
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold(String::new(), |mut out, byte| {
-        write!(out, "{byte:02x}").unwrap();
-        out
-    })
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len())
-        .step_by(2)
-        .map(|i| u8::from_str_radix(&text[i..i + 2], 16).unwrap())
-        .collect()
-}
-
 fn topic(n: u8) -> TopicId {
     TopicId::from_slice(&[n; 16]).unwrap()
 }
@@ -169,8 +154,8 @@ fn classic_samples() -> Vec<(&'static str, Record)> {
 fn lines(fixture: &str) -> impl Iterator<Item = (&str, Vec<u8>, Option<Vec<u8>>)> {
     fixture.lines().filter(|line| !line.is_empty()).map(|line| {
         let fields: Vec<&str> = line.split(' ').collect();
-        let value = (fields[2] != "-").then(|| unhex(fields[2]));
-        (fields[0], unhex(fields[1]), value)
+        let value = (fields[2] != "-").then(|| hex::decode(fields[2]).unwrap());
+        (fields[0], hex::decode(fields[1]).unwrap(), value)
     })
 }
 
@@ -182,8 +167,8 @@ fn assert_matches_fixture(samples: &[(&str, Record)], fixture: &str) {
             let (key, value) = encode(record);
             format!(
                 "{name} {} {}",
-                hex(&key),
-                value.map_or("-".to_owned(), |value| hex(&value))
+                hex::encode(&key),
+                value.map_or("-".to_owned(), hex::encode)
             )
         })
         .collect();

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_proto::v1;
 use tidelog_proto::v1::partition_offset_query::At;
-use tidelog_replica::IfForgotten;
 use tidelog_types::{
     ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerStamp, Refusal,
 };
@@ -64,7 +63,8 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
         topic: topic_ref(produce.topic, produce.topic_id.as_deref())?,
         partition: PartitionIndex(produce.partition),
         leader_epoch: produce.leader_epoch.map(LeaderEpoch),
-        if_forgotten: IfForgotten::BumpsEpoch,
+        continues_sequence: false,
+        follows_refusal: false,
         data,
     })
 }

@@ -2,7 +2,7 @@
 //! acknowledged.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -12,6 +12,7 @@ use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, Sequence};
 
 use super::plain::PlainRecords;
 use super::{LogService, Target, plain};
+use crate::clock::machine_ms;
 use crate::metrics::Metrics;
 use crate::partition::{Acks, AppendInfo, DiskUse, Produce, ProduceCompletion};
 use crate::service::access::Operation;
@@ -42,8 +43,11 @@ pub struct PartitionProduce {
     pub partition: PartitionIndex,
     /// The leader epoch that the client expects. `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Determines how the batch is treated if the partition has no sequence state for its producer.
-    pub if_forgotten: IfForgotten,
+    /// True if the producer continues its sequence when a partition has lost its state, as Kafka's
+    /// clients do. Tidelog's client starts a new epoch instead.
+    pub continues_sequence: bool,
+    /// True if an earlier batch of this producer was refused, and has not been sent again.
+    pub follows_refusal: bool,
     pub data: ProduceData,
 }
 
@@ -131,7 +135,7 @@ impl LogService {
                 self.shared.validator.check(batch, needs_keys).await?
             }
             ProduceData::Records(records) => {
-                let batch = plain::build(&records, max_bytes, now_ms())?;
+                let batch = plain::build(&records, max_bytes, machine_ms())?;
                 if needs_keys {
                     self.shared.validator.check(batch, needs_keys).await?
                 } else {
@@ -141,11 +145,11 @@ impl LogService {
         };
         *size_bytes = batch.bytes().len();
         let replicas = &self.shared.replicas;
-        let if_forgotten = match produce.if_forgotten {
-            IfForgotten::AlwaysContinues if !self.may_continue_deleted_topic(&target, &batch) => {
-                IfForgotten::Continues
-            }
-            given => given,
+        let if_forgotten = match (produce.continues_sequence, produce.follows_refusal) {
+            (_, true) => IfForgotten::MustWait,
+            (false, _) => IfForgotten::BumpsEpoch,
+            _ if self.may_continue_deleted_topic(&target, &batch) => IfForgotten::AlwaysContinues,
+            _ => IfForgotten::Continues,
         };
         let permit = replicas.reserve(*size_bytes).await;
         replicas.append(
@@ -220,11 +224,4 @@ impl PendingProduce {
         });
         join_all(waited).await
     }
-}
-
-/// Returns the time in milliseconds since the Unix epoch.
-fn now_ms() -> i64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_millis() as i64)
 }

@@ -1,6 +1,6 @@
 //! Makes passwords and tokens, and derives the values that the metadata stores of them.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
@@ -58,11 +58,7 @@ pub fn random<const N: usize>() -> [u8; N] {
 
 /// Hex digits need no quoting in a shell, a URL or a JAAS file.
 fn with_hex(prefix: &str, bytes: &[u8]) -> Secret {
-    let mut text = prefix.to_owned();
-    for byte in bytes {
-        write!(text, "{byte:02x}").expect("a String grows");
-    }
-    Secret(text)
+    Secret(format!("{prefix}{}", hex::encode(bytes)))
 }
 
 /// Returns a password of 128 random bits.

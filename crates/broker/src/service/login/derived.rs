@@ -47,7 +47,7 @@ impl Logins {
             (Credential::Password(_, verifier), _) => Some(password_note(verifier)),
             (Credential::Certificate, Some(certificate)) => Some(format!(
                 "{PREFIX}{CERTIFICATE}{}{AUTHORITY}{}",
-                certificate.digest.map(|byte| format!("{byte:02x}")).concat(),
+                hex::encode(certificate.digest),
                 self.certs.as_ref()?.voucher(certificate)?
             )),
             _ => None,
@@ -100,10 +100,8 @@ fn authority(note: &str) -> Option<&str> {
     Some(note.strip_prefix(PREFIX)?.split_once(AUTHORITY)?.1)
 }
 
-fn parse_digest(hex: &str) -> Option<Digest> {
+fn parse_digest(text: &str) -> Option<Digest> {
     let mut digest = Digest([0; 32]);
-    for (at, byte) in digest.0.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(hex.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
+    hex::decode_to_slice(text.get(..2 * digest.0.len())?, &mut digest.0).ok()?;
     Some(digest)
 }
