@@ -101,8 +101,12 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "proto",
             "metadata",
             "tls",
-            // Used by the broker's tests.
-            "ports",
+        ],
+    ),
+    (
+        "tidelog-broker-server",
+        &[
+            "types", "cluster", "group", "log", "replica", "storage", "metadata", "tls", "broker",
         ],
     ),
     // This crate and the next use `ports` for their tests.
@@ -115,7 +119,16 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog",
         &[
-            "toolkit", "console", "types", "record", "group", "log", "storage", "broker", "client", "tls",
+            "toolkit",
+            "console",
+            "types",
+            "record",
+            "group",
+            "log",
+            "storage",
+            "broker-server",
+            "client",
+            "tls",
             "ports",
         ],
     ),

@@ -14,15 +14,17 @@ use crate::{prerequisites, progress};
 const FIRST_BUILD: &str = "the first build compiles RocksDB too: 10 to 20 minutes on two cores";
 /// Cargo arguments for the programs that tests run. The features match those of the workspace's
 /// tests, so that nothing is compiled twice.
-const FOR_TESTS: [&str; 8] = [
+const FOR_TESTS: [&str; 10] = [
     "--package",
     "tidelog",
+    "--package",
+    "tidelog-broker",
     "--package",
     "tidelog-tests",
     "--package",
     "tidelog-log",
     "--features",
-    "tidelog-log/conformance",
+    "tidelog-log/conformance,tidelog-broker/testing",
 ];
 /// Cargo arguments that build the program exactly like `cargo build --release`, and the demo with
 /// the same dependencies.

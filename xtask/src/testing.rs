@@ -150,6 +150,7 @@ fn built_apart(runner: Runner) -> Result<()> {
             ("tidelog-group", "tidelog-group/mutants"),
             ("tidelog-cluster", "tidelog-cluster/mutants"),
             ("tidelog-broker", "tidelog-broker/mutants"),
+            ("tidelog-broker-server", "tidelog-broker-server/mutants"),
             // These features match the earlier build, so dependencies are not recompiled.
             (PROGRAM, "tokio/test-util,rustix/param,rustix/pty"),
         ] {

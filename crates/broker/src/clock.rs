@@ -57,7 +57,7 @@ impl WallClock {
 
     /// Returns how far the machine's clock is ahead of the cluster time, in milliseconds. Negative
     /// if it is behind, 0 if the cluster time is unknown.
-    pub(crate) fn skew_ms(&self) -> i64 {
+    pub fn skew_ms(&self) -> i64 {
         let now = since_boot();
         let skew = self.0.cluster.lock().skew_ms(machine_ms(), now);
         skew.unwrap_or_default()

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-use tidelog_broker::server::StartError;
+use tidelog_broker_server::server::StartError;
 use tidelog_client::{ErrorCode, ErrorKind};
 use tidelog_types::Printable;
 

@@ -46,7 +46,7 @@ pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: 
     if error.code() != Some(ErrorCode::InvalidConfig) {
         return error.into();
     }
-    let known = tidelog_broker::TOPIC_CONFIGS;
+    let known = tidelog_broker_server::TOPIC_CONFIGS;
     let unknown = names.into_iter().find(|name| !known.contains(name));
     let Some(suggestion) = unknown.and_then(|name| near(name, known.iter().copied())) else {
         return error.into();

@@ -1,6 +1,6 @@
 //! The Groups service: consumer groups over gRPC.
 
-pub(crate) mod convert;
+pub mod convert;
 mod pages;
 mod session;
 #[cfg(test)]

@@ -26,7 +26,7 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 const MAX_CALLS_BEFORE_LOGIN: usize = 16;
 
 /// Runs a call as the user who has logged in, or refuses it.
-pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request, next: Next) -> Response {
+pub async fn require(State(logins): State<Arc<Logins>>, request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let Some(connection) = head.extensions.get::<Arc<HttpConnection>>() else {
         return Status::internal("a call arrived without its connection").into_http();

@@ -36,7 +36,7 @@ const MAX_HEALTH_REQUEST_BYTES: usize = 1024;
 
 /// Builds the routes of the client listener with this name and advertised address. `peers` knows
 /// the cluster's id.
-pub(crate) fn client_routes(
+pub fn client_routes(
     services: &Services,
     (name, address): (&str, &str),
     hint: &Arc<ListenerHint>,
@@ -67,7 +67,7 @@ pub(crate) fn client_routes(
 
 /// Builds the routes of the peer listener: the `internal` services, and the part of the Log service
 /// that other brokers call.
-pub(crate) fn peer_routes(
+pub fn peer_routes(
     services: &Services,
     internal: Routes,
     hint: &Arc<ListenerHint>,

@@ -1,6 +1,6 @@
 //! The Security service: users, tokens, rules, quotas and revoked certificates.
 
-pub(crate) mod convert;
+pub mod convert;
 mod list;
 
 use std::time::Duration;

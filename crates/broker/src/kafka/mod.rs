@@ -84,7 +84,7 @@ pub struct KafkaSettings {
 }
 
 /// The Kafka front end of one broker.
-pub(crate) struct Kafka {
+pub struct Kafka {
     services: Services,
     settings: KafkaSettings,
     refused_requests: RefusedRequests,
@@ -92,7 +92,7 @@ pub(crate) struct Kafka {
 
 impl Kafka {
     /// Creates the front end, and registers its metrics.
-    pub(crate) fn new(services: Services, settings: KafkaSettings) -> Self {
+    pub fn new(services: Services, settings: KafkaSettings) -> Self {
         Self {
             refused_requests: RefusedRequests::register(&services.metrics),
             services,
@@ -101,7 +101,7 @@ impl Kafka {
     }
 
     /// Returns the protocol for the listener with this name.
-    pub(crate) fn protocol(&self, listener: &str) -> impl Protocol + use<> {
+    pub fn protocol(&self, listener: &str) -> impl Protocol + use<> {
         KafkaProtocol::new(KafkaApi {
             listener: self.services.listener(listener),
             services: self.services.clone(),

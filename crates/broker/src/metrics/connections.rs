@@ -41,7 +41,7 @@ fn labels(listener: &str, reason: Option<&str>) -> Labels {
 
 /// The connection metrics of one listener.
 #[derive(Debug, Clone)]
-pub(crate) struct ConnectionCounts {
+pub struct ConnectionCounts {
     listener: String,
     open: Gauge,
     refused: Family<Labels, Counter>,
@@ -65,7 +65,7 @@ impl ConnectionCounts {
     }
 
     /// Counts a connection as open until the returned guard is dropped.
-    pub(crate) fn open(&self) -> Open {
+    pub fn open(&self) -> Open {
         self.open.inc();
         Open(self.open.clone())
     }
@@ -73,7 +73,7 @@ impl ConnectionCounts {
 
 /// Guard that counts one open connection.
 #[derive(Debug)]
-pub(crate) struct Open(Gauge);
+pub struct Open(Gauge);
 
 impl Drop for Open {
     fn drop(&mut self) {

@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
 
-pub(crate) use connections::ConnectionCounts;
+pub use connections::ConnectionCounts;
 use connections::Connections;
 pub use groups::{GroupLag, GroupProgress, GroupStats};
 pub use logins::LoginMetrics;
@@ -166,7 +166,7 @@ impl Metrics {
     }
 
     /// Returns the connection metrics of a listener.
-    pub(crate) fn connections_of(&self, listener: &str) -> ConnectionCounts {
+    pub fn connections_of(&self, listener: &str) -> ConnectionCounts {
         self.connections.of(listener)
     }
 

@@ -24,13 +24,13 @@ const MAX_ADDRESSES_SCANNED: usize = 16;
 
 /// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Caps {
-    pub(crate) all: usize,
+pub struct Caps {
+    pub all: usize,
     /// Limit per address. An IPv6 /64 network counts as one address, because a single host may own
     /// the whole network.
-    pub(crate) per_address: usize,
+    pub per_address: usize,
     /// Limit on connections that have not made a request yet.
-    pub(crate) waiting: usize,
+    pub waiting: usize,
 }
 
 /// Id of a connection. Later connections have higher ids.

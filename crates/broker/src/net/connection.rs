@@ -18,22 +18,22 @@ use super::usage::Usage;
 use crate::metrics::ConnectionCounts;
 
 /// The protocol that a listener serves.
-pub(crate) trait Protocol: Send + Sync + 'static {
+pub trait Protocol: Send + Sync + 'static {
     /// Serves a client's requests until the connection ends.
     fn serve(&self, context: ConnectionContext) -> impl Future<Output = ()> + Send;
 }
 
 /// A connection, as passed to its protocol.
-pub(crate) struct ConnectionContext {
-    pub(crate) io: SniffedStream,
-    pub(crate) origin: Arc<Origin>,
+pub struct ConnectionContext {
+    pub io: SniffedStream,
+    pub origin: Arc<Origin>,
     /// Usage tracker to which the protocol must report each request.
-    pub(crate) usage: Arc<Usage>,
+    pub usage: Arc<Usage>,
     /// Time allowed for the rest of a partially received request.
-    pub(crate) message_timeout: Duration,
+    pub message_timeout: Duration,
     /// Cancelled to start a graceful shutdown: requests in flight are completed, and no new ones
     /// are accepted.
-    pub(crate) shutdown: CancellationToken,
+    pub shutdown: CancellationToken,
 }
 
 /// An admitted connection.

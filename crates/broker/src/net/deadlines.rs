@@ -14,20 +14,20 @@ use std::time::Duration;
 
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Deadlines {
+pub struct Deadlines {
     /// Time allowed between accepting the connection and its first request.
-    pub(crate) first_request: Duration,
+    pub first_request: Duration,
     /// Time allowed for the TLS handshake, from its first byte.
-    pub(crate) handshake: Duration,
+    pub handshake: Duration,
     /// Time allowed between accepting the connection and its login. `None` if it needs no login.
-    pub(crate) login: Option<Duration>,
+    pub login: Option<Duration>,
     /// Time allowed with no request in flight. `None` means no limit.
-    pub(crate) idle: Option<Duration>,
+    pub idle: Option<Duration>,
     /// While requests are in flight, the maximum time that may pass without a request starting or
     /// finishing. `None` means no limit.
-    pub(crate) response: Option<Duration>,
+    pub response: Option<Duration>,
     /// Time allowed for the rest of a partially received message.
-    pub(crate) message: Duration,
+    pub message: Duration,
 }
 
 /// Grace period for a connection to close itself during a graceful shutdown. It starts once no

@@ -17,7 +17,7 @@ const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// The callers that may use plain text at a listener with TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PlainText {
+pub enum PlainText {
     Everywhere,
     /// Only callers on this host, such as probes and sidecars.
     Loopback,
@@ -25,18 +25,18 @@ pub(crate) enum PlainText {
 }
 
 /// A listener's TLS settings.
-pub(crate) struct Encryption {
-    pub(crate) certs: Arc<BrokerCerts>,
-    pub(crate) client_auth: ClientAuth,
-    pub(crate) plain_text: PlainText,
-    pub(crate) rate: HandshakeRate,
-    pub(crate) log_limiter: LogLimiter,
+pub struct Encryption {
+    pub certs: Arc<BrokerCerts>,
+    pub client_auth: ClientAuth,
+    pub plain_text: PlainText,
+    pub rate: HandshakeRate,
+    pub log_limiter: LogLimiter,
 }
 
 /// The facts about a connection's other end that its transport establishes.
 #[derive(Debug)]
-pub(crate) struct Origin {
-    pub(crate) address: SocketAddr,
+pub struct Origin {
+    pub address: SocketAddr,
     pub(crate) is_encrypted: bool,
     /// The caller's verified certificate.
     pub(crate) certificate: Option<Certificate>,
@@ -51,7 +51,7 @@ impl Origin {
         }
     }
 
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         self.address.ip().to_canonical().is_loopback()
     }
 

@@ -18,7 +18,7 @@ use crate::metrics::ConnectionCounts;
 pub(super) type CloseGuard = oneshot::Sender<()>;
 
 /// Admits connections to listeners that share their caps.
-pub(crate) struct Gate {
+pub struct Gate {
     inner: Mutex<Inner>,
     /// Total size of all incomplete messages, in bytes.
     unfinished: AtomicUsize,
@@ -76,7 +76,7 @@ impl Reason {
 
 impl Gate {
     /// Creates a gate. Incomplete messages may take `max_unfinished` bytes in total.
-    pub(crate) fn new(caps: Caps, max_unfinished: usize) -> Arc<Self> {
+    pub fn new(caps: Caps, max_unfinished: usize) -> Arc<Self> {
         Arc::new(Self {
             unfinished: AtomicUsize::new(0),
             max_unfinished,

@@ -13,10 +13,10 @@ use super::http::Http;
 use super::sniff::ListenerHint;
 
 /// A listener's own protocol, plus a gRPC fallback for clients that connect by mistake.
-pub(crate) struct OrGrpc<P> {
-    pub(crate) protocol: P,
+pub struct OrGrpc<P> {
+    pub protocol: P,
     /// Responds with an error that names the right listener.
-    pub(crate) grpc: Http,
+    pub grpc: Http,
 }
 
 impl<P: Protocol> Protocol for OrGrpc<P> {
@@ -34,7 +34,7 @@ impl<P: Protocol> Protocol for OrGrpc<P> {
 }
 
 /// Builds the error status for a client that calls a listener not meant for clients.
-pub(crate) fn not_for_clients(sentence: impl Into<String>) -> Status {
+pub fn not_for_clients(sentence: impl Into<String>) -> Status {
     let mut refusal = Status::unimplemented(sentence);
     refusal
         .metadata_mut()
@@ -43,11 +43,7 @@ pub(crate) fn not_for_clients(sentence: impl Into<String>) -> Status {
 }
 
 /// Routes to `services`, and responds to any other method with the listener's description.
-pub(crate) fn with_fallback(
-    services: Routes,
-    hint: &Arc<ListenerHint>,
-    refusal: fn(String) -> Status,
-) -> Router {
+pub fn with_fallback(services: Routes, hint: &Arc<ListenerHint>, refusal: fn(String) -> Status) -> Router {
     let hint = Arc::clone(hint);
     let other = async move |request: axum::extract::Request| {
         let text = format!("there is no {}: {}", request.uri().path(), hint.sentence());

@@ -18,7 +18,7 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// The handshake schedules of one listener's callers.
 #[derive(Default)]
-pub(crate) struct HandshakeRate(Mutex<Schedules>);
+pub struct HandshakeRate(Mutex<Schedules>);
 
 #[derive(Default)]
 struct Schedules {

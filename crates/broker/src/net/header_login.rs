@@ -18,7 +18,7 @@ use crate::service::login::{Attempt, Login, LoginError, Logins};
 
 /// The reason for refusing a request.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HeaderLoginError {
+pub enum HeaderLoginError {
     #[error(
         "this cluster needs a login: use a user's certificate (TIDELOG_CERTS), a token (TIDELOG_TOKEN) or a password \
          (TIDELOG_USER, TIDELOG_PASSWORD); other programs send an authorization header, Bearer or Basic"
@@ -31,16 +31,16 @@ pub(crate) enum HeaderLoginError {
 }
 
 impl HeaderLoginError {
-    pub(crate) const fn is_temporary(&self) -> bool {
+    pub const fn is_temporary(&self) -> bool {
         matches!(self, Self::Login(error) if error.is_temporary())
     }
 }
 
 /// A login on one connection. The connection remembers the newest, and each request holds its own.
-pub(crate) struct Session {
-    pub(crate) login: Login,
+pub struct Session {
+    pub login: Login,
     /// Cancelled once the login is no longer valid.
-    pub(crate) ended: CancellationToken,
+    pub ended: CancellationToken,
     /// The digest of the header that opened it, or `None` for a certificate.
     header: Option<Digest>,
     _watcher: AbortOnDropHandle<()>,
@@ -52,7 +52,7 @@ pub(crate) struct Session {
 struct UselessCertificate;
 
 /// Returns the request's session, or `None` for an anonymous caller that the broker admits.
-pub(crate) async fn session(
+pub async fn session(
     logins: &Arc<Logins>,
     connection: &HttpConnection,
     headers: &HeaderMap,
@@ -125,7 +125,7 @@ impl<'a> Proof<'a> {
 }
 
 /// Returns an `authorization` header in its one usual spelling, with a password in UTF-8.
-pub(crate) fn normalized(value: &HeaderValue) -> Option<HeaderValue> {
+pub fn normalized(value: &HeaderValue) -> Option<HeaderValue> {
     let text = match Proof::parse(value.as_bytes())? {
         Proof::Token(token) => format!("Bearer {token}"),
         Proof::Password(text) => format!("Basic {}", BASE64.encode(text)),

@@ -55,15 +55,15 @@ const HTTP_STREAM_WINDOW_BYTES: u32 = 32 * 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// A request's connection. Every request carries it as an extension.
-pub(crate) struct HttpConnection {
-    pub(crate) origin: Arc<Origin>,
+pub struct HttpConnection {
+    pub origin: Arc<Origin>,
     pub(crate) usage: Arc<Usage>,
     /// Values that the routes keep from one request to the next.
-    pub(crate) state: Mutex<Extensions>,
+    pub state: Mutex<Extensions>,
 }
 
 /// One listener's HTTP server and routes.
-pub(crate) struct Http {
+pub struct Http {
     server: Server,
     routes: Router,
 }
@@ -187,7 +187,7 @@ impl Handler {
 }
 
 /// Creates a gRPC-only server. `keep_alive` is the interval between pings.
-pub(crate) fn grpc(keep_alive: Duration, routes: Router) -> Http {
+pub fn grpc(keep_alive: Duration, routes: Router) -> Http {
     let routes = routes.layer(from_fn(only_grpc::require));
     Http::new(Server::Grpc(Box::new(grpc_server()), keep_alive), routes)
 }
@@ -207,7 +207,7 @@ pub(super) fn grpc_server() -> h2::server::Builder {
 
 /// Creates an HTTP/1 and HTTP/2 server. `keep_alive` is the time allowed between a response and the
 /// end of the next request's headers.
-pub(crate) fn http(keep_alive: Duration, routes: Router) -> Http {
+pub fn http(keep_alive: Duration, routes: Router) -> Http {
     let mut server = auto::Builder::new(TokioExecutor::new());
     server
         .http1()

@@ -19,23 +19,23 @@ use crate::metrics::ConnectionCounts;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A bound listener and the limits for its connections.
-pub(crate) struct Listener<P> {
-    pub(crate) socket: TcpListener,
-    pub(crate) hint: Arc<ListenerHint>,
+pub struct Listener<P> {
+    pub socket: TcpListener,
+    pub hint: Arc<ListenerHint>,
     /// `None` if the broker has no certificate.
-    pub(crate) encryption: Option<Arc<Encryption>>,
-    pub(crate) gate: Arc<Gate>,
-    pub(crate) counts: ConnectionCounts,
-    pub(crate) deadlines: Deadlines,
-    pub(crate) protocol: P,
+    pub encryption: Option<Arc<Encryption>>,
+    pub gate: Arc<Gate>,
+    pub counts: ConnectionCounts,
+    pub deadlines: Deadlines,
+    pub protocol: P,
     /// Tracks the connection tasks.
-    pub(crate) tasks: TaskTracker,
+    pub tasks: TaskTracker,
 }
 
 impl<P: Protocol> Listener<P> {
     /// Accepts connections until `stop` is cancelled, then closes the listening socket. Each open
     /// connection is shut down gracefully, and ends once its requests in flight have finished.
-    pub(crate) async fn serve(self, stop: CancellationToken) {
+    pub async fn serve(self, stop: CancellationToken) {
         let protocol = Arc::new(self.protocol);
         while let Some(accepted) = stop.run_until_cancelled(self.socket.accept()).await {
             let (io, remote) = match accepted {

@@ -9,7 +9,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Rate limiter for log lines. It counts the lines that it suppresses.
 #[derive(Default)]
-pub(crate) struct LogLimiter(Mutex<State>);
+pub struct LogLimiter(Mutex<State>);
 
 #[derive(Default)]
 struct State {

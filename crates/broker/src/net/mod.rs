@@ -18,28 +18,28 @@
 //!   listener for another protocol. [`only_grpc`] keeps web pages out.
 //! - [`header_login`] logs in the sender of a gRPC or HTTP request.
 
-pub(crate) mod admission;
+pub mod admission;
 mod connection;
-pub(crate) mod deadlines;
+pub mod deadlines;
 mod encryption;
 mod gate;
-pub(crate) mod grpc_fallback;
+pub mod grpc_fallback;
 mod handshake_rate;
-pub(crate) mod header_login;
-pub(crate) mod http;
+pub mod header_login;
+pub mod http;
 mod http2;
 mod inbound;
 mod listener;
 mod log_limiter;
 mod only_grpc;
 mod received;
-pub(crate) mod sniff;
+pub mod sniff;
 mod usage;
 
-pub(crate) use connection::{ConnectionContext, Protocol};
-pub(crate) use encryption::{Encryption, Origin, PlainText};
-pub(crate) use gate::Gate;
-pub(crate) use handshake_rate::HandshakeRate;
-pub(crate) use listener::Listener;
-pub(crate) use log_limiter::LogLimiter;
-pub(crate) use usage::{InFlightGuard, Usage};
+pub use connection::{ConnectionContext, Protocol};
+pub use encryption::{Encryption, Origin, PlainText};
+pub use gate::Gate;
+pub use handshake_rate::HandshakeRate;
+pub use listener::Listener;
+pub use log_limiter::LogLimiter;
+pub use usage::{InFlightGuard, Usage};

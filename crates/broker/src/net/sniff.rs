@@ -51,7 +51,7 @@ const MAX_KAFKA_VERSION: u16 = 40;
 
 /// The protocol that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ListenerKind {
+pub enum ListenerKind {
     Grpc,
     /// HTTP/1 and HTTP/2.
     Http,
@@ -101,7 +101,7 @@ impl Kind {
 
 /// Description of a listener, for clients that connect to the wrong one.
 #[derive(Debug)]
-pub(crate) struct ListenerHint {
+pub struct ListenerHint {
     serves: ListenerKind,
     /// Text such as "this is the peer listener of broker 2 …; clients use …".
     sentence: String,
@@ -109,7 +109,7 @@ pub(crate) struct ListenerHint {
 }
 
 impl ListenerHint {
-    pub(crate) fn new(serves: ListenerKind, sentence: String) -> Arc<Self> {
+    pub fn new(serves: ListenerKind, sentence: String) -> Arc<Self> {
         Arc::new(Self {
             serves,
             sentence,
@@ -118,7 +118,7 @@ impl ListenerHint {
     }
 
     /// Returns the description text.
-    pub(crate) fn sentence(&self) -> &str {
+    pub fn sentence(&self) -> &str {
         &self.sentence
     }
 
@@ -166,7 +166,7 @@ fn http1_response(sentence: &str) -> Vec<u8> {
 }
 
 /// A stream whose first bytes are inspected.
-pub(crate) struct SniffedStream {
+pub struct SniffedStream {
     io: Stream,
     state: State,
     first: [u8; FIRST_BYTES],

@@ -17,7 +17,7 @@ use super::deadlines::Activity;
 use super::gate::Slot;
 
 /// The request activity of one connection.
-pub(crate) struct Usage {
+pub struct Usage {
     since: Instant,
     slot: Slot,
     requested: AtomicBool,
@@ -112,7 +112,7 @@ impl Usage {
 }
 
 /// Guard that counts a request as in flight.
-pub(crate) struct InFlightGuard(Arc<Usage>);
+pub struct InFlightGuard(Arc<Usage>);
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {

@@ -133,7 +133,7 @@ async fn listening(addresses: &str) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_broker::config::Config;
+    use tidelog_broker_server::config::Config;
 
     use super::*;
 

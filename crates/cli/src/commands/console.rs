@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use tidelog_broker::config::{Config, ConsoleMode, SecurityMode};
-use tidelog_broker::http::{self, ConsoleFactory};
+use tidelog_broker_server::config::{Config, ConsoleMode, SecurityMode};
+use tidelog_broker_server::http::{self, ConsoleFactory};
 use tidelog_client::Client;
 use tidelog_console::{Audience, Logins, Settings};
 use tokio::net::TcpListener;

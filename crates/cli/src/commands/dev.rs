@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use futures::future::{join_all, select_all};
-use tidelog_broker::config::Config;
-use tidelog_broker::open_files::raise_limit;
-use tidelog_broker::server::{Addresses, Server, StartError};
+use tidelog_broker_server::config::Config;
+use tidelog_broker_server::open_files::raise_limit;
+use tidelog_broker_server::server::{Addresses, Server, StartError};
 
 use super::runtime;
 use crate::args::VERSION;

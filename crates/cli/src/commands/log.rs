@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-use tidelog_broker::read_topic_names;
+use tidelog_broker_server::read_topic_names;
 use tidelog_log::StoredPartition;
 use tidelog_record::{Batch, MAX_OPENED_BYTES};
 use tidelog_storage::{ReadOnlyStore, RocksStore};

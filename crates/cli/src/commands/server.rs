@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use tidelog_broker::config::{Config, LoadedConfig, Sources};
-use tidelog_broker::open_files::raise_limit;
-use tidelog_broker::server::{Server, StartError};
+use tidelog_broker_server::config::{Config, LoadedConfig, Sources};
+use tidelog_broker_server::open_files::raise_limit;
+use tidelog_broker_server::server::{Server, StartError};
 use tokio_util::sync::CancellationToken;
 use toml::Value;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tidelog_broker::service::security::AUDIT_TARGET;
+use tidelog_broker_server::AUDIT_TARGET;
 use tidelog_types::Printable;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};

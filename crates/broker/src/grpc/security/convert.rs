@@ -28,7 +28,7 @@ pub(super) fn scope(change: &v1::SecurityChange) -> Scope {
     }
 }
 
-pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeRequest>, Refusal> {
+pub fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeRequest>, Refusal> {
     let mut requests = Vec::new();
     for change in changes {
         let unknown = || invalid("a change is empty, or of a kind that this broker does not know");

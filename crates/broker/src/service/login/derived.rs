@@ -18,7 +18,7 @@ const AUTHORITY: &str = " of CA ";
 
 impl Login {
     /// Returns the identity under which this login's requests are authorized.
-    pub(crate) fn principal(&self) -> Principal {
+    pub fn principal(&self) -> Principal {
         match self.credential {
             Credential::Token { origin: Some(_), .. } => Principal::ConsoleUser(self.user.clone()),
             _ => Principal::User(self.user.clone()),
@@ -31,7 +31,7 @@ impl Login {
     }
 
     /// Returns the digest of the token with which the user logged in.
-    pub(crate) const fn token(&self) -> Option<Digest> {
+    pub const fn token(&self) -> Option<Digest> {
         match self.credential {
             Credential::Token { digest, .. } => Some(digest),
             _ => None,
@@ -42,7 +42,7 @@ impl Login {
 impl Logins {
     /// Returns the note of a token that stands for a login. A token has none, so that it cannot
     /// prolong itself. Neither has a certificate whose CA was just removed.
-    pub(crate) fn note(&self, login: &Login) -> Option<String> {
+    pub fn note(&self, login: &Login) -> Option<String> {
         match (&login.credential, &login.certificate) {
             (Credential::Password(_, verifier), _) => Some(password_note(verifier)),
             (Credential::Certificate, Some(certificate)) => Some(format!(

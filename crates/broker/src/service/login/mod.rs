@@ -7,7 +7,7 @@ pub mod credentials;
 mod decoy;
 pub(crate) mod derived;
 mod passwords;
-pub(crate) mod scram;
+pub mod scram;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// The reason for refusing a login. The texts go to strangers, so they do not reveal whether a user
 /// exists.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LoginError {
+pub enum LoginError {
     #[error("wrong user name or password")]
     Password,
     #[error("the token is wrong, revoked or expired; make a new one with `tidelog token create`")]
@@ -54,15 +54,15 @@ pub(crate) enum LoginError {
 
 impl LoginError {
     /// True if the same login may succeed later.
-    pub(crate) const fn is_temporary(&self) -> bool {
+    pub const fn is_temporary(&self) -> bool {
         matches!(self, Self::Busy | Self::Starting | Self::OutOfTouch)
     }
 }
 
 /// A user who has logged in.
 #[derive(Debug, Clone)]
-pub(crate) struct Login {
-    pub(crate) user: UserName,
+pub struct Login {
+    pub user: UserName,
     credential: Credential,
     /// The connection's certificate. Revoking it ends the login, whatever the credential is.
     certificate: Option<Certificate>,
@@ -82,14 +82,14 @@ enum Credential {
 
 /// The connection on which a login is attempted.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Attempt<'a> {
+pub struct Attempt<'a> {
     pub(crate) address: SocketAddr,
     pub(crate) certificate: Option<&'a Certificate>,
 }
 
 /// Checks the logins of one broker.
 pub struct Logins {
-    pub(crate) authorizer: Arc<Authorizer>,
+    pub authorizer: Arc<Authorizer>,
     passwords: Passwords,
     clock: WallClock,
     /// True once the broker has caught up with the metadata after its start.
@@ -99,7 +99,7 @@ pub struct Logins {
 }
 
 impl Logins {
-    pub(crate) fn new(
+    pub fn new(
         authorizer: Arc<Authorizer>,
         clock: WallClock,
         is_caught_up: watch::Receiver<bool>,
@@ -116,12 +116,12 @@ impl Logins {
         })
     }
 
-    pub(crate) fn mode(&self) -> SecurityMode {
+    pub fn mode(&self) -> SecurityMode {
         self.authorizer.settings.mode
     }
 
     /// Logs in the user that the connection's certificate names.
-    pub(crate) fn by_certificate(&self, attempt: Attempt<'_>) -> Result<Login, LoginError> {
+    pub fn by_certificate(&self, attempt: Attempt<'_>) -> Result<Login, LoginError> {
         let refusal = |text: &str| Err(LoginError::Certificate(text.to_owned()));
         let (name, result) = match attempt
             .certificate
@@ -138,7 +138,7 @@ impl Logins {
     }
 
     /// Logs in the owner of a token.
-    pub(crate) fn by_token(&self, token: &[u8], attempt: Attempt<'_>) -> Result<Login, LoginError> {
+    pub fn by_token(&self, token: &[u8], attempt: Attempt<'_>) -> Result<Login, LoginError> {
         let result = self
             .check_started()
             .and_then(|()| self.find_token(token, attempt));
@@ -146,7 +146,7 @@ impl Logins {
     }
 
     /// Logs in a user by password. One of the user's tokens may stand for the password.
-    pub(crate) async fn by_password(
+    pub async fn by_password(
         &self,
         name: &str,
         password: &[u8],
@@ -221,13 +221,13 @@ impl Logins {
     }
 
     /// Returns the check of a login that its requests carry.
-    pub(crate) fn checker(self: &Arc<Self>, login: Login) -> LoginCheck {
+    pub fn checker(self: &Arc<Self>, login: Login) -> LoginCheck {
         let logins = Arc::clone(self);
         LoginCheck::new(move || logins.is_valid(&login))
     }
 
     /// True if a rule that applies to the user names an address.
-    pub(crate) fn depends_on_address(&self, user: &UserName) -> bool {
+    pub fn depends_on_address(&self, user: &UserName) -> bool {
         let security = self.security();
         // The rules for every user sort first.
         let common = security.rules(None).take_while(|rule| rule.user.is_none());
@@ -249,7 +249,7 @@ impl Logins {
     }
 
     /// Waits until a login is no longer valid.
-    pub(crate) async fn invalidated(&self, login: &Login) {
+    pub async fn invalidated(&self, login: &Login) {
         tokio::select! {
             () = self.revoked_or_expired(login) => {}
             () = self.authority_removed(login) => {}

@@ -125,7 +125,7 @@ impl SecurityService {
 
     /// Gives a user a token for its own password or certificate, which needs no right. Returns the
     /// token and its end. The user's oldest such tokens make room. `note` names the credential.
-    pub(crate) async fn log_in(
+    pub async fn log_in(
         &self,
         caller: &Caller,
         login: &Login,
@@ -173,7 +173,7 @@ impl SecurityService {
     }
 
     /// Revokes the caller's token, if it came from [`Self::log_in`].
-    pub(crate) async fn log_out(&self, caller: &Caller, login: &Login) -> Result<(), Refusal> {
+    pub async fn log_out(&self, caller: &Caller, login: &Login) -> Result<(), Refusal> {
         let editor = Editor {
             service: self,
             caller,

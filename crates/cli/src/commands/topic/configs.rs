@@ -1,6 +1,6 @@
 //! Parses topic configs with units, and finds configs that have no effect.
 
-use tidelog_broker::has_no_effect;
+use tidelog_broker_server::has_no_effect;
 use tidelog_toolkit::units::without_unit;
 
 /// Parses NAME=VALUE and converts units: `retention.ms=7d` becomes 604800000, and

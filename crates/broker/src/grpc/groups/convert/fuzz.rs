@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::*;
+use super::{group_id, join, member, offsets_to_commit, partitions, subscription, v1};
 
 /// Decodes `data` as each request type that carries more than an id.
 pub(crate) fn target(data: &[u8]) {

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::*;
+use super::{plain_records, produce, v1};
 use crate::service::log::plain::fuzz;
 
 /// Decodes `data` as plain records and round-trips them through a batch. Also decodes it as a

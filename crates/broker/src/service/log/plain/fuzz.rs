@@ -1,6 +1,9 @@
 //! Fuzz targets for plain records and stored batches.
 
-use super::*;
+use bytes::Bytes;
+use tidelog_types::Offset;
+
+use super::{MAX_ITEMS, PlainRecords, Record, Room, build, open};
 
 const MAX_BYTES: u32 = 1 << 20;
 

@@ -1,48 +1,10 @@
-//! Tests of SCRAM, and a client's side of it for other tests.
+//! Tests of SCRAM.
 
-use ring::pbkdf2;
-
+use super::testing::prove;
 use super::*;
 use crate::service::login::credentials::derive_verifier;
 
 const SHA_256: Mechanism = Mechanism::ScramSha256;
-
-/// Returns a client's final message: `signed` followed by its proof.
-pub(crate) fn prove(
-    mechanism: Mechanism,
-    password: &str,
-    bare: &str,
-    challenge: &str,
-    signed: &str,
-) -> String {
-    let field = |prefix| {
-        challenge
-            .split(',')
-            .find_map(|part| part.strip_prefix(prefix))
-            .unwrap()
-    };
-    let (hash, mac) = algorithms(mechanism);
-    let kind = match mechanism {
-        Mechanism::ScramSha256 => pbkdf2::PBKDF2_HMAC_SHA256,
-        Mechanism::ScramSha512 => pbkdf2::PBKDF2_HMAC_SHA512,
-    };
-    let mut salted = vec![0; hash.output_len()];
-    let salt = BASE64.decode(field("s=")).unwrap();
-    pbkdf2::derive(
-        kind,
-        field("i=").parse().unwrap(),
-        &salt,
-        password.as_bytes(),
-        &mut salted,
-    );
-    let client_key = hmac::sign(&hmac::Key::new(mac, &salted), b"Client Key");
-    let stored_key = hmac::Key::new(mac, digest::digest(hash, client_key.as_ref()).as_ref());
-    let signature = hmac::sign(&stored_key, format!("{bare},{challenge},{signed}").as_bytes());
-    format!(
-        "{signed},p={}",
-        BASE64.encode(xor(client_key.as_ref(), signature.as_ref()))
-    )
-}
 
 fn exchange(mechanism: Mechanism, server_nonce: &str) -> Exchange {
     let first = ClientFirst::parse(b"n,,n=ada,r=client").unwrap();

@@ -5,10 +5,10 @@
 //! databases have their own share, and so does each kind of listener.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tidelog_broker::net::admission::Caps;
 use tidelog_storage::rocks::MAX_OPEN_FILES;
 
 use crate::config::{Config, ConnectionLimits};
-use crate::net::admission::Caps;
 
 /// Minimum open file limit per broker.
 const MIN_FILES: u64 = 320;

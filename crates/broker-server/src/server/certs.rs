@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tidelog_broker::metrics::Metrics;
+use tidelog_broker::ticks;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::security::Digest;
 use tidelog_tls::{BrokerCerts, CertsError, ChainLink};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use crate::metrics::Metrics;
-use crate::ticks;
 
 /// Interval between looks at the folder.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -22,11 +22,11 @@ use tidelog_cluster::DiskPace;
 use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::{BrokerId, HostPort};
 
-pub use crate::kafka::KafkaSettings;
-pub use crate::service::access::authorizer::{SecurityMode, SecuritySettings};
-pub use crate::service::topics::TopicDefaults;
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;
+pub use tidelog_broker::kafka::KafkaSettings;
+pub use tidelog_broker::service::access::authorizer::{SecurityMode, SecuritySettings};
+pub use tidelog_broker::service::topics::TopicDefaults;
 
 /// Error from loading a configuration.
 #[derive(Debug, thiserror::Error)]

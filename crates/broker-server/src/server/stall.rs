@@ -10,6 +10,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use tidelog_broker::controller::Registration;
+use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::ticks;
 use tidelog_cluster::Command;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::stall::{CHECK_INTERVAL, StallDetector, StallEvent};
@@ -19,9 +22,6 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::hooks::Fatal;
-use crate::controller::Registration;
-use crate::partition::ReplicaManager;
-use crate::ticks;
 
 /// Timeout for asking the other voters to fence this broker. After this time the broker's session
 /// has expired, so it is fenced anyway.

@@ -5,13 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::ticks;
 use tidelog_cluster::command::MarkBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Command, damage};
 use tidelog_metadata::Metadata;
-
-use crate::partition::ReplicaManager;
-use crate::ticks;
 
 /// Interval between comparisons of the store's damage with the mark.
 const INTERVAL: Duration = Duration::from_millis(500);

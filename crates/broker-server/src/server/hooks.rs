@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tidelog_broker::clock::WallClock;
+use tidelog_broker::controller::{Registration, SelfFence};
+use tidelog_broker::coordinator::Coordinators;
+use tidelog_broker::partition::{DiskRoom, Hooks, RoleChange};
 use tidelog_cluster::command::AlterPartition;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Outcome, damage, proposal};
@@ -15,10 +19,6 @@ use tidelog_types::{BrokerId, TopicIdPartition};
 use tokio::sync::watch;
 
 use super::disk::DiskHandle;
-use crate::clock::WallClock;
-use crate::controller::{Registration, SelfFence};
-use crate::coordinator::Coordinators;
-use crate::partition::{DiskRoom, Hooks, RoleChange};
 
 /// Time that an ISR change may take to commit before its outcome counts as unknown.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);

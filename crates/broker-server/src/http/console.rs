@@ -15,6 +15,9 @@ use axum::routing::{any_service, get};
 use axum::{Json, Router};
 use futures::FutureExt;
 use serde_json::json;
+use tidelog_broker::net::header_login;
+use tidelog_broker::service::Services;
+use tidelog_broker::service::login::{Login, Logins};
 use tidelog_types::{ErrorCode, Refusal};
 use tokio::net::TcpListener;
 
@@ -22,9 +25,6 @@ use super::access::HttpRefusal;
 use super::guard::API;
 use super::{Hosts, StartProgress, guard};
 use crate::config::SecurityMode;
-use crate::net::header_login;
-use crate::service::Services;
-use crate::service::login::{Login, Logins};
 
 const LOGIN: &str = "/api/v1/login";
 const LOGOUT: &str = "/api/v1/logout";

@@ -3,14 +3,14 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tidelog_broker::controller::Registration;
+use tidelog_broker::health::Health;
+use tidelog_broker::partition::ReplicaManager;
 use tidelog_metadata::Metadata;
 use tidelog_metadata::forming::Formation;
 
 use super::disk::DiskHandle;
 use super::stall::StallReceiver;
-use crate::controller::Registration;
-use crate::health::Health;
-use crate::partition::ReplicaManager;
 
 /// The broker components that health checks read.
 pub(super) struct HealthChecker {

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tidelog_broker::net::sniff::{ListenerHint, ListenerKind};
 use tidelog_cluster::ids::Listener as Advertised;
 use tokio::net::TcpListener;
 
 use super::{Addresses, StartError};
 use crate::config::{ClientListener, Config};
-use crate::net::sniff::{ListenerHint, ListenerKind};
 
 /// Listeners that are bound but not serving yet.
 pub(super) struct BoundListeners {

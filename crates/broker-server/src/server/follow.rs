@@ -2,6 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tidelog_broker::controller::{BrokerStatus, Registration, RegistrationConfig};
+use tidelog_broker::coordinator::Coordinators;
+use tidelog_broker::partition::ReplicaManager;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_metadata::Metadata;
@@ -13,9 +16,6 @@ use tokio_util::task::TaskTracker;
 
 use super::disk::{DiskWatch, damage};
 use super::hooks::Fatal;
-use crate::controller::{BrokerStatus, Registration, RegistrationConfig};
-use crate::coordinator::Coordinators;
-use crate::partition::ReplicaManager;
 
 /// The components needed to join the cluster.
 pub(super) struct BringUp {

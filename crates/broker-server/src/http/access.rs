@@ -5,12 +5,12 @@ use std::sync::{Arc, OnceLock};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use tidelog_broker::net::header_login;
+use tidelog_broker::net::http::HttpConnection;
+use tidelog_broker::service::login::{Login, LoginError};
+use tidelog_broker::service::{Caller, Principal, Services, client_id};
 
 use crate::config::SecurityMode;
-use crate::net::header_login;
-use crate::net::http::HttpConnection;
-use crate::service::login::{Login, LoginError};
-use crate::service::{Caller, Principal, Services, client_id};
 
 /// The access rules of the HTTP listener, which serves before the broker knows its users.
 pub(crate) struct Access {

@@ -3,13 +3,12 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tidelog_broker::controller::Registration;
+use tidelog_broker::health::Health;
+use tidelog_broker::ticks;
 use tidelog_cluster::sessions::HEARTBEATS_TO_STALE;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use crate::controller::Registration;
-use crate::health::Health;
-use crate::ticks;
 
 /// Polling interval while waiting for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

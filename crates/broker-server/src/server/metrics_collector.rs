@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tidelog_broker::metrics::{Detail, LogStat, LogStats, Snapshot};
+use tidelog_broker::partition::{Partition, ReplicaManager};
+use tidelog_broker::service::load::LoadService;
 use tidelog_cluster::PartitionCounts;
 use tidelog_metadata::Metadata;
 use tidelog_types::TopicPartition;
@@ -10,9 +13,6 @@ use tidelog_types::TopicPartition;
 use super::disk::DiskHandle;
 use super::stall::StallReceiver;
 use crate::http::MetricsSource;
-use crate::metrics::{Detail, LogStat, LogStats, Snapshot};
-use crate::partition::{Partition, ReplicaManager};
-use crate::service::load::LoadService;
 
 /// The broker components that a scrape reads.
 pub(super) struct MetricsCollector {

@@ -20,12 +20,12 @@ use axum::routing::get;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
+use tidelog_broker::health::Health;
+use tidelog_broker::metrics::Detail;
+use tidelog_broker::net::grpc_fallback::not_for_clients;
 
 use self::access::Access;
 use crate::config::SecurityMode;
-use crate::health::Health;
-use crate::metrics::Detail;
-use crate::net::grpc_fallback::not_for_clients;
 pub use console::{ConsoleFactory, serve_alone};
 pub use hosts::Hosts;
 

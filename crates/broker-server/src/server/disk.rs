@@ -25,11 +25,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tidelog_broker::partition::{DiskRoom, DiskUse};
+use tidelog_broker::ticks;
 use tidelog_storage::Space;
 use tokio_util::sync::CancellationToken;
-
-use crate::partition::{DiskRoom, DiskUse};
-use crate::ticks;
 
 /// Interval between measurements of the filesystem.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -4,6 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use tidelog_broker::metrics::Metrics;
+use tidelog_broker::net::deadlines::Deadlines;
+use tidelog_broker::net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
+use tidelog_broker::net::http::{Http, grpc, http};
+use tidelog_broker::net::sniff::ListenerHint;
+use tidelog_broker::net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
 use tidelog_metadata::peer::KEEP_ALIVE;
 use tidelog_tls::{BrokerCerts, ClientAuth};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
@@ -15,12 +21,6 @@ use tonic::service::Routes;
 use super::bound::BoundListeners;
 use crate::config::{Config, ConnectionTimes, SecurityMode};
 use crate::http::{self, ConsoleFactory, Hosts, StartProgress};
-use crate::metrics::Metrics;
-use crate::net::deadlines::Deadlines;
-use crate::net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
-use crate::net::http::{Http, grpc, http};
-use crate::net::sniff::ListenerHint;
-use crate::net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
 use crate::open_files::OpenFiles;
 
 /// Time that a client connection may be silent before it is pinged.

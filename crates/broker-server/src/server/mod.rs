@@ -43,6 +43,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
+use tidelog_broker::coordinator::Coordinators;
 use tidelog_log::StoreError;
 use tidelog_metadata::peer::{PeerPool, PeerTls};
 use tidelog_metadata::{Metadata, MetadataConfig, RaftConfig};
@@ -55,22 +56,22 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::coordinator::Coordinators;
 use listeners::Listeners;
 use metrics_collector::MetricsCollector;
 use services::Components;
 
 pub use addresses::Addresses;
 
-use crate::clock::WallClock;
+use tidelog_broker::clock::WallClock;
+use tidelog_broker::controller::{Controller, ControllerConfig, Registration, RegistrationConfig};
+use tidelog_broker::health::Health;
+use tidelog_broker::metrics::Metrics;
+use tidelog_broker::partition::{Hooks, Limits, ReplicaManager, StoreEvents};
+use tidelog_broker::replication::Links;
+
 use crate::config::{Config, SecurityMode};
-use crate::controller::{Controller, ControllerConfig, Registration, RegistrationConfig};
-use crate::health::Health;
 use crate::http::{ConsoleFactory, StartProgress};
-use crate::metrics::Metrics;
 use crate::open_files::{OpenFiles, TooFewOpenFiles};
-use crate::partition::{Hooks, Limits, ReplicaManager, StoreEvents};
-use crate::replication::Links;
 use bound::BoundListeners;
 use disk::DiskWatch;
 use health::HealthChecker;

@@ -1,6 +1,7 @@
 //! Logins over Kafka's protocol, byte by byte.
 
 use bytes::{Buf, BufMut, Bytes};
+use tidelog_broker::service::login::scram::testing::prove;
 use tidelog_cluster::security::Mechanism;
 use tidelog_proto::v1::security_change::Change;
 use tidelog_tls::Stream;
@@ -8,7 +9,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::secure::{SecureBroker, dial, until};
 use super::*;
-use crate::service::login::scram::tests::prove;
 
 const METADATA: i16 = 3;
 const HANDSHAKE: i16 = 17;

@@ -3,6 +3,24 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use tidelog_broker::controller::Registration;
+use tidelog_broker::coordinator::{Coordinators, Host};
+use tidelog_broker::group::{GroupKind, Groups};
+use tidelog_broker::grpc::other_brokers::Peers;
+use tidelog_broker::health::Health;
+use tidelog_broker::metrics::Metrics;
+use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::service::Services;
+use tidelog_broker::service::access::authorizer::Authorizer;
+use tidelog_broker::service::cluster::ClusterService;
+use tidelog_broker::service::cluster::about::{AboutBroker, DiskSpace};
+use tidelog_broker::service::groups::GroupService;
+use tidelog_broker::service::load::LoadService;
+use tidelog_broker::service::log::LogService;
+use tidelog_broker::service::log::leaders::Leaders;
+use tidelog_broker::service::login::Logins;
+use tidelog_broker::service::security::SecurityService;
+use tidelog_broker::service::topics::{TopicService, TopicSettings};
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
 use tidelog_tls::BrokerCerts;
@@ -13,24 +31,6 @@ use tokio_util::task::TaskTracker;
 use super::disk::DiskHandle;
 use super::readiness;
 use crate::config::Config;
-use crate::controller::Registration;
-use crate::coordinator::{Coordinators, Host};
-use crate::group::{GroupKind, Groups};
-use crate::grpc::other_brokers::Peers;
-use crate::health::Health;
-use crate::metrics::Metrics;
-use crate::partition::ReplicaManager;
-use crate::service::Services;
-use crate::service::access::authorizer::Authorizer;
-use crate::service::cluster::ClusterService;
-use crate::service::cluster::about::{AboutBroker, DiskSpace};
-use crate::service::groups::GroupService;
-use crate::service::load::LoadService;
-use crate::service::log::LogService;
-use crate::service::log::leaders::Leaders;
-use crate::service::login::Logins;
-use crate::service::security::SecurityService;
-use crate::service::topics::{TopicService, TopicSettings};
 
 /// The components that the services are built on.
 pub(super) struct Components<'a> {

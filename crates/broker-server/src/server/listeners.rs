@@ -2,6 +2,13 @@
 
 use std::sync::Arc;
 
+use tidelog_broker::controller::Controller;
+use tidelog_broker::grpc;
+use tidelog_broker::kafka::{Kafka, KafkaSettings};
+use tidelog_broker::net::sniff::ListenerHint;
+use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::replication::ReplicationService;
+use tidelog_broker::service::Services;
 use tidelog_metadata::Metadata;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -11,13 +18,6 @@ use tonic::service::interceptor::InterceptedService;
 use super::bound::{BoundClients, BoundListeners};
 use super::listener_factory::ListenerFactory;
 use super::stall::StallReceiver;
-use crate::controller::Controller;
-use crate::grpc;
-use crate::kafka::{Kafka, KafkaSettings};
-use crate::net::sniff::ListenerHint;
-use crate::partition::ReplicaManager;
-use crate::replication::ReplicationService;
-use crate::service::Services;
 
 /// The components that the listeners serve.
 pub(super) struct Listeners<'a> {

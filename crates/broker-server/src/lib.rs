@@ -1,0 +1,19 @@
+//! A whole Tidelog broker. This crate assembles the core and the front ends, and starts and stops
+//! them.
+//!
+//! - [`config`]: reads and validates the configuration
+//! - [`server`]: start, background tasks and shutdown
+//! - [`http`]: the HTTP listener, for health, metrics and the console
+//! - [`open_files`]: shares out the process's open files
+//! - `topic_names`: reads a data directory for inspection tools
+
+pub mod config;
+pub mod http;
+pub mod open_files;
+pub mod server;
+mod topic_names;
+
+pub use server::{Addresses, Server, StartError};
+pub use tidelog_broker::service::security::AUDIT_TARGET;
+pub use tidelog_cluster::configs::{NAMES as TOPIC_CONFIGS, has_no_effect};
+pub use topic_names::read_topic_names;
