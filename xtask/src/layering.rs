@@ -3,11 +3,14 @@
 //! ban clocks and disk access.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
+
+use crate::sizes::sources;
 
 /// Crates that hold protocol rules and do no I/O.
 const PURE: &[&str] = &[
@@ -47,6 +50,9 @@ const NOT_FOR_CLIENTS: &[&str] = &[
     "x509-parser",
     "rcgen",
 ];
+
+/// The crates that serve a protocol. Outside their tests they may use only the core's services.
+const FRONT_ENDS: &[&str] = &["crates/broker-grpc", "crates/broker-kafka"];
 
 /// The workspace crates that each workspace crate may depend on.
 const MAY_NAME: &[(&str, &[&str])] = &[
@@ -94,7 +100,6 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "cluster",
             "coordinator",
             "group",
-            "kafka",
             "log",
             "replica",
             "storage",
@@ -104,9 +109,50 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "tidelog-broker-net",
+        &["types", "cluster", "proto", "metadata", "tls", "broker"],
+    ),
+    // No front end depends on another.
+    (
+        "tidelog-broker-grpc",
+        &[
+            "types",
+            "record",
+            "cluster",
+            "group",
+            "proto",
+            "metadata",
+            "broker",
+            "broker-net",
+        ],
+    ),
+    (
+        "tidelog-broker-kafka",
+        &[
+            "types",
+            "record",
+            "cluster",
+            "group",
+            "kafka",
+            "broker",
+            "broker-net",
+        ],
+    ),
+    (
         "tidelog-broker-server",
         &[
-            "types", "cluster", "group", "log", "replica", "storage", "metadata", "tls", "broker",
+            "types",
+            "cluster",
+            "group",
+            "log",
+            "replica",
+            "storage",
+            "metadata",
+            "tls",
+            "broker",
+            "broker-net",
+            "broker-grpc",
+            "broker-kafka",
         ],
     ),
     // This crate and the next use `ports` for their tests.
@@ -160,11 +206,37 @@ pub(crate) fn check() -> Result<()> {
         wrong.extend(impurities(package, &tree(package)?));
     }
     wrong.extend(client_burdens(&tree("tidelog-client")?));
+    wrong.extend(front_ends_past_services()?);
     wrong.extend(without_pure_settings(Path::new("."))?);
     if wrong.is_empty() {
         return Ok(());
     }
     bail!("layering:\n  {}", wrong.join("\n  "))
+}
+
+/// Returns an error message for each file of a front end that names another part of the core than
+/// its services.
+fn front_ends_past_services() -> Result<Vec<String>> {
+    let mut wrong = Vec::new();
+    for path in sources()? {
+        let is_for_tests = |part: &OsStr| matches!(part.to_str(), Some("tests" | "tests.rs" | "fuzz.rs"));
+        if !FRONT_ENDS.iter().any(|folder| path.starts_with(folder)) || path.iter().any(is_for_tests) {
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        if bypasses_services(&text) {
+            wrong.push(format!(
+                "{} must use only tidelog_broker::service of the core",
+                path.display()
+            ));
+        }
+    }
+    Ok(wrong)
+}
+
+fn bypasses_services(source: &str) -> bool {
+    let mut paths = source.split("tidelog_broker::").skip(1);
+    paths.any(|path| !path.starts_with("service"))
 }
 
 /// Returns an error message for each pure crate whose clippy settings differ from
@@ -322,6 +394,14 @@ mod tests {
             named.into_iter().collect::<Vec<_>>(),
             ["tidelog-log is pure and must not reach rand"]
         );
+    }
+
+    #[test]
+    fn front_end_that_bypasses_the_services_is_reported() {
+        assert!(!bypasses_services(
+            "use tidelog_broker::service::Caller;\nuse tidelog_broker_net::Usage;"
+        ));
+        assert!(bypasses_services("use tidelog_broker::partition::Acks;"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::sizes::sources;
 /// Folders whose strings may reach clients.
 const CLIENT_FACING: &[&str] = &[
     "crates/client/src",
-    "crates/broker/src/grpc",
+    "crates/broker-grpc/src",
     "crates/broker/src/group",
     "crates/broker/src/partition",
     "crates/cluster/src",

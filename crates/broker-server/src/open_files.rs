@@ -5,7 +5,7 @@
 //! databases have their own share, and so does each kind of listener.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tidelog_broker::net::admission::Caps;
+use tidelog_broker_net::admission::Caps;
 use tidelog_storage::rocks::MAX_OPEN_FILES;
 
 use crate::config::{Config, ConnectionLimits};

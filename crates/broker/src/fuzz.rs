@@ -1,5 +1,5 @@
-//! This crate's fuzz target. It feeds arbitrary bytes to every decoder of client, peer or disk data
-//! in the broker.
+//! This crate's fuzz target. It feeds arbitrary bytes to every decoder of peer or disk data in the
+//! broker's core.
 //!
 //! The crate's tests also run it, on the committed fixtures of released versions and on mutations
 //! of them.
@@ -11,16 +11,13 @@ use tidelog_types::{BrokerEpoch, BrokerId, Refusal};
 
 use crate::replication::wire;
 
+pub use crate::service::log::plain::fuzz::round_trip;
+
 /// Decodes `data` as every kind of record and message.
 pub fn target(data: &[u8]) {
     crate::group::codec::fuzz::target(data);
-    crate::grpc::groups::convert::fuzz::target(data);
-    crate::grpc::log::fuzz::target(data);
     crate::service::log::plain::fuzz::target(data);
     replication(data);
-    if let Ok(request) = v1::AlterSecurityRequest::decode(data) {
-        let _ = crate::grpc::security::convert::requests(request.changes);
-    }
     if let Ok(error) = v1::Error::decode(data) {
         let error = Refusal::from(error);
         assert_eq!(Refusal::from(v1::Error::from(error.clone())), error);
@@ -64,45 +61,8 @@ mod tests {
         [&[key.len() as u8][..], &key, &value].concat()
     }
 
-    fn messages() -> [Vec<u8>; 6] {
-        let topics = || v1::TopicPartitions {
-            topic: "flights".to_owned(),
-            topic_id: vec![2; 16].into(),
-            partitions: vec![0, 1],
-        };
-        let record = v1::Record {
-            key: Some("k".into()),
-            value: Some("v".into()),
-            timestamp_ms: Some(17),
-            ..v1::Record::default()
-        };
+    fn messages() -> [Vec<u8>; 3] {
         [
-            v1::Join {
-                group_id: "g".to_owned(),
-                subscription: Some(v1::Subscribe {
-                    topics: vec!["flights".to_owned()],
-                    topic_regex: Some("fl.*".to_owned()),
-                    assignor: "uniform".to_owned(),
-                }),
-                owned: vec![topics()],
-                ..v1::Join::default()
-            }
-            .encode_to_vec(),
-            v1::CommitRequest {
-                group_id: "g".to_owned(),
-                offsets: vec![v1::OffsetToCommit {
-                    topic: "flights".to_owned(),
-                    offset: 9,
-                    ..v1::OffsetToCommit::default()
-                }],
-                ..v1::CommitRequest::default()
-            }
-            .encode_to_vec(),
-            v1::PlainRecords {
-                records: vec![record.clone(), record],
-                producer: Some(v1::ProducerStamp::default()),
-            }
-            .encode_to_vec(),
             peer::ReplicaFetch {
                 topic_id: vec![2; 16].into(),
                 fetch_offset: 4,

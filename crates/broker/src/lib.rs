@@ -1,5 +1,13 @@
-//! The Tidelog broker: the gRPC and Kafka protocol services, and the drivers that run the pure
-//! crates on tokio, disk and network.
+//! The core of a Tidelog broker: the drivers that run the pure crates on tokio, disk and network,
+//! and the services that front ends call. It knows no client protocol.
+//!
+//! - [`service`]: the clients' operations, with their rights and quotas
+//! - [`partition`]: the local replicas
+//! - [`replication`]: copies records between brokers
+//! - [`controller`]: broker sessions and fencing
+//! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
+//! - [`metrics`], [`health`]: the state that operators see
+//! - [`clock`], [`ticks`]: the cluster's time, and timers
 
 pub mod clock;
 pub mod controller;
@@ -7,11 +15,8 @@ pub mod coordinator;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 pub mod group;
-pub mod grpc;
 pub mod health;
-pub mod kafka;
 pub mod metrics;
-pub mod net;
 pub mod partition;
 pub mod replication;
 pub mod service;

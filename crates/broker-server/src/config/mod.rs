@@ -24,9 +24,9 @@ use tidelog_types::{BrokerId, HostPort};
 
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;
-pub use tidelog_broker::kafka::KafkaSettings;
 pub use tidelog_broker::service::access::authorizer::{SecurityMode, SecuritySettings};
 pub use tidelog_broker::service::topics::TopicDefaults;
+pub use tidelog_broker_kafka::KafkaSettings;
 
 /// Error from loading a configuration.
 #[derive(Debug, thiserror::Error)]

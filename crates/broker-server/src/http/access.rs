@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use tidelog_broker::net::header_login;
-use tidelog_broker::net::http::HttpConnection;
 use tidelog_broker::service::login::{Login, LoginError};
 use tidelog_broker::service::{Caller, Principal, Services, client_id};
+use tidelog_broker_net::header_login;
+use tidelog_broker_net::http::HttpConnection;
 
 use crate::config::SecurityMode;
 

@@ -15,9 +15,9 @@ use axum::routing::{any_service, get};
 use axum::{Json, Router};
 use futures::FutureExt;
 use serde_json::json;
-use tidelog_broker::net::header_login;
 use tidelog_broker::service::Services;
 use tidelog_broker::service::login::{Login, Logins};
+use tidelog_broker_net::header_login;
 use tidelog_types::{ErrorCode, Refusal};
 use tokio::net::TcpListener;
 

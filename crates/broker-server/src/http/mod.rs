@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tidelog_broker::health::Health;
 use tidelog_broker::metrics::Detail;
-use tidelog_broker::net::grpc_fallback::not_for_clients;
+use tidelog_broker_net::grpc_fallback::not_for_clients;
 
 use self::access::Access;
 use crate::config::SecurityMode;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tidelog_broker::net::sniff::{ListenerHint, ListenerKind};
+use tidelog_broker_net::sniff::{ListenerHint, ListenerKind};
 use tidelog_cluster::ids::Listener as Advertised;
 use tokio::net::TcpListener;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use axum::Router;
 use tidelog_broker::metrics::Metrics;
-use tidelog_broker::net::deadlines::Deadlines;
-use tidelog_broker::net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
-use tidelog_broker::net::http::{Http, grpc, http};
-use tidelog_broker::net::sniff::ListenerHint;
-use tidelog_broker::net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
+use tidelog_broker_net::deadlines::Deadlines;
+use tidelog_broker_net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
+use tidelog_broker_net::http::{Http, grpc, http};
+use tidelog_broker_net::sniff::ListenerHint;
+use tidelog_broker_net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
 use tidelog_metadata::peer::KEEP_ALIVE;
 use tidelog_tls::{BrokerCerts, ClientAuth};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use tidelog_broker::controller::Controller;
-use tidelog_broker::grpc;
-use tidelog_broker::kafka::{Kafka, KafkaSettings};
-use tidelog_broker::net::sniff::ListenerHint;
 use tidelog_broker::partition::ReplicaManager;
 use tidelog_broker::replication::ReplicationService;
 use tidelog_broker::service::Services;
+use tidelog_broker_grpc::{client_routes, peer_routes};
+use tidelog_broker_kafka::{Kafka, KafkaSettings};
+use tidelog_broker_net::sniff::ListenerHint;
 use tidelog_metadata::Metadata;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +53,7 @@ impl Listeners<'_> {
             .add_service(self.metadata.propose_service())
             .add_service(self.controller.service())
             .add_service(InterceptedService::new(replication, check.clone()));
-        let routes = grpc::peer_routes(self.services, internal, hint, check);
+        let routes = peer_routes(self.services, internal, hint, check);
         let listener = self.factory.for_peers(socket, Arc::clone(hint), routes);
         self.services.tasks.spawn(listener.serve(self.stop.clone()));
     }
@@ -66,7 +66,7 @@ impl Listeners<'_> {
         } = clients;
         tracing::info!(listener = name, address, "serving clients");
         let peers = self.metadata.peers().clone();
-        let routes = grpc::client_routes(self.services, (&name, &address), hint, peers);
+        let routes = client_routes(self.services, (&name, &address), hint, peers);
         let listener = self.factory.for_clients(&name, socket, Arc::clone(hint), routes);
         self.services
             .tasks

@@ -13,7 +13,7 @@ use super::log::{ReadRecords, StateLog};
 use crate::clock::WallClock;
 
 #[derive(Default)]
-pub(crate) struct MemoryLog {
+pub struct MemoryLog {
     partitions: Mutex<BTreeMap<PartitionIndex, Log>>,
     moved: Notify,
 }
@@ -35,12 +35,12 @@ struct Log {
 }
 
 impl MemoryLog {
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
     /// Starts a new leader epoch and returns the log end offset.
-    pub(crate) fn elect(&self, partition: PartitionIndex, epoch: u32) -> Offset {
+    pub fn elect(&self, partition: PartitionIndex, epoch: u32) -> Offset {
         self.change(partition, |log| {
             log.epoch = LeaderEpoch(epoch);
             log.end
@@ -48,12 +48,12 @@ impl MemoryLog {
     }
 
     /// Stops replication of later appends.
-    pub(crate) fn hold(&self, partition: PartitionIndex) {
+    pub fn hold(&self, partition: PartitionIndex) {
         self.change(partition, |log| log.held = true);
     }
 
     /// Replicates all pending records. Later appends are replicated immediately.
-    pub(crate) fn release(&self, partition: PartitionIndex) {
+    pub fn release(&self, partition: PartitionIndex) {
         self.change(partition, |log| {
             log.held = false;
             log.high_watermark = log.end;
@@ -61,7 +61,7 @@ impl MemoryLog {
     }
 
     /// Discards the unreplicated records.
-    pub(crate) fn truncate(&self, partition: PartitionIndex) {
+    pub fn truncate(&self, partition: PartitionIndex) {
         self.change(partition, |log| {
             log.batches
                 .retain(|batch| batch.info().end_offset() <= log.high_watermark);
@@ -71,31 +71,31 @@ impl MemoryLog {
     }
 
     /// Makes appends fail with `refusal`, or succeed again if it is `None`.
-    pub(crate) fn refuse(&self, partition: PartitionIndex, refusal: Option<ErrorCode>) {
+    pub fn refuse(&self, partition: PartitionIndex, refusal: Option<ErrorCode>) {
         self.change(partition, |log| log.refusal = refusal);
     }
 
     /// Fences or unfences the broker without changing the leader epoch.
-    pub(crate) fn fence(&self, partition: PartitionIndex, fenced: bool) {
+    pub fn fence(&self, partition: PartitionIndex, fenced: bool) {
         self.change(partition, |log| log.fenced = fenced);
     }
 
     /// Makes the next append fence the broker and fail.
-    pub(crate) fn fence_by_append(&self, partition: PartitionIndex) {
+    pub fn fence_by_append(&self, partition: PartitionIndex) {
         self.change(partition, |log| log.fenced_by_append = true);
     }
 
     /// Makes the next reads fail with `errors`, last element first.
-    pub(crate) fn fail_reads(&self, partition: PartitionIndex, errors: Vec<ErrorCode>) {
+    pub fn fail_reads(&self, partition: PartitionIndex, errors: Vec<ErrorCode>) {
         self.change(partition, |log| log.failing_reads = errors);
     }
 
-    pub(crate) fn end(&self, partition: PartitionIndex) -> Offset {
+    pub fn end(&self, partition: PartitionIndex) -> Offset {
         self.change(partition, |log| log.end)
     }
 
     /// Returns all appended batches.
-    pub(crate) fn batches(&self, partition: PartitionIndex) -> Vec<Batch> {
+    pub fn batches(&self, partition: PartitionIndex) -> Vec<Batch> {
         self.change(partition, |log| log.batches.clone())
     }
 

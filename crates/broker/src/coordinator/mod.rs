@@ -27,8 +27,8 @@ mod leader;
 mod list;
 mod load;
 mod log;
-#[cfg(test)]
-pub(crate) mod memory_log;
+#[cfg(any(test, feature = "testing"))]
+pub mod memory_log;
 mod replica_log;
 mod reply;
 mod runtime;

@@ -12,8 +12,10 @@ pub(crate) mod codec;
 mod handle;
 mod kind;
 mod replies;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod topics;
 
 pub use handle::{Groups, MemberStream};

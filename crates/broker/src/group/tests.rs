@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tidelog_group::{
     AssignorName, Command, CommitFailure, Coordinator, Effect, GroupConfig, Join, MemberEpoch, MemberId,
-    OffsetToCommit, Subscription, Topic, Topics,
+    OffsetToCommit, Subscription, Topics,
 };
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::{
-    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicId, coordinator_partition,
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, coordinator_partition,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 
 use super::GroupKind;
 use super::handle::{Groups, MemberStream};
+use super::testing::topics;
 use crate::coordinator::memory_log::MemoryLog;
 use crate::coordinator::{Runtime, StateLog as _};
 use crate::service::Caller;
@@ -26,20 +27,6 @@ use crate::service::groups::GroupService;
 
 /// Longest wait for a condition before a test fails.
 const TIMEOUT: Duration = Duration::from_secs(10);
-
-pub(crate) fn topics(names: &[(&str, u32)]) -> Arc<Topics> {
-    let topic = |(n, (name, count)): (usize, &(&str, u32))| {
-        let id = TopicId::from_slice(&[n as u8 + 1; 16]).unwrap();
-        (
-            name.parse().unwrap(),
-            Topic {
-                id,
-                partition_count: *count,
-            },
-        )
-    };
-    Arc::new(Topics::new(names.iter().enumerate().map(topic)))
-}
 
 struct Rig {
     log: Arc<MemoryLog>,

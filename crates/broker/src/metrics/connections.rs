@@ -48,7 +48,7 @@ pub struct ConnectionCounts {
 }
 
 impl ConnectionCounts {
-    pub(crate) fn listener(&self) -> &str {
+    pub fn listener(&self) -> &str {
         &self.listener
     }
 
@@ -58,7 +58,7 @@ impl ConnectionCounts {
     }
 
     /// Counts a refused connection under the label `reason`.
-    pub(crate) fn refused(&self, reason: &str) {
+    pub fn refused(&self, reason: &str) {
         self.refused
             .get_or_create(&labels(&self.listener, Some(reason)))
             .inc();

@@ -128,10 +128,10 @@ impl std::fmt::Debug for Authorizer {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Authorizer {
     /// Creates the authorizer of an open broker, for tests.
-    pub(crate) fn open() -> Arc<Self> {
+    pub fn open() -> Arc<Self> {
         let (_, images) = watch::channel(Arc::default());
         Self::new(SecuritySettings::default(), images, Arc::default())
     }

@@ -143,10 +143,10 @@ impl Listener {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Caller {
     /// A client of the listener `default`, for tests.
-    pub(crate) fn test() -> Self {
+    pub fn test() -> Self {
         Self {
             listener: Listener::for_clients("default", &Authorizer::open()),
             principal: Principal::Anonymous,

@@ -14,7 +14,7 @@ pub mod leaders;
 pub mod offsets;
 pub mod plain;
 pub mod produce;
-pub(crate) mod producer_ids;
+pub mod producer_ids;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use crate::service::change::refused_proposal;
 /// The producer id that a request has if the client sets none, because protobuf fields default
 /// to 0. This id is never allocated. Otherwise the records of all such clients would be attributed
 /// to the producer that got id 0.
-pub(crate) const UNSET_ID: ProducerId = ProducerId(0);
+pub const UNSET_ID: ProducerId = ProducerId(0);
 
 /// Allocates producer ids, each at most once in the cluster's lifetime. The unused ids of the
 /// current block are discarded when the broker stops.

@@ -83,8 +83,8 @@ enum Credential {
 /// The connection on which a login is attempted.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt<'a> {
-    pub(crate) address: SocketAddr,
-    pub(crate) certificate: Option<&'a Certificate>,
+    pub address: SocketAddr,
+    pub certificate: Option<&'a Certificate>,
 }
 
 /// Checks the logins of one broker.
@@ -177,7 +177,7 @@ impl Logins {
 
     /// Answers the first message of a SCRAM exchange. An unknown user gets a made-up salt, and
     /// fails only at the end.
-    pub(crate) fn begin_scram(
+    pub fn begin_scram(
         &self,
         mechanism: Mechanism,
         message: &[u8],
@@ -194,7 +194,7 @@ impl Logins {
     }
 
     /// Checks the final message of a SCRAM exchange. Also returns the server's final message.
-    pub(crate) fn finish_scram(
+    pub fn finish_scram(
         &self,
         exchange: Exchange,
         message: &[u8],
@@ -216,7 +216,7 @@ impl Logins {
     }
 
     /// True if the login's user and credential still exist, and have not expired.
-    pub(crate) fn is_valid(&self, login: &Login) -> bool {
+    pub fn is_valid(&self, login: &Login) -> bool {
         mutant::is_on(Mutant::KeepRevokedLogin) || self.check(login).is_ok()
     }
 
@@ -238,7 +238,7 @@ impl Logins {
     }
 
     /// Returns the time until a login expires, if it ever does.
-    pub(crate) fn remaining(&self, login: &Login) -> Option<Duration> {
+    pub fn remaining(&self, login: &Login) -> Option<Duration> {
         let token = match login.credential {
             Credential::Token { expires_ms, .. } => Some(expires_ms.saturating_sub(self.now_ms())),
             _ => None,

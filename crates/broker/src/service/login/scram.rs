@@ -68,7 +68,7 @@ impl ClientFirst {
 }
 
 /// An exchange that awaits the client's final message.
-pub(crate) struct Exchange {
+pub struct Exchange {
     pub(super) user: String,
     pub(super) mechanism: Mechanism,
     pub(super) verifier: Verifier,
@@ -76,7 +76,7 @@ pub(crate) struct Exchange {
     /// The client's nonce followed by the server's.
     nonce: String,
     /// The server's first message.
-    pub(crate) challenge: String,
+    pub challenge: String,
 }
 
 impl Exchange {

@@ -13,7 +13,7 @@ pub(crate) fn target(data: &[u8]) {
 }
 
 /// Builds a batch from the records, if possible, and decodes it again.
-pub(crate) fn round_trip(plain: &PlainRecords) {
+pub fn round_trip(plain: &PlainRecords) {
     let Ok(batch) = build(plain, MAX_BYTES, 0) else {
         return;
     };

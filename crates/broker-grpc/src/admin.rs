@@ -1,0 +1,451 @@
+//! The Admin service: topics and the cluster.
+
+mod encode;
+mod load;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_broker::service::access::Operation;
+use tidelog_broker::service::cluster::{ClusterDescription, ClusterService};
+use tidelog_broker::service::load::{LoadService, Span};
+use tidelog_broker::service::topics::{
+    ConfigChanges, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
+};
+use tidelog_broker::service::{Caller, MAX_CHANGE_WAIT, Services, TopicRef};
+use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::{BrokerLoad, PartitionCounts};
+use tidelog_proto::v1;
+use tidelog_proto::v1::admin_server::Admin;
+use tidelog_types::limits::{MAX_PAGE_SIZE, MAX_TOPICS_PER_REQUEST};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId};
+use tonic::{Request, Response, Status};
+
+use super::callers::Callers;
+use super::deadline;
+use super::page::Page;
+use super::refusals::{denied, invalid_token, malformed, respond};
+
+/// The Admin service of one client listener. Responses contain that listener's addresses.
+#[derive(Clone)]
+pub(crate) struct AdminApi {
+    service: TopicService,
+    cluster: ClusterService,
+    load: Arc<LoadService>,
+    callers: Callers,
+}
+
+impl AdminApi {
+    /// Creates the service for one listener.
+    pub(crate) fn new(services: &Services, callers: Callers) -> Self {
+        Self {
+            service: services.topics.clone(),
+            cluster: services.cluster.clone(),
+            load: Arc::clone(&services.load),
+            callers,
+        }
+    }
+
+    async fn do_metadata(
+        &self,
+        caller: &Caller,
+        request: v1::MetadataRequest,
+    ) -> Result<v1::MetadataResponse, Refusal> {
+        let index = MetadataIndex(request.min_metadata_index);
+        let image = self.cluster.metadata_at(caller, index).await?;
+        if request.topics.len() > MAX_TOPICS_PER_REQUEST {
+            let text = format!(
+                "{} topics are named in one request; at most {MAX_TOPICS_PER_REQUEST} are taken: ask for all, or in parts",
+                request.topics.len()
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        let (topics, next_token) = encode::topics_of(caller, &image, request)?;
+        let brokers = image.brokers.values().map(|broker| v1::BrokerNode {
+            broker_id: broker.id.get(),
+            address: caller.listener.address(&image, broker.id),
+            alive: !broker.fenced,
+        });
+        Ok(v1::MetadataResponse {
+            cluster_id: encode::cluster_id(&image),
+            metadata_index: image.index.0,
+            brokers: brokers.collect(),
+            topics,
+            error: None,
+            next_token,
+        })
+    }
+
+    async fn do_create(
+        &self,
+        caller: &Caller,
+        request: v1::CreateTopicRequest,
+        within: Duration,
+    ) -> Result<v1::CreateTopicResponse, Refusal> {
+        let unless_zero = |value: u32| (value != 0).then_some(value);
+        let topic = NewTopic {
+            name: request.name,
+            partitions: unless_zero(request.partitions),
+            replication_factor: unless_zero(request.replication_factor),
+            configs: request.configs.into_iter().collect(),
+            wait: unless_zero(request.timeout_ms).map(|ms| Duration::from_millis(ms.into())),
+        };
+        if request.validate_only {
+            let would_be = self.service.validate(caller, topic)?;
+            return Ok(v1::CreateTopicResponse {
+                partitions: would_be.partitions,
+                replication_factor: would_be.replication_factor,
+                ..Default::default()
+            });
+        }
+        let (created, index) = self.service.create(caller, topic, within).await?;
+        Ok(v1::CreateTopicResponse {
+            error: None,
+            topic_id: created.topic_id.as_bytes().to_vec().into(),
+            partitions: created.partitions,
+            replication_factor: created.replication_factor,
+            metadata_index: index.0,
+        })
+    }
+
+    async fn do_alter(
+        &self,
+        caller: &Caller,
+        request: v1::AlterTopicConfigsRequest,
+        within: Duration,
+    ) -> Result<MetadataIndex, Refusal> {
+        let topic = TopicRef::named(request.name);
+        let changes = ConfigChanges {
+            set: request.set.into_iter().collect(),
+            remove: request.remove,
+        };
+        if request.validate_only {
+            return self.service.validate_configs(caller, &topic, changes);
+        }
+        self.service.alter_configs(caller, &topic, changes, within).await
+    }
+
+    async fn do_delete(
+        &self,
+        caller: &Caller,
+        request: v1::DeleteTopicRequest,
+        within: Duration,
+    ) -> Result<v1::DeleteTopicResponse, Refusal> {
+        let topic = topic_ref(request.name, &request.topic_id)?;
+        let (deleted, index) = self
+            .service
+            .delete(caller, &topic, request.at_once, within)
+            .await?;
+        Ok(v1::DeleteTopicResponse {
+            error: None,
+            metadata_index: index.0,
+            topic_id: deleted.topic_id.as_bytes().to_vec().into(),
+            restorable_until_ms: deleted.restorable_until_ms,
+        })
+    }
+
+    async fn do_restore(
+        &self,
+        caller: &Caller,
+        request: v1::RestoreTopicRequest,
+        within: Duration,
+    ) -> Result<v1::RestoreTopicResponse, Refusal> {
+        let topic = topic_ref(request.name, &request.topic_id)?;
+        let name = Some(request.new_name.as_str()).filter(|name| !name.is_empty());
+        let (restored, index) = self.service.restore(caller, &topic, name, within).await?;
+        Ok(v1::RestoreTopicResponse {
+            error: None,
+            metadata_index: index.0,
+            name: restored.name.to_string(),
+            topic_id: restored.topic_id.as_bytes().to_vec().into(),
+        })
+    }
+
+    async fn do_add_partitions(
+        &self,
+        caller: &Caller,
+        request: v1::AddPartitionsRequest,
+        within: Duration,
+    ) -> Result<v1::AddPartitionsResponse, Refusal> {
+        let topic = TopicRef::named(request.name);
+        let new = NewPartitions {
+            total: request.total,
+            force: request.force,
+        };
+        let (partitions, index) = if request.validate_only {
+            self.service.validate_partitions(caller, &topic, new)?
+        } else {
+            self.service.add_partitions(caller, &topic, new, within).await?
+        };
+        Ok(v1::AddPartitionsResponse {
+            error: None,
+            metadata_index: index.0,
+            partitions,
+        })
+    }
+
+    async fn do_describe(
+        &self,
+        caller: &Caller,
+        request: v1::DescribeTopicRequest,
+    ) -> Result<v1::DescribeTopicResponse, Refusal> {
+        let topic = self.service.describe(caller, &TopicRef::named(request.name))?;
+        let mut page = Page::of(request.page);
+        let first = match page.token() {
+            "" => 0,
+            token => token.parse::<usize>().map_err(|_| invalid_token())?,
+        };
+        let entries = topic.partitions.iter().zip(0..).skip(first);
+        let mut partitions = Vec::new();
+        let more = page.fill(
+            &mut partitions,
+            entries.map(|(registration, partition)| encode::partition(registration, partition)),
+        );
+        // Query only the leaders of the partitions on this page.
+        let end = first.saturating_add(partitions.len());
+        let bounds = self.service.bounds(&topic, first..end).await;
+        for (partition, bounds) in partitions.iter_mut().zip(bounds.into_iter().skip(first)) {
+            encode::put_bounds(partition, bounds);
+        }
+        let mut response = v1::DescribeTopicResponse {
+            error: None,
+            name: topic.name.to_string(),
+            topic_id: topic.id.as_bytes().to_vec().into(),
+            internal: topic.name.is_internal(),
+            answered_by: Some(self.broker_health(caller)),
+            partitions,
+            next_token: if more { end.to_string() } else { String::new() },
+            ..Default::default()
+        };
+        if caller.may(Operation::DescribeConfigs, &topic.name) {
+            response.configs = topic.configs.overrides().clone().into_iter().collect();
+            response.effective_configs = encode::effective_configs(&topic);
+        }
+        Ok(response)
+    }
+
+    fn broker_health(&self, caller: &Caller) -> v1::BrokerStanding {
+        encode::broker_health(self.cluster.health(caller))
+    }
+}
+
+#[tonic::async_trait]
+impl Admin for AdminApi {
+    async fn metadata(
+        &self,
+        request: Request<v1::MetadataRequest>,
+    ) -> Result<Response<v1::MetadataResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let answer = self.do_metadata(&caller, request.into_inner()).await;
+        Ok(respond(answer))
+    }
+
+    async fn create_topic(
+        &self,
+        request: Request<v1::CreateTopicRequest>,
+    ) -> Result<Response<v1::CreateTopicResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
+        let answer = self.do_create(&caller, request.into_inner(), within).await;
+        Ok(respond(answer))
+    }
+
+    async fn delete_topic(
+        &self,
+        request: Request<v1::DeleteTopicRequest>,
+    ) -> Result<Response<v1::DeleteTopicResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        let answer = self.do_delete(&caller, request.into_inner(), within).await;
+        Ok(respond(answer))
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<v1::RestoreTopicRequest>,
+    ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
+        let answer = self.do_restore(&caller, request.into_inner(), within).await;
+        Ok(respond(answer))
+    }
+
+    async fn add_partitions(
+        &self,
+        request: Request<v1::AddPartitionsRequest>,
+    ) -> Result<Response<v1::AddPartitionsResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
+        let answer = self
+            .do_add_partitions(&caller, request.into_inner(), within)
+            .await;
+        Ok(respond(answer))
+    }
+
+    async fn alter_topic_configs(
+        &self,
+        request: Request<v1::AlterTopicConfigsRequest>,
+    ) -> Result<Response<v1::AlterTopicConfigsResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        let altered = self.do_alter(&caller, request.into_inner(), within).await;
+        Ok(respond(altered.map(|index| v1::AlterTopicConfigsResponse {
+            error: None,
+            metadata_index: index.0,
+        })))
+    }
+
+    async fn describe_topic(
+        &self,
+        request: Request<v1::DescribeTopicRequest>,
+    ) -> Result<Response<v1::DescribeTopicResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let answer = self.do_describe(&caller, request.into_inner()).await;
+        Ok(respond(answer))
+    }
+
+    async fn list_topics(
+        &self,
+        request: Request<v1::ListTopicsRequest>,
+    ) -> Result<Response<v1::ListTopicsResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let request = request.into_inner();
+        let page = request.page.unwrap_or_default();
+        let size = match page.size {
+            0 => MAX_PAGE_SIZE,
+            size => size.min(MAX_PAGE_SIZE),
+        } as usize;
+        let foreign = || malformed(invalid_token().message);
+        let token = Some(page.token.as_str()).filter(|token| !token.is_empty());
+        let listed = if request.deleted {
+            let after = token.map(|token| token.parse().map(TopicId));
+            let after = after.transpose().map_err(|_| foreign())?;
+            self.service.list_deleted(&caller, after, size)
+        } else {
+            let after = token.map(str::parse).transpose().map_err(|_| foreign())?;
+            self.service
+                .list(&caller, after.as_ref(), request.include_internal, size)
+        };
+        let (topics, more) = listed.map_err(denied)?;
+        let next_token = match topics.last() {
+            Some(last) if more && request.deleted => last.id.to_string(),
+            Some(last) if more => last.name.to_string(),
+            _ => String::new(),
+        };
+        Ok(Response::new(v1::ListTopicsResponse {
+            topics: topics.iter().map(|topic| encode::summary(topic)).collect(),
+            next_token,
+            answered_by: Some(self.broker_health(&caller)),
+        }))
+    }
+
+    async fn describe_cluster(
+        &self,
+        request: Request<v1::DescribeClusterRequest>,
+    ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let cluster = self.cluster.describe(&caller).map_err(denied)?;
+        let (image, leader) = (&cluster.image, cluster.metadata_leader);
+        let counts = PartitionCounts::of(image);
+        Ok(Response::new(v1::DescribeClusterResponse {
+            cluster_id: encode::cluster_id(image),
+            metadata_leader: leader.map_or(0, |leader| leader.broker.get()),
+            metadata_term: leader.map_or(0, |leader| leader.term),
+            metadata_index: image.index.0,
+            brokers: brokers(&caller, &cluster),
+            under_replicated: counts.under_replicated,
+            under_min_isr: counts.under_min_isr,
+            offline: counts.offline,
+            answered_by: Some(self.broker_health(&caller)),
+            missing_voters: cluster.missing_voters().map(BrokerId::get).collect(),
+            feature_level: image.feature_level.0,
+        }))
+    }
+
+    async fn update_features(
+        &self,
+        request: Request<v1::UpdateFeaturesRequest>,
+    ) -> Result<Response<v1::UpdateFeaturesResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        let raised = self.cluster.raise_feature_level(&caller, within).await;
+        Ok(respond(raised.map(|(level, index)| v1::UpdateFeaturesResponse {
+            error: None,
+            metadata_index: index.0,
+            feature_level: level.0,
+        })))
+    }
+
+    async fn describe_broker(
+        &self,
+        request: Request<v1::DescribeBrokerRequest>,
+    ) -> Result<Response<v1::DescribeBrokerResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let about = self.cluster.describe_broker(&caller).map_err(denied)?;
+        Ok(Response::new(encode::about(
+            about,
+            self.load.listener_connections(),
+        )))
+    }
+
+    async fn describe_load(
+        &self,
+        request: Request<v1::DescribeLoadRequest>,
+    ) -> Result<Response<v1::DescribeLoadResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let load = self.load.describe(&caller).await.map_err(denied)?;
+        Ok(Response::new(load::page(&caller, load, request.into_inner())))
+    }
+
+    async fn describe_history(
+        &self,
+        request: Request<v1::DescribeHistoryRequest>,
+    ) -> Result<Response<v1::DescribeHistoryResponse>, Status> {
+        let (caller, request) = (self.callers.of(&request), request.into_inner());
+        let span = if request.day { Span::Day } else { Span::Hour };
+        match self.load.history(&caller, span, &request.topics, &request.groups) {
+            Ok(history) => Ok(Response::new(load::history(history))),
+            Err(refusal) if refusal.code == ErrorCode::InvalidRequest => Err(malformed(refusal.message)),
+            Err(refusal) => Err(denied(refusal)),
+        }
+    }
+}
+
+fn brokers(caller: &Caller, cluster: &ClusterDescription) -> Vec<v1::BrokerDescription> {
+    let image = &cluster.image;
+    let loads = BrokerLoad::by_broker(image);
+    let brokers = image.brokers.values().map(|broker| {
+        let load = loads.get(&broker.id).copied().unwrap_or_default();
+        v1::BrokerDescription {
+            broker_id: broker.id.get(),
+            alive: !broker.fenced,
+            address: caller.listener.address(image, broker.id),
+            directory_id: broker.directory.as_bytes().to_vec().into(),
+            broker_epoch: broker.epoch.0,
+            voter: cluster.voters.contains(&broker.id),
+            leaders: load.leaders,
+            replicas: load.replicas,
+            slow_disk: broker.disk.is_slow(),
+        }
+    });
+    brokers.collect()
+}
+
+/// Returns the topic that a request refers to by name, id or both.
+fn topic_ref(name: String, id: &[u8]) -> Result<TopicRef, Refusal> {
+    if id.is_empty() {
+        return Ok(TopicRef::named(name));
+    }
+    let Some(id) = TopicId::from_slice(id) else {
+        let text = format!("a topic's id has 16 bytes, not {}", id.len());
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+    };
+    Ok(if name.is_empty() {
+        TopicRef::Id(id)
+    } else {
+        TopicRef::Named {
+            name: name.into(),
+            id: Some(id),
+        }
+    })
+}

@@ -1,0 +1,126 @@
+//! Serves one fetch, within the memory that all consumers' responses share.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use tidelog_broker::service::Caller;
+use tidelog_broker::service::log::{LogService, PartitionData};
+use tidelog_broker_net::http::HttpConnection;
+use tidelog_proto::v1;
+use tidelog_types::{ErrorCode, Offset, Refusal};
+use tokio::sync::Semaphore;
+use tonic::Request;
+
+use super::encode::FetchKey;
+use super::{decode, encode};
+use crate::encoded;
+use crate::refusals::refusal;
+
+/// Memory of each connection for responses that find the shared budget used up, in bytes. It lets a
+/// consumer of batches of the default size go on beside others that do not read their responses.
+const SPARE_BYTES: usize = 2 * 1024 * 1024;
+
+/// The unused part of a connection's [`SPARE_BYTES`].
+#[derive(Clone)]
+struct Spare(Arc<Semaphore>);
+
+/// Serves the fetches of one call. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Fetcher {
+    service: LogService,
+    caller: Caller,
+    spare: Spare,
+    /// True if the response must fit the default message limit of gRPC clients.
+    is_unary: bool,
+}
+
+type Results = Vec<Result<PartitionData, Refusal>>;
+
+impl Fetcher {
+    pub(super) fn new<T>(service: LogService, caller: Caller, request: &Request<T>, is_unary: bool) -> Self {
+        let new = || Spare(Arc::new(Semaphore::new(SPARE_BYTES)));
+        let connection = request.extensions().get::<Arc<HttpConnection>>();
+        let spare = connection.map_or_else(new, |one| one.state.lock().get_or_insert_with(new).clone());
+        Self {
+            service,
+            caller,
+            spare,
+            is_unary,
+        }
+    }
+
+    /// Returns the encoded response. Its memory stays reserved until it is dropped.
+    pub(super) async fn read(self, request: v1::FetchRequest) -> Bytes {
+        let wants_records = request.plain_records;
+        let (keys, request, correlation_id) = decode::fetch(request);
+        let records_bytes = wants_records.then_some(request.max_bytes);
+        let fetched = self.service.fetch(&self.caller, request).await;
+        let (results, mut permit) = (fetched.partitions, fetched.permit);
+        // Only decoding tells the size of plain records. Nothing decoded is kept while waiting.
+        for may_wait in [wants_records, false] {
+            let response = self
+                .response(&keys, results.clone(), records_bytes, correlation_id)
+                .await;
+            let length = response.encoded_len();
+            if self.service.hold(&mut permit, length) {
+                return encoded::message(&response, length, permit);
+            }
+            if let Ok(spare) = Arc::clone(&self.spare.0).try_acquire_many_owned(length as u32) {
+                return encoded::message(&response, length, spare);
+            }
+            drop(response);
+            if !may_wait {
+                break;
+            }
+            match self.service.wait_for_memory(length).await {
+                Some(larger) => permit = larger,
+                None => break,
+            }
+        }
+        let results = results.into_iter().map(|result| match result {
+            Ok(data) if !data.batches.is_empty() => Err(no_memory()),
+            other => other,
+        });
+        let response = self
+            .response(&keys, results.collect(), None, correlation_id)
+            .await;
+        encoded::message(&response, response.encoded_len(), ())
+    }
+
+    /// Builds a response of batches, or with `records_bytes` of plain records up to that size.
+    async fn response(
+        &self,
+        keys: &[FetchKey],
+        results: Results,
+        records_bytes: Option<usize>,
+        correlation_id: u64,
+    ) -> v1::FetchResponse {
+        let partitions = match records_bytes {
+            Some(max_bytes) => {
+                let offsets = keys.iter().map(|place| Offset(place.fetch_offset));
+                let batches = offsets.zip(results).collect();
+                self.service
+                    .open_batches(batches, max_bytes, encode::record)
+                    .await
+            }
+            None => results.into_iter().map(|data| Ok((data?, Vec::new()))).collect(),
+        };
+        let refusal = |error| refusal(&self.caller, &self.service.image(), error);
+        let response = v1::FetchResponse {
+            correlation_id,
+            partitions: encode::fetched(keys.to_vec(), partitions, refusal),
+        };
+        if self.is_unary {
+            encode::shortened(response)
+        } else {
+            response
+        }
+    }
+}
+
+fn no_memory() -> Refusal {
+    let text = "the broker's memory for responses is held by consumers that read slowly, so these records \
+                were not sent: fetch them again";
+    Refusal::new(ErrorCode::RequestTimedOut, text)
+}

@@ -1,0 +1,277 @@
+//! DescribeAcls, CreateAcls and DeleteAcls.
+//!
+//! An open broker refuses them with SECURITY_DISABLED, as Kafka does without an authorizer.
+
+use tidelog_broker::service::security::{Editor, Scope};
+use tidelog_cluster::security::{
+    Edit, MAX_RULES, Operation, PatternType, Permission, ResourceType, Rule, SecurityImage,
+};
+use tidelog_kafka::StrBytes;
+use tidelog_kafka::messages::create_acls_request::AclCreation;
+use tidelog_kafka::messages::create_acls_response::AclCreationResult;
+use tidelog_kafka::messages::delete_acls_request::DeleteAclsFilter;
+use tidelog_kafka::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use tidelog_kafka::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use tidelog_kafka::messages::{
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
+    DescribeAclsResponse,
+};
+use tidelog_types::{AclHost, ErrorCode, Refusal, UserName};
+
+use super::{Call, text};
+
+const SECURITY_DISABLED: i16 = 54;
+const NO_ACLS: &str = "there are no ACLs at an open broker, where every caller has full access: \
+                       give it certificates (--certs), or prepare rules with `tidelog acl add`";
+/// In a filter, this code of any enum matches every value.
+const ANY: i8 = 1;
+/// The pattern type of a filter for every rule that applies to a name.
+const MATCH: i8 = 2;
+/// Kafka's last resource type. Tidelog has no rules for delegation tokens (6) and users (7).
+const LAST_RESOURCE_TYPE: i8 = 7;
+const USER_PREFIX: &str = "User:";
+const WILDCARD: &str = "*";
+
+/// Kafka's error code and message.
+type Failure = (i16, Option<StrBytes>);
+
+pub(super) async fn describe(call: Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(request.resource_type_filter)
+        .with_resource_name_filter(request.resource_name_filter)
+        .with_pattern_type_filter(request.pattern_type_filter)
+        .with_principal_filter(request.principal_filter)
+        .with_host_filter(request.host_filter)
+        .with_operation(request.operation)
+        .with_permission_type(request.permission_type);
+    let found = enabled(&call, call.api.security.view(&call.caller, Scope::Access)).and_then(|security| {
+        let rules = matching(&security, &filter).map_err(|refusal| call.code_and_message(&refusal))?;
+        Ok(by_resource(rules))
+    });
+    match found {
+        Ok(resources) => DescribeAclsResponse::default()
+            .with_error_message(None)
+            .with_resources(resources),
+        Err((code, message)) => DescribeAclsResponse::default()
+            .with_error_code(code)
+            .with_error_message(message),
+    }
+}
+
+fn by_resource(mut rules: Vec<&Rule>) -> Vec<DescribeAclsResource> {
+    fn resource(rule: &Rule) -> (ResourceType, &str, PatternType) {
+        (rule.resource_type, &rule.name, rule.pattern_type)
+    }
+    rules.sort_by_key(|&rule| resource(rule));
+    let describe = |rule: &&Rule| {
+        AclDescription::default()
+            .with_principal(principal(rule))
+            .with_host(host(rule))
+            .with_operation(rule.operation.code())
+            .with_permission_type(rule.permission.code())
+    };
+    let resources = rules.chunk_by(|a, b| resource(a) == resource(b)).map(|rules| {
+        DescribeAclsResource::default()
+            .with_resource_type(rules[0].resource_type.code())
+            .with_resource_name(text(&rules[0].name))
+            .with_pattern_type(rules[0].pattern_type.code())
+            .with_acls(rules.iter().map(describe).collect())
+    });
+    resources.collect()
+}
+
+pub(super) async fn create(call: Call, request: CreateAclsRequest) -> CreateAclsResponse {
+    let result = |(code, message)| {
+        AclCreationResult::default()
+            .with_error_code(code)
+            .with_error_message(message)
+    };
+    let results = match editor(&call) {
+        Ok(editor) => {
+            let edits = request
+                .creations
+                .iter()
+                .map(|creation| Ok(vec![Edit::AddRule(rule(creation)?)]));
+            let outcomes = editor.apply_each(edits.collect(), false).await;
+            outcomes
+                .iter()
+                .map(|outcome| result(call.outcome(outcome)))
+                .collect()
+        }
+        Err(failure) => vec![result(failure); request.creations.len()],
+    };
+    CreateAclsResponse::default().with_results(results)
+}
+
+pub(super) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
+    let result = |(code, message)| {
+        DeleteAclsFilterResult::default()
+            .with_error_code(code)
+            .with_error_message(message)
+    };
+    let prepared = async {
+        let editor = editor(&call)?;
+        Ok((
+            editor,
+            editor
+                .latest()
+                .await
+                .map_err(|refusal| call.code_and_message(&refusal))?,
+        ))
+    };
+    let (editor, security) = match prepared.await {
+        Ok(prepared) => prepared,
+        Err(failure) => {
+            return DeleteAclsResponse::default()
+                .with_filter_results(vec![result(failure); request.filters.len()]);
+        }
+    };
+    let (mut found, mut room) = (Vec::new(), MAX_RULES);
+    for filter in &request.filters {
+        found.push(matching(&security, filter).and_then(|rules| {
+            let too_many = || {
+                invalid(format!(
+                    "the filters match over {MAX_RULES} ACLs: send fewer at once"
+                ))
+            };
+            room = room.checked_sub(rules.len()).ok_or_else(too_many)?;
+            Ok(rules)
+        }));
+        // Each filter visits all rules, so a long request must not hold the worker thread.
+        tokio::task::yield_now().await;
+    }
+    let removals = found.iter().map(|rules| {
+        let rules = rules.clone()?.into_iter().cloned();
+        Ok(rules.map(Edit::RemoveRule).collect())
+    });
+    let outcomes = editor.apply_each(removals.collect(), false).await;
+    let results = outcomes.iter().zip(found).map(|(outcome, rules)| {
+        let rules = rules.ok().filter(|_| outcome.is_ok()).into_iter().flatten();
+        result(call.outcome(outcome)).with_matching_acls(rules.map(deleted).collect())
+    });
+    DeleteAclsResponse::default().with_filter_results(results.collect())
+}
+
+fn deleted(rule: &Rule) -> DeleteAclsMatchingAcl {
+    DeleteAclsMatchingAcl::default()
+        .with_error_message(None)
+        .with_resource_type(rule.resource_type.code())
+        .with_resource_name(text(&rule.name))
+        .with_pattern_type(rule.pattern_type.code())
+        .with_principal(principal(rule))
+        .with_host(host(rule))
+        .with_operation(rule.operation.code())
+        .with_permission_type(rule.permission.code())
+}
+
+fn editor(call: &Call) -> Result<Editor<'_>, Failure> {
+    enabled(call, call.api.security.editor(&call.caller, &[Scope::Access]))
+}
+
+/// Passes on the result of an authorization, unless the broker is open.
+fn enabled<T>(call: &Call, authorized: Result<T, Refusal>) -> Result<T, Failure> {
+    if call.api.security.is_open() {
+        return Err((SECURITY_DISABLED, Some(text(NO_ACLS))));
+    }
+    authorized.map_err(|refusal| call.code_and_message(&refusal))
+}
+
+fn principal(rule: &Rule) -> StrBytes {
+    let name = rule.user.as_ref().map_or(WILDCARD, UserName::as_str);
+    StrBytes::from_string(format!("{USER_PREFIX}{name}"))
+}
+
+fn host(rule: &Rule) -> StrBytes {
+    StrBytes::from_string(
+        rule.host
+            .map_or_else(|| WILDCARD.to_owned(), |host| host.to_string()),
+    )
+}
+
+fn parse_principal(principal: &str) -> Result<Option<UserName>, Refusal> {
+    match principal.strip_prefix(USER_PREFIX) {
+        Some(WILDCARD) => Ok(None),
+        Some(name) => name
+            .parse::<UserName>()
+            .map(Some)
+            .map_err(|error| invalid(error.to_string())),
+        None => Err(invalid(
+            "the ACL's principal is no user: write User:NAME, or User:* for all",
+        )),
+    }
+}
+
+fn parse_host(host: &str) -> Result<Option<AclHost>, Refusal> {
+    let parsed = (host != WILDCARD).then(|| host.parse::<AclHost>()).transpose();
+    parsed.map_err(|error| invalid(format!("{error}; * stands for all hosts")))
+}
+
+fn rule(creation: &AclCreation) -> Result<Rule, Refusal> {
+    fn known<T>(field: &str, code: i8, parse: fn(i32) -> Option<T>) -> Result<T, Refusal> {
+        parse(code.into()).ok_or_else(|| invalid(format!("an ACL cannot have the {field} {code}")))
+    }
+    Ok(Rule {
+        user: parse_principal(&creation.principal)?,
+        resource_type: known("resource type", creation.resource_type, ResourceType::from_code)?,
+        name: creation.resource_name.as_str().into(),
+        pattern_type: known(
+            "pattern type",
+            creation.resource_pattern_type,
+            PatternType::from_code,
+        )?,
+        operation: known("operation", creation.operation, Operation::from_code)?,
+        permission: known("permission type", creation.permission_type, Permission::from_code)?,
+        host: parse_host(&creation.host)?,
+    })
+}
+
+/// Returns the rules that a filter selects, as Kafka's `AclBindingFilter` does. A principal or host
+/// of `*` selects only the rules that have this wildcard.
+fn matching<'a>(security: &'a SecurityImage, filter: &DeleteAclsFilter) -> Result<Vec<&'a Rule>, Refusal> {
+    let codes = [
+        (filter.resource_type_filter, LAST_RESOURCE_TYPE),
+        (filter.pattern_type_filter, PatternType::Prefixed.code()),
+        (filter.operation, Operation::TwoPhaseCommit.code()),
+        (filter.permission_type, Permission::Allow.code()),
+    ];
+    if !codes.iter().all(|(code, last)| (ANY..=*last).contains(code)) {
+        return Err(invalid(
+            "the ACL filter has an unknown resource type, pattern type, operation or permission",
+        ));
+    }
+    let user = filter
+        .principal_filter
+        .as_deref()
+        .map(parse_principal)
+        .transpose();
+    let host = filter.host_filter.as_deref().map(parse_host).transpose();
+    // No rule can have a principal or host that does not parse.
+    let (Ok(user), Ok(host)) = (user, host) else {
+        return Ok(Vec::new());
+    };
+    let is = |wanted: i8, code: i8| wanted == ANY || wanted == code;
+    let selected = security.rules(None).filter(|rule| {
+        is(filter.resource_type_filter, rule.resource_type.code())
+            && is(filter.operation, rule.operation.code())
+            && is(filter.permission_type, rule.permission.code())
+            && user.as_ref().is_none_or(|user| *user == rule.user)
+            && host.is_none_or(|host| host == rule.host)
+            && matches_pattern(filter, rule)
+    });
+    Ok(selected.collect())
+}
+
+fn matches_pattern(filter: &DeleteAclsFilter, rule: &Rule) -> bool {
+    let (name, own) = (filter.resource_name_filter.as_deref(), &*rule.name);
+    match (filter.pattern_type_filter, rule.pattern_type) {
+        (MATCH, PatternType::Literal) => name.is_none_or(|name| name == own || own == Rule::ANY_NAME),
+        (MATCH, PatternType::Prefixed) => name.is_none_or(|name| name.starts_with(own)),
+        (wanted, own_type) => {
+            (wanted == ANY || wanted == own_type.code()) && name.is_none_or(|name| name == own)
+        }
+    }
+}
+
+fn invalid(text: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, text.into())
+}

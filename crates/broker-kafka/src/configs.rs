@@ -1,0 +1,387 @@
+//! Topic configs, and the read-only configs of brokers.
+
+use std::collections::{BTreeMap, HashSet};
+
+use futures::stream::{self, StreamExt as _};
+use tidelog_broker::service::access::Operation;
+use tidelog_broker::service::cluster::BrokerConfigs;
+use tidelog_broker::service::topics::ConfigChanges;
+use tidelog_broker::service::{MAX_CHANGE_WAIT, TopicRef};
+use tidelog_cluster::configs::{EffectiveConfig, NEW_TOPIC_RETENTION_MS, is_known, is_list};
+use tidelog_cluster::image::TopicImage;
+use tidelog_kafka::StrBytes;
+use tidelog_kafka::messages::alter_configs_request::AlterableConfig as NewConfig;
+use tidelog_kafka::messages::alter_configs_response::AlterConfigsResourceResponse;
+use tidelog_kafka::messages::describe_configs_request::DescribeConfigsResource;
+use tidelog_kafka::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use tidelog_kafka::messages::incremental_alter_configs_request::AlterableConfig;
+use tidelog_kafka::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as AlteredResource;
+use tidelog_kafka::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
+use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
+use tidelog_types::{ErrorCode, Refusal};
+use tracing::{Level, enabled};
+
+use super::{Call, text};
+
+/// Kafka's config resource types.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+const LOGGERS: i8 = 8;
+const GROUP: i8 = 32;
+/// Kafka's code for the operation that deletes a config.
+const DELETE: i8 = 1;
+/// Kafka's config source code for a logger's level. Kafka's tools list a logger only if it has this
+/// source.
+const FROM_LOGGER: i8 = 6;
+const ROOT_LOGGER: &str = "root";
+/// Maximum number of concurrent changes per request.
+const MAX_CONCURRENT: usize = 32;
+
+/// Returns Kafka's config source code: 1 for a topic override, 5 for a default.
+pub(super) fn source(config: &EffectiveConfig) -> i8 {
+    match config.name {
+        ROOT_LOGGER => FROM_LOGGER,
+        _ if config.is_default => 5,
+        _ => 1,
+    }
+}
+
+fn new_retention() -> String {
+    NEW_TOPIC_RETENTION_MS.to_string()
+}
+
+pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+    // Skip duplicate resources, because a resource's configs in the response are many times larger
+    // than its name in the request.
+    let mut seen = HashSet::new();
+    let resources = request.resources.into_iter();
+    let resources =
+        resources.filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    let results = resources.map(|resource| {
+        let described = describe_one(&call, &resource);
+        let (code, message, configs) = match described {
+            Ok(configs) => (0, None, configs),
+            Err(refused) => {
+                let (code, message) = call.code_and_message(&refused);
+                (code, message, Vec::new())
+            }
+        };
+        let is_wanted = |config: &EffectiveConfig| {
+            let keys = resource.configuration_keys.as_ref();
+            keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| key.as_str() == config.name))
+        };
+        let configs = configs.into_iter().filter(is_wanted);
+        let configs = configs.map(|config| described_config(&config, request.include_synonyms));
+        DescribeConfigsResult::default()
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_resource_type(resource.resource_type)
+            .with_configs(configs.collect())
+            .with_resource_name(resource.resource_name.clone())
+    });
+    DescribeConfigsResponse::default().with_results(results.collect())
+}
+
+fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<EffectiveConfig>, Refusal> {
+    let (name, operation) = (&resource.resource_name, Operation::DescribeConfigs);
+    match resource.resource_type {
+        TOPIC => {
+            let topic = TopicRef::named(name.as_str());
+            let topic = call.api.topics.with_configs(&call.caller, &topic, operation)?;
+            Ok(topic.configs.effective_for_kafka(replication_factor(&topic)))
+        }
+        GROUP => with_group_configs(call, name, operation).map(|()| Vec::new()),
+        kind => {
+            let broker = call.api.cluster.with_configs(&call.caller, operation)?;
+            match kind {
+                // An empty name requests the dynamic cluster-wide defaults. There are none.
+                BROKER if name.is_empty() => Ok(Vec::new()),
+                BROKER => check_broker(&broker, name).map(|()| broker_configs(call, &broker)),
+                LOGGERS => check_broker(&broker, name).map(|()| vec![root_logger()]),
+                _ => Err(no_configs(kind)),
+            }
+        }
+    }
+}
+
+/// A name that is not a valid group id has no configs either, and needs no right.
+fn with_group_configs(call: &Call, name: &str, operation: Operation) -> Result<(), Refusal> {
+    let groups = &call.api.groups;
+    name.parse().map_or(Ok(()), |group| {
+        groups.with_configs(&call.caller, &group, operation)
+    })
+}
+
+fn check_broker(configs: &BrokerConfigs, name: &str) -> Result<(), Refusal> {
+    let id = configs.broker.to_string();
+    if name != id {
+        let text = format!("this is broker {id}, and knows the configs of no other: ask that one");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+    }
+    Ok(())
+}
+
+/// Returns the log level for all targets that `log.filter` does not name.
+fn root_logger() -> EffectiveConfig {
+    let levels = [
+        ("TRACE", enabled!(target: "root", Level::TRACE)),
+        ("DEBUG", enabled!(target: "root", Level::DEBUG)),
+        ("INFO", enabled!(target: "root", Level::INFO)),
+        ("WARN", enabled!(target: "root", Level::WARN)),
+        ("ERROR", enabled!(target: "root", Level::ERROR)),
+    ];
+    let level = levels
+        .into_iter()
+        .find_map(|(level, is_on)| is_on.then_some(level));
+    EffectiveConfig {
+        name: ROOT_LOGGER,
+        value: level.unwrap_or("OFF").to_owned(),
+        is_default: true,
+    }
+}
+
+fn replication_factor(topic: &TopicImage) -> u32 {
+    let first = topic.partitions.first();
+    first.map_or(1, |partition| partition.replicas.len() as u32)
+}
+
+/// Returns this broker's configs: its identity and the defaults for new topics.
+fn broker_configs(call: &Call, broker: &BrokerConfigs) -> Vec<EffectiveConfig> {
+    let defaults = broker.topic_defaults;
+    let config = |name, value: String| EffectiveConfig {
+        name,
+        value,
+        is_default: true,
+    };
+    let max_session = call.api.settings.max_session.unwrap_or_default();
+    vec![
+        config("broker.id", broker.broker.to_string()),
+        config("node.id", broker.broker.to_string()),
+        config("log.dirs", broker.data_dir.to_string()),
+        config("log.cleanup.policy", "delete".to_owned()),
+        config("log.retention.ms", new_retention()),
+        config("message.max.bytes", DEFAULT_MAX_MESSAGE_BYTES.to_string()),
+        config("delete.topic.enable", true.to_string()),
+        config(
+            "auto.create.topics.enable",
+            call.api.settings.auto_create_topics.to_string(),
+        ),
+        config(
+            "default.replication.factor",
+            defaults.replication_factor.to_string(),
+        ),
+        config("num.partitions", defaults.partitions.to_string()),
+        config("connections.max.reauth.ms", max_session.as_millis().to_string()),
+    ]
+}
+
+fn described_config(config: &EffectiveConfig, with_synonyms: bool) -> DescribeConfigsResourceResult {
+    let (name, value) = (text(config.name), text(&config.value));
+    let synonym = DescribeConfigsSynonym::default()
+        .with_name(name.clone())
+        .with_value(Some(value.clone()))
+        .with_source(source(config));
+    DescribeConfigsResourceResult::default()
+        .with_name(name)
+        .with_config_source(source(config))
+        .with_config_type(config_type(config))
+        .with_value(Some(value))
+        .with_synonyms(if with_synonyms { vec![synonym] } else { Vec::new() })
+}
+
+/// Returns Kafka's config type: boolean, string, long, double or list.
+fn config_type(config: &EffectiveConfig) -> i8 {
+    match config.value.as_str() {
+        _ if is_list(config.name) => 7,
+        "true" | "false" => 1,
+        value if value.parse::<i64>().is_ok() => 5,
+        value if value.parse::<f64>().is_ok() => 6,
+        _ => 2,
+    }
+}
+
+fn no_configs(kind: i8) -> Refusal {
+    let what = match kind {
+        16 => "subscriptions to clients' metrics",
+        GROUP => "groups",
+        _ => "resources of this kind",
+    };
+    let text = format!("{what} have no configs here: topics and brokers have");
+    Refusal::new(ErrorCode::InvalidRequest, text)
+}
+
+/// AlterConfigs: replaces all of a topic's config overrides.
+pub(super) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let (call, validate_only) = (&call, request.validate_only);
+    let altered = request.resources.into_iter().map(|resource| async move {
+        let named = (resource.resource_type, &resource.resource_name);
+        let changes = |topic: &TopicImage| Ok(replaced(topic, &resource.configs));
+        let altered = alter_one(call, named, validate_only, changes).await;
+        let (code, message) = altered.map_or_else(|refused| call.code_and_message(&refused), |()| (0, None));
+        AlterConfigsResourceResponse::default()
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone())
+    });
+    let altered = stream::iter(altered).buffered(MAX_CONCURRENT).collect().await;
+    AlterConfigsResponse::default().with_responses(altered)
+}
+
+/// Trims a value as Kafka's broker does: around the whole value, and around each item of a list.
+pub(super) fn trimmed(name: &str, value: &str) -> String {
+    if !is_list(name) {
+        return value.trim().to_owned();
+    }
+    let words: Vec<_> = value.split(',').map(str::trim).collect();
+    words.join(",")
+}
+
+fn replaced(topic: &TopicImage, configs: &[NewConfig]) -> ConfigChanges {
+    let given = |config: &NewConfig| {
+        let value = trimmed(&config.name, config.value.as_ref()?);
+        Some((config.name.to_string(), value))
+    };
+    let set: BTreeMap<_, _> = configs.iter().filter_map(given).collect();
+    let overrides = topic.configs.overrides().keys();
+    ConfigChanges {
+        remove: overrides
+            .filter(|name| !set.contains_key(*name))
+            .cloned()
+            .collect(),
+        set,
+    }
+}
+
+/// IncrementalAlterConfigs: sets or deletes topic configs, and appends to or subtracts from lists.
+pub(super) async fn alter(
+    call: Call,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let (call, validate_only) = (&call, request.validate_only);
+    let altered = request.resources.into_iter().map(|resource| async move {
+        let named = (resource.resource_type, &resource.resource_name);
+        let changes = |topic: &TopicImage| altered(topic, &resource.configs);
+        let only_deletes = resource.configs.iter().all(|one| one.config_operation == DELETE);
+        // A broker has no dynamic configs, so deleting them succeeds as a no-op. Kafka's tools send
+        // such deletions to clear throttles.
+        let altered = if resource.resource_type == BROKER && only_deletes {
+            call.api
+                .cluster
+                .with_configs(&call.caller, Operation::AlterConfigs)
+                .map(drop)
+        } else {
+            alter_one(call, named, validate_only, changes).await
+        };
+        let (code, message) = altered.map_or_else(|refused| call.code_and_message(&refused), |()| (0, None));
+        AlteredResource::default()
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone())
+    });
+    let altered = stream::iter(altered).buffered(MAX_CONCURRENT).collect().await;
+    IncrementalAlterConfigsResponse::default().with_responses(altered)
+}
+
+fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
+    const SET: i8 = 0;
+    const APPEND: i8 = 2;
+    const SUBTRACT: i8 = 3;
+    let mut changes = ConfigChanges::default();
+    for config in configs {
+        let name = config.name.to_string();
+        let value = config.value.as_ref().map(|value| trimmed(&name, value));
+        match (config.config_operation, value) {
+            (SET, Some(value)) => {
+                changes.set.insert(name, value);
+            }
+            // Ignore a request to delete an unknown config, because tools request the deletion of
+            // every config that they know.
+            (SET, None) | (DELETE, _)
+                if !is_known(&name) && !topic.configs.overrides().contains_key(&name) => {}
+            (SET, None) | (DELETE, _) => changes.remove.push(name),
+            (operation @ (APPEND | SUBTRACT), value) if is_list(&name) => {
+                let value = words(topic, &name, &value.unwrap_or_default(), operation == APPEND);
+                changes.set.insert(name, value);
+            }
+            (operation, _) => {
+                let what = match operation {
+                    APPEND => "added to",
+                    SUBTRACT => "taken from",
+                    _ => "changed in this way",
+                };
+                let text = format!("{name} is no list that can be {what}: set it, or delete it");
+                return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            }
+        }
+    }
+    Ok(changes)
+}
+
+/// Returns the effective value of a list config with the items of `change` added or removed.
+fn words(topic: &TopicImage, name: &str, change: &str, adds: bool) -> String {
+    let configs = topic.configs.effective(replication_factor(topic));
+    let now = configs.iter().find(|config| config.name == name);
+    let words = now.into_iter().flat_map(|now| now.value.split(','));
+    let change = change.split(',').map(str::trim);
+    let mut left_out = HashSet::from([""]);
+    if !adds {
+        left_out.extend(change.clone());
+    }
+    // Each item appears once, and new items come last, as in Kafka.
+    let words = words.chain(change).filter(|word| left_out.insert(word));
+    words.collect::<Vec<_>>().join(",")
+}
+
+async fn alter_one(
+    call: &Call,
+    (kind, name): (i8, &StrBytes),
+    validate_only: bool,
+    changes: impl FnOnce(&TopicImage) -> Result<ConfigChanges, Refusal>,
+) -> Result<(), Refusal> {
+    if kind == GROUP {
+        with_group_configs(call, name, Operation::AlterConfigs)?;
+        return Err(no_configs(kind));
+    }
+    if kind != TOPIC {
+        call.api
+            .cluster
+            .with_configs(&call.caller, Operation::AlterConfigs)?;
+        let text = "a broker's settings stand in its configuration: change them there, and start it again";
+        return Err(match kind {
+            BROKER | LOGGERS => Refusal::new(ErrorCode::InvalidRequest, text),
+            _ => no_configs(kind),
+        });
+    }
+    let topics = &call.api.topics;
+    let topic = TopicRef::named(name.as_str());
+    let found = topics.with_configs(&call.caller, &topic, Operation::AlterConfigs)?;
+    let changes = changes(&found)?;
+    if validate_only {
+        topics.validate_configs(&call.caller, &topic, changes)?;
+    } else {
+        topics
+            .alter_configs(&call.caller, &topic, changes, MAX_CHANGE_WAIT)
+            .await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_cluster::configs::{CLEANUP_POLICY, RETENTION_MS};
+
+    use super::*;
+
+    #[test]
+    fn values_are_trimmed_like_kafka() {
+        assert_eq!(trimmed(CLEANUP_POLICY, " compact, delete"), "compact,delete");
+        assert_eq!(trimmed(RETENTION_MS, " 1000 "), "1000");
+    }
+}

@@ -1,0 +1,295 @@
+//! The ConsumerGroupHeartbeat API of KIP-848.
+//!
+//! Each heartbeat is sent to the coordinator as a command, and the reply carries the assignment. A
+//! member gets a new stream id on each connection, so that a late heartbeat from an earlier
+//! connection has no effect.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tidelog_broker::service::TopicRef;
+use tidelog_broker::service::groups::{GroupService, JoinRequest, NamedPartitions, new_member_id};
+use tidelog_group::{MemberEpoch, MemberId, Poll, PollResponse, StreamId, Subscription, by_topic, polled};
+use tidelog_kafka::Request;
+use tidelog_kafka::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use tidelog_kafka::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName};
+
+use super::groups::{group_id, instance_id, known_member, member_id};
+use super::response::{PendingResponse, immediate, run_to_completion};
+use super::{Call, millis, text};
+
+/// Pauses between polls of the coordinator when an assignment is expected soon, in milliseconds.
+/// They add up to half a second. Without polling, the client would get its assignment only with its
+/// next heartbeat, seconds later.
+const PAUSES_MS: [u64; 8] = [0, 5, 10, 20, 40, 75, 150, 200];
+/// Maximum number of group members on one connection. A normal client has only one.
+const MAX_MEMBERS: usize = 64;
+/// The epoch sent by a member that leaves.
+const LEAVE_EPOCH: i32 = -1;
+/// The epoch sent by a static member that leaves temporarily.
+const STATIC_LEAVE_EPOCH: i32 = -2;
+
+type MemberKey = (GroupId, MemberId);
+
+/// The group members on one connection, each with its stream id and its subscription. The
+/// subscription is kept because a heartbeat may contain only the parts that changed.
+#[derive(Default)]
+pub(super) struct ConnectionMembers(Mutex<HashMap<MemberKey, (StreamId, Subscription)>>);
+
+impl ConnectionMembers {
+    /// Reports the end of the connection to each member's coordinator.
+    pub(super) async fn disconnect_all(&self, groups: &GroupService) {
+        let members = std::mem::take(&mut *self.0.lock());
+        for ((group, _), (stream, _)) in members {
+            groups.disconnect(&group, stream).await;
+        }
+    }
+
+    async fn disconnect(&self, groups: &GroupService, key: &MemberKey) {
+        let removed = self.0.lock().remove(key);
+        if let Some((stream, _)) = removed {
+            groups.disconnect(&key.0, stream).await;
+        }
+    }
+}
+
+pub(super) fn begin(call: Call, request: Request) -> PendingResponse {
+    let message = match call.read::<ConsumerGroupHeartbeatRequest>(request) {
+        Ok(message) => message,
+        Err(ended) => return immediate(ended),
+    };
+    call.note_member();
+    let leaves = message.member_epoch < 0;
+    let pending: PendingResponse = Box::pin(async move {
+        let answer = heartbeat(call.clone(), message).await;
+        call.respond::<ConsumerGroupHeartbeatRequest>(&answer)
+    });
+    if leaves {
+        run_to_completion(pending)
+    } else {
+        pending
+    }
+}
+
+async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+    let answer = match request.member_epoch {
+        LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(&call, &request).await,
+        0.. => stay(&call, &request).await,
+        other => {
+            let message = format!("there is no member epoch {other}");
+            Err(Refusal::new(ErrorCode::InvalidRequest, message))
+        }
+    };
+    answer.unwrap_or_else(|mut error| {
+        tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "a member is refused");
+        // KIP-848 has no timeout error. Use COORDINATOR_NOT_AVAILABLE, which makes clients retry
+        // with a full heartbeat.
+        if error.code == ErrorCode::RequestTimedOut {
+            error.code = ErrorCode::CoordinatorNotAvailable;
+        }
+        let (code, message) = call.code_and_message(&error);
+        ConsumerGroupHeartbeatResponse::default()
+            .with_error_code(code)
+            .with_error_message(message)
+    })
+}
+
+/// Handles a heartbeat of a member that joins or stays. An error ends the member's stream.
+async fn stay(
+    call: &Call,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    let member = member_id(&request.member_id)?.unwrap_or_else(new_member_id);
+    let key = (group_id(&request.group_id)?, member);
+    let groups = &call.api.groups;
+    let response = match poll(call, &key, request).await {
+        Ok(response) => response,
+        Err(error) => {
+            call.connection.members.disconnect(groups, &key).await;
+            return Err(error);
+        }
+    };
+    Ok(ConsumerGroupHeartbeatResponse::default()
+        .with_member_id(Some(text(key.1.as_str())))
+        .with_member_epoch(response.epoch.0.cast_signed())
+        .with_heartbeat_interval_ms(groups.config().heartbeat_interval.as_millis() as i32)
+        .with_assignment(response.partitions.map(|partitions| assignment(&partitions))))
+}
+
+async fn poll(
+    call: &Call,
+    key: &MemberKey,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<PollResponse, Refusal> {
+    let (groups, members) = (&call.api.groups, &call.connection.members.0);
+    let epoch = MemberEpoch(request.member_epoch.unsigned_abs());
+    let joins = epoch == MemberEpoch::NONE;
+    let is_full = request.topic_partitions.is_some()
+        && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some());
+    let heartbeat = |epoch, subscription, owned, is_full| Poll {
+        group: key.0.clone(),
+        member: key.1.clone(),
+        epoch,
+        subscription,
+        owned,
+        is_full,
+    };
+    let known = members.lock().get(key).cloned().filter(|_| !joins);
+    let (stream, current, mut response, resubscribes) = match known {
+        Some((stream, before)) => {
+            let current = subscription(Some(&before), request)?;
+            let changed = (current != before).then(|| current.clone());
+            if let Some(now) = &changed {
+                members.lock().insert(key.clone(), (stream, now.clone()));
+            }
+            let resubscribes = changed.is_some();
+            let poll = heartbeat(epoch, changed, owned(request), is_full);
+            let response = groups.poll(&call.caller, stream, &current, poll).await?;
+            (stream, current, response, resubscribes)
+        }
+        None if joins || is_full => {
+            let (stream, current, response) = open(call, key, epoch, request).await?;
+            (stream, current, response, false)
+        }
+        None => {
+            // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
+            let message = "this connection does not know the member: send a full heartbeat";
+            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
+        }
+    };
+    for pause_ms in PAUSES_MS {
+        let expects_more = match &response.partitions {
+            Some(partitions) => joins && partitions.is_empty(),
+            None => resubscribes && response.is_assignment_due,
+        };
+        if !expects_more {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        let poll = heartbeat(response.epoch, None, None, joins);
+        response = groups.poll(&call.caller, stream, &current, poll).await?;
+    }
+    Ok(response)
+}
+
+/// Creates a stream for a member on this connection, and sends the member's first heartbeat to the
+/// coordinator on that stream.
+async fn open(
+    call: &Call,
+    key: &MemberKey,
+    epoch: MemberEpoch,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<(StreamId, Subscription, PollResponse), Refusal> {
+    let (groups, members) = (&call.api.groups, &call.connection.members);
+    members.disconnect(groups, key).await;
+    if members.0.lock().len() >= MAX_MEMBERS {
+        let message = format!("a connection serves {MAX_MEMBERS} members: open another one");
+        return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
+    }
+    let owned = by_topic(&owned(request).unwrap_or_default()).into_iter();
+    let owned = owned.map(|(id, partitions)| NamedPartitions {
+        topic: TopicRef::Id(id),
+        partitions,
+    });
+    let join = JoinRequest {
+        group: key.0.clone(),
+        member: Some(key.1.clone()),
+        epoch,
+        instance_id: instance_id(request.instance_id.as_ref())?,
+        subscription: subscription(None, request)?,
+        owned: owned.collect(),
+        max_poll_interval: polled::max_poll_interval(millis(request.rebalance_timeout_ms), groups.config()),
+    };
+    let stream = groups.new_stream_id();
+    // Record the member before the join, so that it is disconnected if the connection ends while
+    // the coordinator is handling the join.
+    let subscription = join.subscription.clone();
+    members
+        .0
+        .lock()
+        .insert(key.clone(), (stream, subscription.clone()));
+    Ok((
+        stream,
+        subscription,
+        groups.poll_join(&call.caller, stream, join).await?,
+    ))
+}
+
+async fn leave(
+    call: &Call,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    let key = (group_id(&request.group_id)?, known_member(&request.member_id)?);
+    let (groups, members) = (&call.api.groups, &call.connection.members);
+    let stream = members.0.lock().get(&key).map(|(stream, _)| *stream);
+    let keep_instance = request.member_epoch == STATIC_LEAVE_EPOCH;
+    let removed = groups
+        .remove(&call.caller, (&key.0, key.1.clone()), stream, keep_instance)
+        .await;
+    members.disconnect(groups, &key).await;
+    removed?;
+    Ok(ConsumerGroupHeartbeatResponse::default()
+        .with_member_id(Some(text(key.1.as_str())))
+        .with_member_epoch(request.member_epoch))
+}
+
+/// Returns a member's subscription. Fields that the request omits keep their previous value.
+fn subscription(
+    before: Option<&Subscription>,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<Subscription, Refusal> {
+    if let Some(before) = before
+        && request.subscribed_topic_names.is_none()
+        && request.subscribed_topic_regex.is_none()
+        && request.server_assignor.is_none()
+    {
+        return Ok(before.clone());
+    }
+    let invalid = |invalid| Refusal::new(ErrorCode::InvalidTopicException, format!("{invalid}"));
+    let topics: BTreeSet<TopicName> = match &request.subscribed_topic_names {
+        Some(names) => {
+            let names = names.iter().map(|name| name.as_str().parse().map_err(invalid));
+            names.collect::<Result<_, Refusal>>()?
+        }
+        None => before.map(|before| before.topics().clone()).unwrap_or_default(),
+    };
+    let regex = match &request.subscribed_topic_regex {
+        Some(regex) => Some(regex.to_string()),
+        None => before.and_then(|before| before.regex().map(str::to_owned)),
+    };
+    let assignor = match &request.server_assignor {
+        Some(assignor) => assignor.parse()?,
+        None => before.map(Subscription::assignor).unwrap_or_default(),
+    };
+    if request.subscribed_topic_names.is_some() && topics.is_empty() && regex.iter().all(String::is_empty) {
+        // Allow an empty subscription: the client matches topics against its regex locally, and no
+        // topic matches yet.
+        return Ok(Subscription::restored(topics, None, assignor));
+    }
+    Subscription::new(topics, regex, assignor)
+}
+
+fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<BTreeSet<TopicIdPartition>> {
+    let topics = request.topic_partitions.as_ref()?.iter();
+    let partitions = topics.flat_map(|topic| {
+        let numbers = topic.partitions.iter();
+        let numbers = numbers.filter_map(|number| u32::try_from(*number).ok());
+        numbers.map(|number| TopicIdPartition {
+            topic_id: TopicId(topic.topic_id),
+            partition: PartitionIndex(number),
+        })
+    });
+    Some(partitions.collect())
+}
+
+fn assignment(partitions: &BTreeSet<TopicIdPartition>) -> Assignment {
+    let topics = by_topic(partitions).into_iter().map(|(id, partitions)| {
+        let numbers = partitions.iter().map(|partition| partition.0.cast_signed());
+        TopicPartitions::default()
+            .with_topic_id(id.0)
+            .with_partitions(numbers.collect())
+    });
+    Assignment::default().with_topic_partitions(topics.collect())
+}

@@ -1,0 +1,161 @@
+//! Reads a connection's request frames.
+//!
+//! All clients share one memory limit for incomplete requests. A request counts against that limit
+//! only with the bytes received so far. So a client that announces a large request and then sends
+//! nothing holds no memory.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use thiserror::Error;
+use tidelog_broker_net::{InFlightGuard, Usage};
+use tidelog_kafka::ProtocolError;
+use tidelog_kafka::request::{HEAD_BYTES, frame_bytes};
+use tokio::io::{AsyncRead, AsyncReadExt, BufReader};
+use tokio::time::timeout;
+
+/// Read buffer size of a connection, in bytes. Most requests are shorter.
+const READ_AHEAD: usize = 2048;
+/// Maximum initial buffer size of a request, in bytes.
+const INITIAL_CAPACITY: usize = 64 * 1024;
+/// A full buffer grows by this factor, up to the request's length. Each step copies the buffer.
+const GROWTH: usize = 16;
+/// Maximum size of a frame before the client has logged in, in bytes.
+const MAX_LOGIN_FRAME_BYTES: usize = 64 * 1024;
+/// Size of the length prefix, which is not part of the frame.
+const LENGTH_BYTES: usize = 4;
+
+/// Reason why no more requests can be read.
+#[derive(Debug, Error)]
+pub(super) enum ReadError {
+    #[error(transparent)]
+    Refused(#[from] ProtocolError),
+    #[error("a connection broke: {0}")]
+    Io(#[from] io::Error),
+    #[error("a request was not complete in time")]
+    TimedOut,
+}
+
+/// An undecoded request frame.
+pub(super) struct Frame {
+    /// The frame without its length prefix.
+    pub(super) bytes: Bytes,
+    pub(super) held: MemoryGuard,
+    pub(super) in_flight: InFlightGuard,
+}
+
+/// Accounts for the memory of one request until it is dropped.
+pub(super) struct MemoryGuard {
+    usage: Arc<Usage>,
+    bytes: usize,
+}
+
+impl MemoryGuard {
+    /// Sets the amount of memory that the request uses, in bytes.
+    pub(super) fn set(&mut self, bytes: usize) {
+        self.usage.unfinished(self.bytes, bytes);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for MemoryGuard {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+/// Reader of request frames.
+pub(super) struct Frames<R> {
+    io: BufReader<R>,
+    usage: Arc<Usage>,
+    frame_timeout: Duration,
+}
+
+impl<R: AsyncRead + Unpin> Frames<R> {
+    /// `frame_timeout` limits the wait for the rest of a partially received frame.
+    pub(super) fn new(io: R, usage: Arc<Usage>, frame_timeout: Duration) -> Self {
+        Self {
+            io: BufReader::with_capacity(READ_AHEAD, io),
+            usage,
+            frame_timeout,
+        }
+    }
+
+    /// Reads the next frame. Returns `None` if the client has closed the connection. A client
+    /// that `is_stranger` may send only small frames.
+    pub(super) async fn next(&mut self, is_stranger: bool) -> Result<Option<Frame>, ReadError> {
+        let mut head = [0; HEAD_BYTES];
+        let received = self.io.read(&mut head).await?;
+        if received == 0 {
+            return Ok(None);
+        }
+        let frame_timeout = self.frame_timeout;
+        let rest = self.rest(head, received, is_stranger);
+        timeout(frame_timeout, rest)
+            .await
+            .map_err(|_| ReadError::TimedOut)?
+            .map(Some)
+    }
+
+    /// Reads a SASL token that has a length prefix but no request header.
+    pub(super) async fn bare_token(&mut self) -> Result<Frame, ReadError> {
+        let frame_timeout = self.frame_timeout;
+        let reading = async {
+            let length = small(self.io.read_u32().await? as usize)?;
+            self.body(length, &[]).await
+        };
+        timeout(frame_timeout, reading)
+            .await
+            .map_err(|_| ReadError::TimedOut)?
+    }
+
+    async fn rest(
+        &mut self,
+        mut head: [u8; HEAD_BYTES],
+        received: usize,
+        is_stranger: bool,
+    ) -> Result<Frame, ReadError> {
+        self.io.read_exact(&mut head[received..]).await?;
+        let length = frame_bytes(head)?;
+        let length = if is_stranger { small(length)? } else { length };
+        self.body(length, &head[LENGTH_BYTES..]).await
+    }
+
+    /// Reads a frame of `length` bytes, of which `start` has been read.
+    async fn body(&mut self, length: usize, start: &[u8]) -> Result<Frame, ReadError> {
+        let in_flight = self.usage.request();
+        let mut held = MemoryGuard {
+            usage: Arc::clone(&self.usage),
+            bytes: 0,
+        };
+        let mut frame = Vec::with_capacity(length.min(INITIAL_CAPACITY));
+        frame.extend_from_slice(start);
+        while frame.len() < length {
+            let missing = length - frame.len();
+            if frame.len() == frame.capacity() {
+                frame.reserve_exact(missing.min((GROWTH - 1) * frame.len()));
+            }
+            if self.io.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+            held.set(frame.len());
+        }
+        Ok(Frame {
+            bytes: frame.into(),
+            held,
+            in_flight,
+        })
+    }
+}
+
+fn small(length: usize) -> Result<usize, ProtocolError> {
+    if length > MAX_LOGIN_FRAME_BYTES {
+        return Err(ProtocolError::Length {
+            bytes: length as i32,
+            max: MAX_LOGIN_FRAME_BYTES,
+        });
+    }
+    Ok(length)
+}

@@ -1,0 +1,337 @@
+//! Committed offsets of groups: OffsetFetch and OffsetDelete.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use futures::future::join_all;
+use tidelog_broker::service::TopicRef;
+use tidelog_broker::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
+use tidelog_group::{CommitFailure, InstanceId, MemberEpoch, MemberId, NamedOffset, by_topic};
+use tidelog_kafka::StrBytes;
+use tidelog_kafka::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use tidelog_kafka::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use tidelog_kafka::messages::{
+    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse, TopicName,
+};
+use tidelog_types::{
+    ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName as KnownName,
+};
+
+use super::offsets::EARLIEST;
+use super::{Call, text};
+
+/// Topics with their partition indexes.
+type RequestedPartitions = Vec<(TopicName, Vec<i32>)>;
+
+/// One partition's entry in an OffsetFetch response. If the group has no committed offset for the
+/// partition, the offset is -1 and there is no error.
+struct OffsetEntry {
+    index: i32,
+    offset: i64,
+    leader_epoch: i32,
+    metadata: String,
+    error_code: i16,
+}
+
+pub(super) fn group_id(id: &str) -> Result<GroupId, Refusal> {
+    id.parse()
+        .map_err(|invalid| Refusal::new(ErrorCode::InvalidGroupId, format!("{invalid}")))
+}
+
+pub(super) fn instance_id(id: Option<&StrBytes>) -> Result<Option<InstanceId>, Refusal> {
+    let invalid = |invalid| Refusal::new(ErrorCode::InvalidRequest, format!("{invalid}"));
+    id.map(|id| id.parse().map_err(invalid)).transpose()
+}
+
+/// Parses a member id. An empty id means that the member has none yet.
+pub(super) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
+    let invalid = |invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}"));
+    match id {
+        "" => Ok(None),
+        id => id.parse().map(Some).map_err(invalid),
+    }
+}
+
+pub(super) fn known_member(id: &str) -> Result<MemberId, Refusal> {
+    member_id(id)?
+        .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
+}
+
+/// Parses the member id and epoch of a request. Returns `None` for a negative epoch, which is sent
+/// by a client that assigns its own partitions and is not a group member.
+pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
+    let Ok(epoch) = u32::try_from(epoch) else {
+        return Ok(None);
+    };
+    let member = id
+        .parse()
+        .map_err(|invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}")))?;
+    Ok(Some((member, MemberEpoch(epoch))))
+}
+
+/// Returns the error codes of the refused partitions.
+pub(super) fn codes<'a>(call: &Call, failures: &'a [CommitFailure]) -> HashMap<(&'a str, i32), i16> {
+    let code = |failure: &'a CommitFailure| {
+        let place = (failure.topic.as_str(), failure.partition.0.cast_signed());
+        (place, call.code(failure.error.code))
+    };
+    failures.iter().map(code).collect()
+}
+
+/// Deletes a group's committed offsets for topics that none of its members reads.
+pub(super) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    let deleted = match group_id(&request.group_id) {
+        Ok(group) => {
+            let topics = request.topics.iter();
+            let named = topics.flat_map(|topic| {
+                let name = topic.name.as_str().parse().ok();
+                let partitions = topic.partitions.iter();
+                let numbers =
+                    partitions.filter_map(|partition| u32::try_from(partition.partition_index).ok());
+                numbers.filter_map(move |number| {
+                    Some((KnownName::clone(name.as_ref()?), PartitionIndex(number)))
+                })
+            });
+            let groups = &call.api.groups;
+            groups
+                .delete_offsets(&call.caller, &group, named.collect(), MAX_REPLICATION_WAIT)
+                .await
+        }
+        Err(refused) => Err(refused),
+    };
+    let failures = match deleted {
+        Ok(failures) => failures,
+        Err(refused) => return OffsetDeleteResponse::default().with_error_code(call.code(refused.code)),
+    };
+    let codes = codes(&call, &failures);
+    let topics = request.topics.into_iter().map(|topic| {
+        let is_valid_name = topic.name.as_str().parse::<KnownName>().is_ok();
+        let partitions = topic.partitions.iter().map(|partition| {
+            let index = partition.partition_index;
+            let code = if is_valid_name && index >= 0 {
+                codes
+                    .get(&(topic.name.as_str(), index))
+                    .copied()
+                    .unwrap_or_default()
+            } else {
+                call.code(ErrorCode::UnknownTopicOrPartition)
+            };
+            OffsetDeleteResponsePartition::default()
+                .with_partition_index(index)
+                .with_error_code(code)
+        });
+        let partitions = partitions.collect();
+        OffsetDeleteResponseTopic::default()
+            .with_name(topic.name)
+            .with_partitions(partitions)
+    });
+    OffsetDeleteResponse::default().with_topics(topics.collect())
+}
+
+pub(super) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    if call.version() >= 8 {
+        let mut groups = Vec::with_capacity(request.groups.len());
+        for group in request.groups {
+            let wanted = group.topics.map(|topics| {
+                let topics = topics.into_iter();
+                topics
+                    .map(|topic| (topic.name, topic.partition_indexes))
+                    .collect()
+            });
+            let member = member(group.member_id.as_deref().unwrap_or_default(), group.member_epoch);
+            let (topics, error_code) = fetch_one(&call, &group.group_id, member, wanted).await;
+            let topics = topics.into_iter().map(|(name, partitions)| {
+                let partitions = partitions.into_iter().map(|found| {
+                    OffsetFetchResponsePartitions::default()
+                        .with_partition_index(found.index)
+                        .with_committed_offset(found.offset)
+                        .with_committed_leader_epoch(found.leader_epoch)
+                        .with_metadata(Some(text(&found.metadata)))
+                        .with_error_code(found.error_code)
+                });
+                OffsetFetchResponseTopics::default()
+                    .with_name(name)
+                    .with_partitions(partitions.collect())
+            });
+            let topics = topics.collect();
+            groups.push(
+                OffsetFetchResponseGroup::default()
+                    .with_group_id(group.group_id)
+                    .with_topics(topics)
+                    .with_error_code(error_code),
+            );
+        }
+        return OffsetFetchResponse::default().with_groups(groups);
+    }
+    let wanted = request.topics.map(|topics| {
+        let topics = topics.into_iter();
+        topics
+            .map(|topic| (topic.name, topic.partition_indexes))
+            .collect()
+    });
+    let (topics, error_code) = fetch_one(&call, &request.group_id, Ok(None), wanted).await;
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        let partitions = partitions.into_iter().map(|found| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(found.index)
+                .with_committed_offset(found.offset)
+                .with_committed_leader_epoch(found.leader_epoch)
+                .with_metadata(Some(text(&found.metadata)))
+                .with_error_code(found.error_code)
+        });
+        OffsetFetchResponseTopic::default()
+            .with_name(name)
+            .with_partitions(partitions.collect())
+    });
+    OffsetFetchResponse::default()
+        .with_topics(topics.collect())
+        .with_error_code(error_code)
+}
+
+/// Returns a group's committed offsets and an error code. Before version 2, the code is repeated in
+/// each partition.
+async fn fetch_one(
+    call: &Call,
+    group: &str,
+    member: Result<AsMember, Refusal>,
+    wanted: Option<RequestedPartitions>,
+) -> (Vec<(TopicName, Vec<OffsetEntry>)>, i16) {
+    let found = match (group_id(group), member) {
+        (Ok(group), Ok(member)) => committed(call, group, member, wanted.as_ref()).await,
+        (Err(refused), _) | (_, Err(refused)) => Err(refused),
+    };
+    let ((known, refused_topics), code) = match found {
+        Ok(found) => (found, 0),
+        Err(refused) => (Default::default(), call.code(refused.code)),
+    };
+    let nothing = |index| OffsetEntry {
+        index,
+        offset: -1,
+        leader_epoch: -1,
+        metadata: String::new(),
+        error_code: if call.version() < 2 { code } else { 0 },
+    };
+    let Some(wanted) = wanted else {
+        let mut topics: BTreeMap<String, Vec<OffsetEntry>> = BTreeMap::new();
+        for ((topic, _), found) in known {
+            topics.entry(topic).or_default().push(found);
+        }
+        let topics = topics.into_iter();
+        return (
+            topics
+                .map(|(name, found)| (TopicName(text(&name)), found))
+                .collect(),
+            code,
+        );
+    };
+    let mut known = known;
+    let topics = wanted.into_iter().map(|(name, partitions)| {
+        let found = partitions.into_iter().map(|index| {
+            let known = known.remove(&(name.to_string(), index));
+            let mut entry = known.unwrap_or_else(|| nothing(index));
+            if let Some(code) = refused_topics.get(name.as_str()) {
+                entry.error_code = *code;
+            }
+            entry
+        });
+        let found = found.collect();
+        (name, found)
+    });
+    (topics.collect(), code)
+}
+
+/// Returns a group's committed offsets by topic and partition, and the error code of each requested
+/// topic that was refused.
+async fn committed(
+    call: &Call,
+    group: GroupId,
+    member: AsMember,
+    wanted: Option<&RequestedPartitions>,
+) -> Result<(BTreeMap<(String, i32), OffsetEntry>, HashMap<String, i16>), Refusal> {
+    let partitions = |numbers: &[i32]| {
+        let numbers = numbers.iter().filter_map(|number| u32::try_from(*number).ok());
+        numbers.map(PartitionIndex).collect()
+    };
+    let named = |wanted: &RequestedPartitions| {
+        let named = wanted.iter().map(|(name, numbers)| NamedPartitions {
+            topic: TopicRef::named(name.as_str()),
+            partitions: partitions(numbers),
+        });
+        named.collect()
+    };
+    let groups = &call.api.groups;
+    let offsets = groups
+        .offsets(&call.caller, group, member, wanted.map(named))
+        .await?;
+    let place = |topic: &str, partition: PartitionIndex| {
+        let index = partition.0.cast_signed();
+        ((topic.to_owned(), index), index)
+    };
+    let committed = offsets.committed.into_iter().map(|found: NamedOffset| {
+        let (place, index) = place(found.partition.topic.as_str(), found.partition.partition);
+        let committed = found.committed;
+        let found = OffsetEntry {
+            index,
+            offset: if committed.is_beginning {
+                EARLIEST
+            } else {
+                committed.offset.0.cast_signed()
+            },
+            leader_epoch: committed.leader_epoch.map_or(-1, |epoch| epoch.0.cast_signed()),
+            metadata: committed.metadata,
+            error_code: 0,
+        };
+        (place, found)
+    });
+    // For newly added partitions without a committed offset, return the log start offset. Otherwise
+    // a client might start at the end of such a partition and skip records.
+    let topics = groups.topics();
+    let name = |id: TopicId| topics.name(id).map(ToString::to_string);
+    let log_starts = log_starts(call, &offsets.from_log_start).await;
+    let added = log_starts.into_iter().filter_map(|(partition, log_start)| {
+        let (place, index) = place(&name(partition.topic_id)?, partition.partition);
+        let found = OffsetEntry {
+            index,
+            offset: log_start.0.cast_signed(),
+            leader_epoch: -1,
+            metadata: String::new(),
+            error_code: 0,
+        };
+        Some((place, found))
+    });
+    let refused = offsets.refused_topics.iter();
+    let refused = refused.map(|(topic, refusal)| (topic.to_string(), call.code(refusal.code)));
+    Ok((added.chain(committed).collect(), refused.collect()))
+}
+
+/// Returns the log start offset of each of `partitions`. It is 0 for a partition whose leader does
+/// not respond.
+async fn log_starts(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
+    let image = call.api.topics.image();
+    let by_topic = by_topic(partitions).into_iter();
+    let lookups = by_topic.filter_map(|(id, numbers)| {
+        let topic = image.topic(id)?;
+        let at = |partition: &PartitionIndex| partition.0 as usize;
+        let (first, last) = (at(numbers.first()?), at(numbers.last()?));
+        Some(async move {
+            let bounds = call.api.topics.bounds(topic, first..last + 1).await;
+            let log_starts = numbers.into_iter().map(|partition| {
+                let bounds = bounds.get(at(&partition)).copied().flatten();
+                let log_starts = bounds.map_or(Offset(0), |bounds| bounds.log_start);
+                (
+                    TopicIdPartition {
+                        topic_id: id,
+                        partition,
+                    },
+                    log_starts,
+                )
+            });
+            log_starts.collect::<Vec<_>>()
+        })
+    });
+    join_all(lookups).await.concat()
+}

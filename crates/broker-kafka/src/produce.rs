@@ -1,0 +1,320 @@
+//! Produce and InitProducerId. Batches are appended on arrival and acknowledged in request order.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use tidelog_broker::service::access::authorizer::Direction;
+use tidelog_broker::service::log::init_producer::{self, ProducerIdentity};
+use tidelog_broker::service::log::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
+use tidelog_broker::service::log::{Acks, AppendInfo};
+use tidelog_broker::service::{DecodeResult, TopicRef};
+use tidelog_kafka::Request;
+use tidelog_kafka::messages::init_producer_id_request::InitProducerIdRequest;
+use tidelog_kafka::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use tidelog_kafka::messages::{
+    InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId as KafkaId, TopicName,
+};
+use tidelog_record::{BatchHeader, Compression};
+use tidelog_types::{ErrorCode, Refusal};
+
+use super::cluster::{no_transactions, node_id, nodes};
+use super::frames::MemoryGuard;
+use super::overtaking::SentBatch;
+use super::response::{PendingResponse, Response, immediate};
+use super::{Call, millis, partition_index, retry_until_ready};
+
+/// First Produce version that may carry zstd batches.
+const ZSTD_FROM: i16 = 7;
+
+/// The topics and partitions of a request, in the order of their results.
+type TopicKeys = Vec<(TopicName, Vec<i32>)>;
+
+/// Appends a request's batches, and returns a future that waits for their acknowledgement. Sets
+/// `held` to the amount of memory that the future uses, not counting the appended records.
+pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+    let frame_bytes = request.size_bytes();
+    let message = match call.read::<ProduceRequest>(request) {
+        Ok(message) => message,
+        Err(ended) => return immediate(ended),
+    };
+    let acks = acks(message.acks);
+    let (keys, mut produce) = decode(call.version(), frame_bytes, acks.clone(), message);
+    produce.delays_members = call.connection.serves_member.load(Ordering::Relaxed);
+    let sent = sent(&keys, &produce.partitions);
+    let refused = &call.connection.refused;
+    for (sent, produce) in sent.iter().zip(&mut produce.partitions) {
+        if let (Some(sent), Ok(produce)) = (sent, produce)
+            && refused.refusal_before(sent).is_some()
+        {
+            produce.follows_refusal = true;
+        }
+    }
+    let accepted = call.api.log.append(&call.caller, produce).await;
+    for (sent, was_refused) in sent.iter().zip(accepted.were_refused()) {
+        if let Some(sent) = sent {
+            refused.record(sent.clone(), was_refused.then_some(()));
+        }
+    }
+    held.set(accepted.refused_bytes());
+    Box::pin(async move {
+        let mut results = accepted.acknowledged().await;
+        for (sent, result) in sent.into_iter().zip(&mut results) {
+            if let Some(sent) = sent {
+                call.connection.failed.finish(sent, result);
+            }
+        }
+        if acks == Ok(Acks::None) {
+            // With acks=0, closing the connection is the only way to report an error.
+            let is_refused = results.iter().any(Result::is_err);
+            return if is_refused {
+                Response::Close
+            } else {
+                Response::Nothing
+            };
+        }
+        call.respond::<ProduceRequest>(&encode(&call, keys, results))
+    })
+}
+
+fn acks(number: i16) -> Result<Acks, Refusal> {
+    match number {
+        -1 => Ok(Acks::All),
+        0 => Ok(Acks::None),
+        1 => Ok(Acks::Leader),
+        _ => {
+            let text = format!("acks = {number}: use all (-1), 1 or 0");
+            Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text))
+        }
+    }
+}
+
+fn decode(
+    version: i16,
+    frame_bytes: usize,
+    acks: Result<Acks, Refusal>,
+    message: ProduceRequest,
+) -> (TopicKeys, Produce) {
+    let is_transactional = message.transactional_id.is_some();
+    let refused = acks
+        .as_ref()
+        .err()
+        .cloned()
+        .or_else(|| is_transactional.then(no_transactions));
+    let mut keys = Vec::with_capacity(message.topic_data.len());
+    let mut partitions = Vec::new();
+    for topic in message.topic_data {
+        let named = TopicRef::named(topic.name.as_str());
+        let mut numbers = Vec::with_capacity(topic.partition_data.len());
+        for data in topic.partition_data {
+            numbers.push(data.index);
+            partitions.push(match &refused {
+                Some(refused) => Err(refused.clone()),
+                None => decode_one(version, frame_bytes, &named, data.index, data.records),
+            });
+        }
+        // Copy the topic name so that it no longer refers to the request frame. The frame's records
+        // can be modified in place only if the frame is not shared.
+        let name = TopicName(super::text(topic.name.as_str()));
+        keys.push((name, numbers));
+    }
+    let produce = Produce {
+        acks: acks.unwrap_or(Acks::All),
+        timeout: Some(millis(message.timeout_ms)),
+        partitions,
+        delays_members: false,
+    };
+    (keys, produce)
+}
+
+/// Returns one entry per partition of the request: a `SentBatch` if the batch is from an idempotent
+/// producer, otherwise `None`.
+fn sent(keys: &TopicKeys, partitions: &[DecodeResult<PartitionProduce>]) -> Vec<Option<SentBatch>> {
+    let keys = keys
+        .iter()
+        .flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)));
+    let sent = keys.zip(partitions).map(|((topic, number), produce)| {
+        let ProduceData::Batch(batch) = &produce.as_ref().ok()?.data else {
+            return None;
+        };
+        SentBatch::new(topic, number, &BatchHeader::read(batch).ok()?)
+    });
+    sent.collect()
+}
+
+fn decode_one(
+    version: i16,
+    frame_bytes: usize,
+    topic: &TopicRef,
+    index: i32,
+    records: Option<Bytes>,
+) -> DecodeResult<PartitionProduce> {
+    let mut records = records.unwrap_or_default();
+    if records.len() < frame_bytes / 2 {
+        // Copy a batch that is small relative to its request frame. Otherwise the batch would keep
+        // the whole frame in memory for as long as it is cached.
+        records = Bytes::copy_from_slice(&records);
+    }
+    if let Ok(header) = BatchHeader::read(&records)
+        && header.attributes.compression() == Some(Compression::Zstd)
+        && version < ZSTD_FROM
+    {
+        let text = "zstd is for clients of Kafka 2.1 and later: use another compression, or a newer client";
+        return Err(Refusal::new(ErrorCode::UnsupportedCompressionType, text));
+    }
+    Ok(PartitionProduce {
+        topic: topic.clone(),
+        partition: partition_index(index)?,
+        leader_epoch: None,
+        continues_sequence: true,
+        follows_refusal: false,
+        data: ProduceData::Batch(records),
+    })
+}
+
+fn encode(call: &Call, keys: TopicKeys, results: Vec<Result<AppendInfo, Refusal>>) -> ProduceResponse {
+    let mut results = results.into_iter();
+    let mut leaders = Vec::new();
+    let topics = keys.into_iter().map(|(name, numbers)| {
+        let partitions = numbers.into_iter().zip(results.by_ref());
+        let topic = TopicRef::named(name.as_str());
+        let partitions = partitions.map(|(index, result)| {
+            if let Err(Refusal {
+                leader: Some((leader, _)),
+                ..
+            }) = &result
+            {
+                leaders.push(*leader);
+            }
+            encode_one(call, &topic, index, result)
+        });
+        TopicProduceResponse::default()
+            .with_name(name)
+            .with_partition_responses(partitions.collect())
+    });
+    let topics = topics.collect();
+    let answer = ProduceResponse::default()
+        .with_responses(topics)
+        .with_throttle_time_ms(call.throttle_time_ms(Direction::Produce));
+    if call.version() < LEADERS_FROM || leaders.is_empty() {
+        return answer;
+    }
+    let mut nodes = nodes(call, &call.api.log.image());
+    nodes.retain(|broker, _| leaders.contains(broker));
+    let endpoints = nodes.into_values().map(|node| {
+        NodeEndpoint::default()
+            .with_node_id(node.id)
+            .with_host(node.host)
+            .with_port(node.port)
+    });
+    answer.with_node_endpoints(endpoints.collect())
+}
+
+/// First Produce version whose response names the current leader (KIP-951).
+const LEADERS_FROM: i16 = 10;
+
+fn encode_one(
+    call: &Call,
+    topic: &TopicRef,
+    index: i32,
+    result: Result<AppendInfo, Refusal>,
+) -> PartitionProduceResponse {
+    let answer = PartitionProduceResponse::default().with_index(index);
+    match result {
+        Ok(produced) => answer
+            .with_base_offset(produced.base_offset.0.cast_signed())
+            .with_log_append_time_ms(-1)
+            .with_log_start_offset(produced.log_start.0.cast_signed()),
+        Err(refused) => {
+            let (code, message) = call.code_and_message(&refused);
+            let at_fault = refused.records.iter();
+            let at_fault = at_fault
+                .map(|&record| BatchIndexAndErrorMessage::default().with_batch_index(record.cast_signed()));
+            let mut answer = answer
+                .with_error_code(code)
+                .with_record_errors(at_fault.collect())
+                .with_error_message(message)
+                .with_base_offset(-1)
+                .with_log_append_time_ms(-1)
+                .with_log_start_offset(log_start(call, topic, index, &refused));
+            if let Some((leader, epoch)) = refused.leader
+                && call.version() >= LEADERS_FROM
+            {
+                answer.current_leader = LeaderIdAndEpoch::default()
+                    .with_leader_id(node_id(leader))
+                    .with_leader_epoch(epoch.0.cast_signed());
+            }
+            answer
+        }
+    }
+}
+
+/// Returns the log start offset if the error is OUT_OF_ORDER_SEQUENCE_NUMBER, otherwise -1. A
+/// client uses the offset to check whether its earlier records were deleted. If they were, it
+/// continues with a new producer epoch.
+fn log_start(call: &Call, topic: &TopicRef, index: i32, refused: &Refusal) -> i64 {
+    if refused.code != ErrorCode::OutOfOrderSequenceNumber {
+        return -1;
+    }
+    let start = partition_index(index).and_then(|index| call.api.log.log_start(&call.caller, topic, index));
+    start.map_or(-1, |start| start.0.cast_signed())
+}
+
+pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
+    let given = match check_idempotent(&request) {
+        Ok(()) => new_identity(&call).await,
+        Err(refused) => {
+            // Log the reason, because the InitProducerId response has no field for an error
+            // message.
+            tracing::warn!(caller = %call.caller, error = %refused, "a producer is refused");
+            Err(refused)
+        }
+    };
+    match given {
+        Ok(producer) => InitProducerIdResponse::default()
+            .with_producer_id(KafkaId(producer.id.0.cast_signed()))
+            .with_producer_epoch(producer.epoch.0.cast_signed()),
+        Err(refused) => InitProducerIdResponse::default()
+            .with_error_code(call.code(refused.code))
+            .with_producer_id(KafkaId(-1))
+            .with_producer_epoch(-1),
+    }
+}
+
+/// Allocates a new producer id. Transient errors are retried. If they persist, they are reported as
+/// COORDINATOR_LOAD_IN_PROGRESS, the only InitProducerId error that no client treats as fatal.
+async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
+    const NOT_YET: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
+    let attempt = async |within| {
+        let given = call.api.log.init_producer(&call.caller, None, within);
+        given.await.map_err(|refused| match refused.code {
+            // The broker is not registered, or the metadata leader is missing or has changed.
+            ErrorCode::LeaderNotAvailable
+            | ErrorCode::NotController
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::StaleBrokerEpoch => Refusal::new(NOT_YET, refused.message),
+            _ => refused,
+        })
+    };
+    retry_until_ready(init_producer::TIMEOUT, NOT_YET, attempt).await
+}
+
+/// Checks that the request is for a new producer id, without transactions. Like Kafka's broker,
+/// Tidelog does not reuse the id and epoch in a request without a transactional id. Some clients
+/// always send id 0 and epoch 0, and would otherwise be given another producer's id.
+fn check_idempotent(request: &InitProducerIdRequest) -> Result<(), Refusal> {
+    match &request.transactional_id {
+        Some(id) if id.is_empty() => {
+            let text = "an empty transactional.id: leave it out";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        Some(_) => return Err(no_transactions()),
+        None => {}
+    }
+    if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
+        let text = "a producer id without an epoch, or the other way round: send both or neither";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+    }
+    Ok(())
+}

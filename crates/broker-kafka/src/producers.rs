@@ -1,0 +1,49 @@
+//! DescribeProducers: the idempotent producers of partitions (KIP-664).
+
+use std::collections::HashSet;
+
+use tidelog_broker::service::TopicRef;
+use tidelog_kafka::messages::describe_producers_response::{
+    PartitionResponse, ProducerState as DescribedProducer, TopicResponse,
+};
+use tidelog_kafka::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
+use tidelog_types::ProducerState;
+
+use super::{Call, partition_index};
+
+pub(super) async fn describe(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
+    // Skip duplicate partitions, because a partition's list of producers in the response is far
+    // larger than its index in the request.
+    let mut seen = HashSet::new();
+    let topics = request.topics.into_iter().map(|topic| {
+        let name = TopicRef::named(topic.name.as_str());
+        let indexes = topic.partition_indexes.into_iter();
+        let partitions = indexes
+            .filter(|index| seen.insert((topic.name.clone(), *index)))
+            .map(|index| of_partition(&call, &name, index));
+        TopicResponse::default()
+            .with_partitions(partitions.collect())
+            .with_name(topic.name)
+    });
+    DescribeProducersResponse::default().with_topics(topics.collect())
+}
+
+fn of_partition(call: &Call, topic: &TopicRef, index: i32) -> PartitionResponse {
+    let mut answer = PartitionResponse::default().with_partition_index(index);
+    match partition_index(index).and_then(|index| call.api.log.producers(&call.caller, topic, index)) {
+        Ok(producers) => answer.active_producers = producers.iter().map(described).collect(),
+        Err(refused) => (answer.error_code, answer.error_message) = call.code_and_message(&refused),
+    }
+    answer
+}
+
+fn described(producer: &ProducerState) -> DescribedProducer {
+    let last = producer.batches.back();
+    DescribedProducer::default()
+        .with_producer_id(ProducerId(producer.id.0.cast_signed()))
+        .with_producer_epoch(producer.epoch.0.into())
+        .with_last_sequence(last.map_or(-1, |batch| batch.last_sequence().to_wire()))
+        .with_last_timestamp(producer.last_timestamp_ms)
+        .with_coordinator_epoch(-1)
+        .with_current_txn_start_offset(-1)
+}
