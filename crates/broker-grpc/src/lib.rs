@@ -1,8 +1,8 @@
 //! The gRPC protocol layer. Protobuf types do not leave this crate.
 //!
-//! A handler decodes its request, makes one call to [`tidelog_broker::service`], and encodes the response.
-//! The `refusals` module documents which errors become a gRPC status and which are part of the
-//! response.
+//! A handler decodes its request, makes one call to [`tidelog_broker::service`], and encodes the
+//! response. The `refusals` module documents which errors become a gRPC status and which are part
+//! of the response.
 //!
 //! - `routes`: assembles the services of a listener
 //! - [`log`], [`admin`], [`groups`], [`security`]: the services

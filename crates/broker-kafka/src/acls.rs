@@ -18,7 +18,8 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{AclHost, ErrorCode, Refusal, UserName};
 
-use super::{Call, text};
+use crate::call::Call;
+use crate::convert::text;
 
 const SECURITY_DISABLED: i16 = 54;
 const NO_ACLS: &str = "there are no ACLs at an open broker, where every caller has full access: \
@@ -35,7 +36,7 @@ const WILDCARD: &str = "*";
 /// Kafka's error code and message.
 type Failure = (i16, Option<StrBytes>);
 
-pub(super) async fn describe(call: Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
+pub(crate) async fn describe(call: Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(request.resource_type_filter)
         .with_resource_name_filter(request.resource_name_filter)
@@ -80,7 +81,7 @@ fn by_resource(mut rules: Vec<&Rule>) -> Vec<DescribeAclsResource> {
     resources.collect()
 }
 
-pub(super) async fn create(call: Call, request: CreateAclsRequest) -> CreateAclsResponse {
+pub(crate) async fn create(call: Call, request: CreateAclsRequest) -> CreateAclsResponse {
     let result = |(code, message)| {
         AclCreationResult::default()
             .with_error_code(code)
@@ -103,7 +104,7 @@ pub(super) async fn create(call: Call, request: CreateAclsRequest) -> CreateAcls
     CreateAclsResponse::default().with_results(results)
 }
 
-pub(super) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let result = |(code, message)| {
         DeleteAclsFilterResult::default()
             .with_error_code(code)

@@ -8,7 +8,7 @@ use tidelog_types::TopicName;
 /// Value of the authorized-operations field when the client did not request it.
 const OMITTED: i32 = i32::MIN;
 
-pub(super) fn topic(is_requested: bool, caller: &Caller, topic: &TopicName) -> i32 {
+pub(crate) fn topic(is_requested: bool, caller: &Caller, topic: &TopicName) -> i32 {
     bit_field(is_requested, Operation::OF_TOPIC, |operation| {
         caller.may(operation, topic)
     })
@@ -16,13 +16,13 @@ pub(super) fn topic(is_requested: bool, caller: &Caller, topic: &TopicName) -> i
 
 /// Returns the authorized operations on the cluster. As in Kafka, a caller that may not describe
 /// the cluster is shown none.
-pub(super) fn cluster(is_requested: bool, caller: &Caller) -> i32 {
+pub(crate) fn cluster(is_requested: bool, caller: &Caller) -> i32 {
     bit_field(is_requested, Operation::OF_CLUSTER, |operation| {
         caller.may_describe_cluster() && caller.may_on_cluster(operation)
     })
 }
 
-pub(super) fn group(is_requested: bool, caller: &Caller, group: &str) -> i32 {
+pub(crate) fn group(is_requested: bool, caller: &Caller, group: &str) -> i32 {
     let group = group.parse().ok();
     bit_field(is_requested, &[Read, Delete, Describe], |operation| {
         group

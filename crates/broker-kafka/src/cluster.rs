@@ -25,8 +25,10 @@ use tidelog_kafka::messages::{
 use tidelog_types::{BrokerId, ErrorCode, HostPort, PartitionRegistration, Refusal, TopicId, TopicName};
 use uuid::Uuid;
 
-use super::groups::group_id;
-use super::{Call, authorized, text};
+use crate::authorized;
+use crate::call::Call;
+use crate::convert::text;
+use crate::groups::group_id;
 
 /// Time to wait for the leaders of an auto-created topic. Some clients give up if the first
 /// response has no leader.
@@ -45,14 +47,14 @@ const TRANSACTION: i8 = 1;
 
 /// A broker's address for the clients of this listener.
 #[derive(Debug, Clone)]
-pub(super) struct Node {
-    pub(super) id: NodeId,
-    pub(super) host: StrBytes,
-    pub(super) port: i32,
+pub(crate) struct Node {
+    pub(crate) id: NodeId,
+    pub(crate) host: StrBytes,
+    pub(crate) port: i32,
 }
 
 /// Returns the brokers that serve clients, with their addresses for the caller's listener.
-pub(super) fn nodes(call: &Call, image: &ClusterImage) -> BTreeMap<BrokerId, Node> {
+pub(crate) fn nodes(call: &Call, image: &ClusterImage) -> BTreeMap<BrokerId, Node> {
     let serving = serving(&image.brokers, call.api.cluster.local());
     serving
         .filter_map(|id| Some((id, node(call, image, id)?)))
@@ -80,7 +82,7 @@ fn serving(
     serving.map(|broker| broker.id)
 }
 
-pub(super) fn node_id(id: BrokerId) -> NodeId {
+pub(crate) fn node_id(id: BrokerId) -> NodeId {
     NodeId(id.get().cast_signed())
 }
 
@@ -92,7 +94,7 @@ fn controller(call: &Call, nodes: &BTreeMap<BrokerId, Node>) -> NodeId {
     node.map_or(NodeId(-1), |node| node.id)
 }
 
-pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataResponse {
+pub(crate) async fn metadata(call: Call, request: MetadataRequest) -> MetadataResponse {
     if call.api.cluster.describe(&call.caller).is_err() {
         // The response has no field for the error.
         return MetadataResponse::default();
@@ -252,7 +254,7 @@ fn topic(
         )
 }
 
-pub(super) fn partition(
+pub(crate) fn partition(
     call: &Call,
     nodes: &BTreeMap<BrokerId, Node>,
     registration: &PartitionRegistration,
@@ -275,7 +277,7 @@ pub(super) fn partition(
         .with_replica_nodes(replicas.copied().map(node_id).collect())
 }
 
-pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub(crate) async fn describe(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
     let image = match call.api.cluster.describe(&call.caller) {
         Ok(cluster) => cluster.image,
         Err(refused) => {
@@ -326,7 +328,7 @@ pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
         ))
 }
 
-pub(super) async fn find_coordinator(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(crate) async fn find_coordinator(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let image = call.api.groups.image();
     let nodes = nodes(&call, &image);
     let find = |key: &StrBytes| {
@@ -394,7 +396,7 @@ fn coordinator(
 
 /// Builds the error for transactional requests. The code is one that clients treat as fatal. With
 /// any other code, some clients would retry until their transaction times out.
-pub(super) fn no_transactions() -> Refusal {
+pub(crate) fn no_transactions() -> Refusal {
     let text = "transactions are not offered: leave transactional.id out (an idempotent producer needs none)";
     Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text)
 }

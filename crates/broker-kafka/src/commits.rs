@@ -15,14 +15,15 @@ use tidelog_kafka::{HELD_PER_BYTE, Request};
 use tidelog_types::limits::MAX_COMMIT_METADATA_BYTES;
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal};
 
-use super::frames::MemoryGuard;
-use super::groups::{codes, group_id, instance_id, member};
-use super::offsets::EARLIEST;
-use super::response::{PendingResponse, immediate};
-use super::{Call, partition_index};
+use crate::call::Call;
+use crate::convert::partition_index;
+use crate::frames::MemoryGuard;
+use crate::groups::{codes, group_id, instance_id, member};
+use crate::offsets::EARLIEST;
+use crate::response::{PendingResponse, immediate};
 
 /// Queues a commit at its coordinator. The returned future waits for the response.
-pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     // Account for twice the memory, because both the request and the coordinator hold a copy of the
     // offsets.
     held.set(2 * HELD_PER_BYTE * request.size_bytes());

@@ -26,11 +26,12 @@ use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
 use tracing::{Level, enabled};
 
-use super::{Call, text};
+use crate::call::Call;
+use crate::convert::text;
 
 /// Kafka's config resource types.
-pub(super) const TOPIC: i8 = 2;
-pub(super) const BROKER: i8 = 4;
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
 const LOGGERS: i8 = 8;
 const GROUP: i8 = 32;
 /// Kafka's code for the operation that deletes a config.
@@ -43,7 +44,7 @@ const ROOT_LOGGER: &str = "root";
 const MAX_CONCURRENT: usize = 32;
 
 /// Returns Kafka's config source code: 1 for a topic override, 5 for a default.
-pub(super) fn source(config: &EffectiveConfig) -> i8 {
+pub(crate) fn source(config: &EffectiveConfig) -> i8 {
     match config.name {
         ROOT_LOGGER => FROM_LOGGER,
         _ if config.is_default => 5,
@@ -55,7 +56,7 @@ fn new_retention() -> String {
     NEW_TOPIC_RETENTION_MS.to_string()
 }
 
-pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(crate) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     // Skip duplicate resources, because a resource's configs in the response are many times larger
     // than its name in the request.
     let mut seen = HashSet::new();
@@ -216,7 +217,7 @@ fn no_configs(kind: i8) -> Refusal {
 }
 
 /// AlterConfigs: replaces all of a topic's config overrides.
-pub(super) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let (call, validate_only) = (&call, request.validate_only);
     let altered = request.resources.into_iter().map(|resource| async move {
         let named = (resource.resource_type, &resource.resource_name);
@@ -234,7 +235,7 @@ pub(super) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterCo
 }
 
 /// Trims a value as Kafka's broker does: around the whole value, and around each item of a list.
-pub(super) fn trimmed(name: &str, value: &str) -> String {
+pub(crate) fn trimmed(name: &str, value: &str) -> String {
     if !is_list(name) {
         return value.trim().to_owned();
     }
@@ -259,7 +260,7 @@ fn replaced(topic: &TopicImage, configs: &[NewConfig]) -> ConfigChanges {
 }
 
 /// IncrementalAlterConfigs: sets or deletes topic configs, and appends to or subtracts from lists.
-pub(super) async fn alter(
+pub(crate) async fn alter(
     call: Call,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {

@@ -23,12 +23,12 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::dispatch::begin;
-use super::frames::{Frame, Frames, MemoryGuard, ReadError};
-use super::response::{PendingResponse, Response, immediate};
-use super::rope::Rope;
-use super::sasl::{Reply, Sasl};
-use super::{Call, Connection, KafkaApi};
+use crate::call::{Call, Connection, KafkaApi};
+use crate::dispatch::begin;
+use crate::frames::{Frame, Frames, MemoryGuard, ReadError};
+use crate::response::{PendingResponse, Response, immediate};
+use crate::rope::Rope;
+use crate::sasl::{Reply, Sasl};
 
 /// Maximum number of requests in flight per connection. At the limit, the broker stops reading.
 const MAX_IN_FLIGHT: usize = 64;
@@ -50,12 +50,12 @@ struct QueuedRequest {
 }
 
 /// The Kafka protocol on one listener.
-pub(super) struct KafkaProtocol {
+pub(crate) struct KafkaProtocol {
     api: Arc<KafkaApi>,
 }
 
 impl KafkaProtocol {
-    pub(super) fn new(api: KafkaApi) -> Self {
+    pub(crate) fn new(api: KafkaApi) -> Self {
         Self { api: Arc::new(api) }
     }
 
@@ -289,7 +289,7 @@ async fn write(mut queue: mpsc::Receiver<QueuedRequest>, mut io: impl AsyncWrite
 
 impl KafkaApi {
     /// Counts and logs the protocol error that closes a connection.
-    pub(super) fn close_for(&self, refused: &ProtocolError, caller: &Caller) -> Response {
+    pub(crate) fn close_for(&self, refused: &ProtocolError, caller: &Caller) -> Response {
         if self.refused_requests.count(refused) {
             tracing::warn!(
                 %caller,

@@ -4,21 +4,22 @@
 //! member gets a new stream id on each connection, so that a late heartbeat from an earlier
 //! connection has no effect.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tidelog_broker::service::TopicRef;
-use tidelog_broker::service::groups::{GroupService, JoinRequest, NamedPartitions, new_member_id};
-use tidelog_group::{MemberEpoch, MemberId, Poll, PollResponse, StreamId, Subscription, by_topic, polled};
+use tidelog_broker::service::groups::{JoinRequest, NamedPartitions, new_member_id};
+use tidelog_group::{MemberEpoch, Poll, PollResponse, StreamId, Subscription, by_topic, polled};
 use tidelog_kafka::Request;
 use tidelog_kafka::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use tidelog_kafka::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName};
 
-use super::groups::{group_id, instance_id, known_member, member_id};
-use super::response::{PendingResponse, immediate, run_to_completion};
-use super::{Call, millis, text};
+use crate::call::Call;
+use crate::connection_members::MemberKey;
+use crate::convert::{millis, text};
+use crate::groups::{group_id, instance_id, known_member, member_id};
+use crate::response::{PendingResponse, immediate, run_to_completion};
 
 /// Pauses between polls of the coordinator when an assignment is expected soon, in milliseconds.
 /// They add up to half a second. Without polling, the client would get its assignment only with its
@@ -31,31 +32,7 @@ const LEAVE_EPOCH: i32 = -1;
 /// The epoch sent by a static member that leaves temporarily.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-type MemberKey = (GroupId, MemberId);
-
-/// The group members on one connection, each with its stream id and its subscription. The
-/// subscription is kept because a heartbeat may contain only the parts that changed.
-#[derive(Default)]
-pub(super) struct ConnectionMembers(Mutex<HashMap<MemberKey, (StreamId, Subscription)>>);
-
-impl ConnectionMembers {
-    /// Reports the end of the connection to each member's coordinator.
-    pub(super) async fn disconnect_all(&self, groups: &GroupService) {
-        let members = std::mem::take(&mut *self.0.lock());
-        for ((group, _), (stream, _)) in members {
-            groups.disconnect(&group, stream).await;
-        }
-    }
-
-    async fn disconnect(&self, groups: &GroupService, key: &MemberKey) {
-        let removed = self.0.lock().remove(key);
-        if let Some((stream, _)) = removed {
-            groups.disconnect(&key.0, stream).await;
-        }
-    }
-}
-
-pub(super) fn begin(call: Call, request: Request) -> PendingResponse {
+pub(crate) fn begin(call: Call, request: Request) -> PendingResponse {
     let message = match call.read::<ConsumerGroupHeartbeatRequest>(request) {
         Ok(message) => message,
         Err(ended) => return immediate(ended),

@@ -22,9 +22,10 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{ErrorCode, Refusal, UserName};
 
-use super::{Call, text};
+use crate::call::Call;
+use crate::convert::text;
 
-pub(super) async fn describe(
+pub(crate) async fn describe(
     call: Call,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
@@ -92,7 +93,7 @@ struct UserChanges {
 }
 
 /// Each user's changes succeed or fail together.
-pub(super) async fn alter(
+pub(crate) async fn alter(
     call: Call,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {

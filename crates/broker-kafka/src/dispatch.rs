@@ -7,11 +7,12 @@ use tidelog_kafka::messages::ApiKey;
 use tidelog_kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use tidelog_kafka::{HELD_PER_BYTE, ProtocolError, Request, versions};
 
-use super::frames::MemoryGuard;
-use super::response::{PendingResponse, immediate, run_to_completion};
-use super::{
-    Call, acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups,
-    members, offsets, partitions, produce, producers, quotas, tools, topics, unsupported,
+use crate::call::Call;
+use crate::frames::MemoryGuard;
+use crate::response::{PendingResponse, immediate, run_to_completion};
+use crate::{
+    acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups, members,
+    offsets, partitions, produce, producers, quotas, tools, topics, unsupported,
 };
 
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
@@ -20,7 +21,7 @@ const SARAMA: &str = "sarama";
 
 /// Starts the work that must happen as soon as a request arrives, and returns a future for the
 /// remaining work. Sets `held` to the amount of memory that the future uses.
-pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     match call.info.api.key {
         ApiKey::Produce => return produce::begin(call, request, held).await,
         ApiKey::OffsetCommit => return commits::begin(call, request, held).await,

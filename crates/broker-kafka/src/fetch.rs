@@ -13,9 +13,10 @@ use tidelog_kafka::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use tidelog_kafka::{Request, messages};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 
-use super::cluster::{node_id, nodes};
-use super::response::Response;
-use super::{Call, millis, partition_index, topic_ref};
+use crate::call::Call;
+use crate::cluster::{node_id, nodes};
+use crate::convert::{millis, partition_index, topic_ref};
+use crate::response::Response;
 
 /// A requested topic and its partition indexes, to be echoed in the response.
 struct TopicKey {
@@ -25,7 +26,7 @@ struct TopicKey {
 }
 
 /// Handles a fetch, waiting until enough data is available.
-pub(super) async fn handle(call: Call, request: Request) -> Response {
+pub(crate) async fn handle(call: Call, request: Request) -> Response {
     let message = match call.read::<FetchRequest>(request) {
         Ok(message) => message,
         Err(ended) => return ended,
@@ -128,7 +129,7 @@ fn encode(
     } else {
         let mut nodes = nodes(call, &call.api.log.image());
         nodes.retain(|broker, _| leaders.contains(broker));
-        let endpoint = |node: super::cluster::Node| {
+        let endpoint = |node: crate::cluster::Node| {
             NodeEndpoint::default()
                 .with_node_id(node.id)
                 .with_host(node.host)

@@ -29,7 +29,7 @@ const LENGTH_BYTES: usize = 4;
 
 /// Reason why no more requests can be read.
 #[derive(Debug, Error)]
-pub(super) enum ReadError {
+pub(crate) enum ReadError {
     #[error(transparent)]
     Refused(#[from] ProtocolError),
     #[error("a connection broke: {0}")]
@@ -39,22 +39,22 @@ pub(super) enum ReadError {
 }
 
 /// An undecoded request frame.
-pub(super) struct Frame {
+pub(crate) struct Frame {
     /// The frame without its length prefix.
-    pub(super) bytes: Bytes,
-    pub(super) held: MemoryGuard,
-    pub(super) in_flight: InFlightGuard,
+    pub(crate) bytes: Bytes,
+    pub(crate) held: MemoryGuard,
+    pub(crate) in_flight: InFlightGuard,
 }
 
 /// Accounts for the memory of one request until it is dropped.
-pub(super) struct MemoryGuard {
+pub(crate) struct MemoryGuard {
     usage: Arc<Usage>,
     bytes: usize,
 }
 
 impl MemoryGuard {
     /// Sets the amount of memory that the request uses, in bytes.
-    pub(super) fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         self.usage.unfinished(self.bytes, bytes);
         self.bytes = bytes;
     }
@@ -67,7 +67,7 @@ impl Drop for MemoryGuard {
 }
 
 /// Reader of request frames.
-pub(super) struct Frames<R> {
+pub(crate) struct Frames<R> {
     io: BufReader<R>,
     usage: Arc<Usage>,
     frame_timeout: Duration,
@@ -75,7 +75,7 @@ pub(super) struct Frames<R> {
 
 impl<R: AsyncRead + Unpin> Frames<R> {
     /// `frame_timeout` limits the wait for the rest of a partially received frame.
-    pub(super) fn new(io: R, usage: Arc<Usage>, frame_timeout: Duration) -> Self {
+    pub(crate) fn new(io: R, usage: Arc<Usage>, frame_timeout: Duration) -> Self {
         Self {
             io: BufReader::with_capacity(READ_AHEAD, io),
             usage,
@@ -85,7 +85,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 
     /// Reads the next frame. Returns `None` if the client has closed the connection. A client
     /// that `is_stranger` may send only small frames.
-    pub(super) async fn next(&mut self, is_stranger: bool) -> Result<Option<Frame>, ReadError> {
+    pub(crate) async fn next(&mut self, is_stranger: bool) -> Result<Option<Frame>, ReadError> {
         let mut head = [0; HEAD_BYTES];
         let received = self.io.read(&mut head).await?;
         if received == 0 {
@@ -100,7 +100,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 
     /// Reads a SASL token that has a length prefix but no request header.
-    pub(super) async fn bare_token(&mut self) -> Result<Frame, ReadError> {
+    pub(crate) async fn bare_token(&mut self) -> Result<Frame, ReadError> {
         let frame_timeout = self.frame_timeout;
         let reading = async {
             let length = small(self.io.read_u32().await? as usize)?;

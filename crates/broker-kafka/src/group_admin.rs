@@ -19,8 +19,10 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{ErrorCode, Refusal, TopicIdPartition};
 
-use super::groups::group_id;
-use super::{Call, authorized, text};
+use crate::authorized;
+use crate::call::Call;
+use crate::convert::text;
+use crate::groups::group_id;
 
 /// Maximum number of groups that one request describes or deletes concurrently.
 const MAX_CONCURRENT: usize = 32;
@@ -32,7 +34,7 @@ const CONSUMER: &str = "consumer";
 const CONSUMER_MEMBER: i8 = 1;
 const UNKNOWN_MEMBER_TYPE: i8 = -1;
 
-pub(super) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
     let has = |filter: &[StrBytes], word: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(word))
     };
@@ -78,7 +80,7 @@ async fn all(call: &Call) -> Result<Vec<GroupSummary>, Refusal> {
     }
 }
 
-pub(super) async fn describe(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn describe(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let call = &call;
     let with_operations = request.include_authorized_operations;
     let described = request.groups.into_iter().map(|id| async move {
@@ -127,7 +129,7 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
 }
 
 /// Describes KIP-848 groups. Clients use [`describe`] for classic groups.
-pub(super) async fn describe_consumers(
+pub(crate) async fn describe_consumers(
     call: Call,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
@@ -209,7 +211,7 @@ fn missing(call: &Call, error: &Refusal) -> DescribedGroup {
         .with_error_message(message.filter(|_| call.version() >= 6))
 }
 
-pub(super) async fn delete(call: Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn delete(call: Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let call = &call;
     let deleted = request.groups_names.into_iter().map(|id| async move {
         let groups = &call.api.groups;

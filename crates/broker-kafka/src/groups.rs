@@ -21,8 +21,9 @@ use tidelog_types::{
     ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName as KnownName,
 };
 
-use super::offsets::EARLIEST;
-use super::{Call, text};
+use crate::call::Call;
+use crate::convert::text;
+use crate::offsets::EARLIEST;
 
 /// Topics with their partition indexes.
 type RequestedPartitions = Vec<(TopicName, Vec<i32>)>;
@@ -37,18 +38,18 @@ struct OffsetEntry {
     error_code: i16,
 }
 
-pub(super) fn group_id(id: &str) -> Result<GroupId, Refusal> {
+pub(crate) fn group_id(id: &str) -> Result<GroupId, Refusal> {
     id.parse()
         .map_err(|invalid| Refusal::new(ErrorCode::InvalidGroupId, format!("{invalid}")))
 }
 
-pub(super) fn instance_id(id: Option<&StrBytes>) -> Result<Option<InstanceId>, Refusal> {
+pub(crate) fn instance_id(id: Option<&StrBytes>) -> Result<Option<InstanceId>, Refusal> {
     let invalid = |invalid| Refusal::new(ErrorCode::InvalidRequest, format!("{invalid}"));
     id.map(|id| id.parse().map_err(invalid)).transpose()
 }
 
 /// Parses a member id. An empty id means that the member has none yet.
-pub(super) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
+pub(crate) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
     let invalid = |invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}"));
     match id {
         "" => Ok(None),
@@ -56,14 +57,14 @@ pub(super) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
     }
 }
 
-pub(super) fn known_member(id: &str) -> Result<MemberId, Refusal> {
+pub(crate) fn known_member(id: &str) -> Result<MemberId, Refusal> {
     member_id(id)?
         .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
 }
 
 /// Parses the member id and epoch of a request. Returns `None` for a negative epoch, which is sent
 /// by a client that assigns its own partitions and is not a group member.
-pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
+pub(crate) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
     let Ok(epoch) = u32::try_from(epoch) else {
         return Ok(None);
     };
@@ -74,7 +75,7 @@ pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
 }
 
 /// Returns the error codes of the refused partitions.
-pub(super) fn codes<'a>(call: &Call, failures: &'a [CommitFailure]) -> HashMap<(&'a str, i32), i16> {
+pub(crate) fn codes<'a>(call: &Call, failures: &'a [CommitFailure]) -> HashMap<(&'a str, i32), i16> {
     let code = |failure: &'a CommitFailure| {
         let place = (failure.topic.as_str(), failure.partition.0.cast_signed());
         (place, call.code(failure.error.code))
@@ -83,7 +84,7 @@ pub(super) fn codes<'a>(call: &Call, failures: &'a [CommitFailure]) -> HashMap<(
 }
 
 /// Deletes a group's committed offsets for topics that none of its members reads.
-pub(super) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let deleted = match group_id(&request.group_id) {
         Ok(group) => {
             let topics = request.topics.iter();
@@ -132,7 +133,7 @@ pub(super) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDe
     OffsetDeleteResponse::default().with_topics(topics.collect())
 }
 
-pub(super) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if call.version() >= 8 {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {

@@ -18,8 +18,10 @@ use tidelog_kafka::messages::{
 use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 
-use super::groups::{group_id, instance_id, known_member, member_id};
-use super::{Call, millis, retry_until_ready, text};
+use crate::call::Call;
+use crate::convert::{millis, text};
+use crate::groups::{group_id, instance_id, known_member, member_id};
+use crate::retry::retry_until_ready;
 
 /// Time that a request waits for a coordinator that is still loading.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
@@ -53,7 +55,7 @@ fn unexpected_response(answer: &ClassicResponse) -> Refusal {
     )
 }
 
-pub(super) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {
     let refused = |code: ErrorCode, member: StrBytes| {
         JoinGroupResponse::default()
             .with_error_code(call.code(code))
@@ -128,7 +130,7 @@ fn joined(generation: &ClassicGeneration) -> JoinGroupResponse {
         .with_members(members.collect())
 }
 
-pub(super) async fn sync(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(crate) async fn sync(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
     match sync_one(&call, &request).await {
         Ok(answer) => answer,
         // Clients treat COORDINATOR_LOAD_IN_PROGRESS as fatal in SyncGroup. Return
@@ -167,7 +169,7 @@ async fn sync_one(call: &Call, request: &SyncGroupRequest) -> Result<SyncGroupRe
     }
 }
 
-pub(super) async fn heartbeat(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(crate) async fn heartbeat(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
     let code = match heartbeat_one(&call, &request).await {
         Ok(()) => 0,
         // Report success: the member is alive, and its session timeout restarts once the
@@ -192,7 +194,7 @@ async fn heartbeat_one(call: &Call, request: &HeartbeatRequest) -> Result<(), Re
 }
 
 /// Handles LeaveGroup. Up to version 2 a request names one member; later versions carry a list.
-pub(super) async fn leave(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub(crate) async fn leave(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let is_one = call.version() < 3;
     let named: Vec<_> = if is_one {
         vec![(request.member_id, None)]

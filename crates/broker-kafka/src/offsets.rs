@@ -19,11 +19,12 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 
-use super::{Call, change_timeout, partition_index};
+use crate::call::Call;
+use crate::convert::{change_timeout, partition_index};
 
 /// Special timestamps of ListOffsets.
 const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST: i64 = -2;
 const NEWEST: i64 = -3;
 /// Special timestamp that requests the first offset on the broker's local disk, as opposed to
 /// tiered storage.
@@ -34,7 +35,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(1);
 /// DeleteRecords offset that means "up to the high watermark".
 const ALL: i64 = -1;
 
-pub(super) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(crate) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let of_topic = |topic: &TopicRef, index, epoch, timestamp| {
         Ok(PartitionOffsetQuery {
             topic: topic.clone(),
@@ -114,7 +115,7 @@ fn listed(
     }
 }
 
-pub(super) async fn end_of_epoch(
+pub(crate) async fn end_of_epoch(
     call: Call,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
@@ -150,7 +151,7 @@ pub(super) async fn end_of_epoch(
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }
 
-pub(super) async fn delete_records(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn delete_records(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let mut partitions = Vec::new();
     for topic in &request.topics {
         let name = TopicRef::named(topic.name.as_str());

@@ -28,7 +28,7 @@ type ProducerKey = (TopicName, i32, ProducerId);
 
 /// A batch that an idempotent producer sent.
 #[derive(Clone)]
-pub(super) struct SentBatch {
+pub(crate) struct SentBatch {
     key: ProducerKey,
     first: Sequence,
     /// First sequence number of the next batch.
@@ -40,7 +40,7 @@ pub(super) struct SentBatch {
 impl SentBatch {
     /// Returns `None` if the batch is not from an idempotent producer, or if the topic name is too
     /// long.
-    pub(super) fn new(topic: &TopicName, partition: i32, batch: &BatchHeader) -> Option<Self> {
+    pub(crate) fn new(topic: &TopicName, partition: i32, batch: &BatchHeader) -> Option<Self> {
         let stamp = batch.producer()?;
         (topic.len() <= KnownName::MAX_LEN).then(|| Self {
             key: (topic.clone(), partition, stamp.id),
@@ -56,7 +56,7 @@ impl SentBatch {
 /// The most recently refused batch of each producer and partition on this connection. Each entry
 /// holds the sequence number that follows the batch, the time of the refusal, and details of type
 /// `T`.
-pub(super) struct RefusedBatches<T>(Mutex<HashMap<ProducerKey, (Sequence, Instant, T)>>);
+pub(crate) struct RefusedBatches<T>(Mutex<HashMap<ProducerKey, (Sequence, Instant, T)>>);
 
 impl<T> Default for RefusedBatches<T> {
     fn default() -> Self {
@@ -68,7 +68,7 @@ impl RefusedBatches<ErrorCode> {
     /// Records a batch's final result. Must be called in request order. If the batch is out of
     /// order only because the previous batch failed with a retriable error, replaces its error with
     /// that retriable error.
-    pub(super) fn finish<R>(&self, sent: SentBatch, result: &mut Result<R, Refusal>) {
+    pub(crate) fn finish<R>(&self, sent: SentBatch, result: &mut Result<R, Refusal>) {
         if let Err(error) = result
             && error.code == ErrorCode::OutOfOrderSequenceNumber
             && let Some(code) = self.refusal_before(&sent)
@@ -83,14 +83,14 @@ impl RefusedBatches<ErrorCode> {
 impl<T: Copy> RefusedBatches<T> {
     /// If the producer's batch directly before `sent` was refused recently, returns the details of
     /// that refusal.
-    pub(super) fn refusal_before(&self, sent: &SentBatch) -> Option<T> {
+    pub(crate) fn refusal_before(&self, sent: &SentBatch) -> Option<T> {
         let (next, at, refusal) = *self.0.lock().get(&sent.key)?;
         (sent.first == next && sent.arrived < at + IN_FLIGHT_WINDOW).then_some(refusal)
     }
 
     /// Records that `sent` was refused. If `refusal` is `None`, clears the entry for its producer
     /// and partition instead.
-    pub(super) fn record(&self, sent: SentBatch, refusal: Option<T>) {
+    pub(crate) fn record(&self, sent: SentBatch, refusal: Option<T>) {
         let mut refused = self.0.lock();
         let Some(refusal) = refusal else {
             refused.remove(&sent.key);

@@ -18,8 +18,10 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicIdPartition, TopicName};
 
-use super::cluster::{self, node_id, nodes};
-use super::{Call, authorized, change_timeout, partition_index, text};
+use crate::call::Call;
+use crate::cluster::{node_id, nodes};
+use crate::convert::{change_timeout, partition_index, text};
+use crate::{authorized, cluster};
 
 /// Maximum number of partitions per response, like Kafka's `max.request.partition.size.limit`.
 const MAX_DESCRIBED: usize = 2000;
@@ -32,7 +34,7 @@ const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
 /// Tidelog does not reassign replicas, so the list is always empty.
-pub(super) async fn list_reassignments(
+pub(crate) async fn list_reassignments(
     call: Call,
     _: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
@@ -44,7 +46,7 @@ pub(super) async fn list_reassignments(
 }
 
 /// Describes topics up to the client's partition limit, and returns a cursor for the next page.
-pub(super) async fn describe(
+pub(crate) async fn describe(
     call: Call,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
@@ -143,7 +145,7 @@ fn described(
 /// Handles ElectLeaders by moving leadership back to the preferred replicas where possible. No
 /// other election type can be triggered manually: a leaderless partition elects a replica that has
 /// every acknowledged record as soon as one is alive.
-pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let before = call.api.topics.image();
     let is_preferred = request.election_type == PREFERRED;
     let elected = if is_preferred {

@@ -19,11 +19,13 @@ use tidelog_kafka::messages::{
 use tidelog_record::{BatchHeader, Compression};
 use tidelog_types::{ErrorCode, Refusal};
 
-use super::cluster::{no_transactions, node_id, nodes};
-use super::frames::MemoryGuard;
-use super::overtaking::SentBatch;
-use super::response::{PendingResponse, Response, immediate};
-use super::{Call, millis, partition_index, retry_until_ready};
+use crate::call::Call;
+use crate::cluster::{no_transactions, node_id, nodes};
+use crate::convert::{millis, partition_index};
+use crate::frames::MemoryGuard;
+use crate::overtaking::SentBatch;
+use crate::response::{PendingResponse, Response, immediate};
+use crate::retry::retry_until_ready;
 
 /// First Produce version that may carry zstd batches.
 const ZSTD_FROM: i16 = 7;
@@ -33,7 +35,7 @@ type TopicKeys = Vec<(TopicName, Vec<i32>)>;
 
 /// Appends a request's batches, and returns a future that waits for their acknowledgement. Sets
 /// `held` to the amount of memory that the future uses, not counting the appended records.
-pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     let frame_bytes = request.size_bytes();
     let message = match call.read::<ProduceRequest>(request) {
         Ok(message) => message,
@@ -116,7 +118,7 @@ fn decode(
         }
         // Copy the topic name so that it no longer refers to the request frame. The frame's records
         // can be modified in place only if the frame is not shared.
-        let name = TopicName(super::text(topic.name.as_str()));
+        let name = TopicName(crate::convert::text(topic.name.as_str()));
         keys.push((name, numbers));
     }
     let produce = Produce {
@@ -261,7 +263,7 @@ fn log_start(call: &Call, topic: &TopicRef, index: i32, refused: &Refusal) -> i6
     start.map_or(-1, |start| start.0.cast_signed())
 }
 
-pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub(crate) async fn init_producer(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let given = match check_idempotent(&request) {
         Ok(()) => new_identity(&call).await,
         Err(refused) => {

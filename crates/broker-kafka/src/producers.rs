@@ -9,9 +9,10 @@ use tidelog_kafka::messages::describe_producers_response::{
 use tidelog_kafka::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use tidelog_types::ProducerState;
 
-use super::{Call, partition_index};
+use crate::call::Call;
+use crate::convert::partition_index;
 
-pub(super) async fn describe(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
+pub(crate) async fn describe(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     // Skip duplicate partitions, because a partition's list of producers in the response is far
     // larger than its index in the request.
     let mut seen = HashSet::new();

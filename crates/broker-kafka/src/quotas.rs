@@ -14,7 +14,8 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{ErrorCode, Refusal, UserName};
 
-use super::{Call, text};
+use crate::call::Call;
+use crate::convert::text;
 
 const USER: &str = "user";
 const IP: &str = "ip";
@@ -28,7 +29,7 @@ const EXACT_NAME: i8 = 0;
 const DEFAULT_NAME: i8 = 1;
 const ANY_NAME: i8 = 2;
 
-pub(super) async fn describe(
+pub(crate) async fn describe(
     call: Call,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
@@ -102,7 +103,7 @@ fn entry(user: Option<&UserName>, quota: Quota) -> EntryData {
         .with_values(values.collect())
 }
 
-pub(super) async fn alter(call: Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+pub(crate) async fn alter(call: Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let outcomes = match call.api.security.editor(&call.caller, &[Scope::Quotas]) {
         Ok(editor) => {
             let mut seen = BTreeSet::new();

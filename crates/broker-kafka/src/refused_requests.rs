@@ -15,13 +15,13 @@ type Labels = [(&'static str, String); 3];
 
 /// The counts of all Kafka listeners. Clones share them.
 #[derive(Debug, Clone)]
-pub(super) struct RefusedRequests {
+pub(crate) struct RefusedRequests {
     refused: Family<Labels, Counter>,
 }
 
 impl RefusedRequests {
     /// Creates the metric, and adds it to the broker's.
-    pub(super) fn register(metrics: &Metrics) -> Self {
+    pub(crate) fn register(metrics: &Metrics) -> Self {
         let refused = Family::default();
         metrics.register(
             "kafka_requests_refused",
@@ -32,7 +32,7 @@ impl RefusedRequests {
     }
 
     /// Counts a refused request. Returns true if it is the first with this API, version and reason.
-    pub(super) fn count(&self, refused: &ProtocolError) -> bool {
+    pub(crate) fn count(&self, refused: &ProtocolError) -> bool {
         self.refused.get_or_create(&labels(refused)).inc() == 0
     }
 }

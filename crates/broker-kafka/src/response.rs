@@ -10,7 +10,7 @@ use tidelog_broker::service::log::FetchPermit;
 use tokio::runtime::Handle;
 
 /// The broker's reaction to a request: a frame, nothing, or closing the connection.
-pub(super) enum Response {
+pub(crate) enum Response {
     Frame {
         /// The response frame, in chunks.
         pieces: Vec<Bytes>,
@@ -25,16 +25,16 @@ pub(super) enum Response {
 
 /// A future that yields the response to a request. Work on the request has either started already,
 /// or starts when the future is first polled.
-pub(super) type PendingResponse = BoxFuture<'static, Response>;
+pub(crate) type PendingResponse = BoxFuture<'static, Response>;
 
 /// Wraps a response that is ready immediately.
-pub(super) fn immediate(response: Response) -> PendingResponse {
+pub(crate) fn immediate(response: Response) -> PendingResponse {
     Box::pin(future::ready(response))
 }
 
 /// Makes a request complete even if its connection closes first. Used for the requests that clients
 /// send just before they disconnect.
-pub(super) fn run_to_completion(response: PendingResponse) -> PendingResponse {
+pub(crate) fn run_to_completion(response: PendingResponse) -> PendingResponse {
     Box::pin(RunToCompletion(Some(response)))
 }
 
@@ -60,7 +60,7 @@ impl Drop for RunToCompletion {
 }
 
 impl Response {
-    pub(super) fn frame(frame: Bytes) -> Self {
+    pub(crate) fn frame(frame: Bytes) -> Self {
         Self::Frame {
             pieces: vec![frame],
             permit: None,

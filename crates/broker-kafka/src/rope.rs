@@ -6,13 +6,13 @@ use std::io::IoSlice;
 use bytes::{Buf, Bytes};
 
 /// A `Buf` over several chunks, none of which is copied.
-pub(super) struct Rope {
+pub(crate) struct Rope {
     pieces: VecDeque<Bytes>,
     remaining: usize,
 }
 
 impl Rope {
-    pub(super) fn new(pieces: Vec<Bytes>) -> Self {
+    pub(crate) fn new(pieces: Vec<Bytes>) -> Self {
         Self {
             remaining: pieces.iter().map(Bytes::len).sum(),
             pieces: pieces.into(),

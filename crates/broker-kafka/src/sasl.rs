@@ -22,8 +22,9 @@ use tidelog_types::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::response::Response;
-use super::{Call, text};
+use crate::call::Call;
+use crate::convert::text;
+use crate::response::Response;
 
 /// Delay before a failed login is answered, which slows down guessing and tight retry loops.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
@@ -50,10 +51,10 @@ enum Step {
 }
 
 /// The response to a SASL message.
-pub(super) struct Reply {
-    pub(super) response: Response,
+pub(crate) struct Reply {
+    pub(crate) response: Response,
     /// True if the connection ends after the response.
-    pub(super) is_last: bool,
+    pub(crate) is_last: bool,
 }
 
 impl Reply {
@@ -75,7 +76,7 @@ impl Reply {
 }
 
 /// The login state of one connection.
-pub(super) struct Sasl {
+pub(crate) struct Sasl {
     logins: Arc<Logins>,
     origin: Arc<Origin>,
     usage: Arc<Usage>,
@@ -93,7 +94,7 @@ pub(super) struct Sasl {
 }
 
 impl Sasl {
-    pub(super) fn new(
+    pub(crate) fn new(
         logins: Arc<Logins>,
         origin: Arc<Origin>,
         usage: Arc<Usage>,
@@ -114,7 +115,7 @@ impl Sasl {
     }
 
     /// Returns a future that completes when the connection's login is revoked or expires.
-    pub(super) fn invalidated(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn invalidated(&self) -> impl Future<Output = ()> + use<> {
         let (logins, mut current) = (Arc::clone(&self.logins), self.login.subscribe());
         async move {
             loop {
@@ -134,18 +135,18 @@ impl Sasl {
     }
 
     /// True if the client may send only small requests, because it has not logged in yet.
-    pub(super) fn is_stranger(&self) -> bool {
+    pub(crate) fn is_stranger(&self) -> bool {
         self.logins.mode() == SecurityMode::Secure && self.login.borrow().is_none()
     }
 
     /// True if the next frame is a SASL token without a request header.
-    pub(super) const fn awaits_bare_token(&self) -> bool {
+    pub(crate) const fn awaits_bare_token(&self) -> bool {
         self.has_bare_tokens && self.step.is_some()
     }
 
     /// Logs in by the connection's certificate, unless that was tried or SASL has begun. SASL may
     /// still replace this login.
-    pub(super) fn try_certificate(&mut self) {
+    pub(crate) fn try_certificate(&mut self) {
         if self.has_tried_certificate || self.mechanism.is_some() || self.origin.certificate.is_none() {
             return;
         }
@@ -158,7 +159,7 @@ impl Sasl {
     }
 
     /// Returns the sender of an ordinary request, or the reason for closing the connection.
-    pub(super) fn principal(&self) -> Result<Principal, &'static str> {
+    pub(crate) fn principal(&self) -> Result<Principal, &'static str> {
         match &*self.login.borrow() {
             None if self.logins.mode() == SecurityMode::Secure => {
                 Err("it has not logged in; set security.protocol=SASL_SSL, or use a user's certificate")
@@ -174,13 +175,13 @@ impl Sasl {
     }
 
     /// Returns the check of whichever login the connection has at the time.
-    pub(super) fn checker(&self) -> LoginCheck {
+    pub(crate) fn checker(&self) -> LoginCheck {
         let (logins, login) = (Arc::clone(&self.logins), self.login.subscribe());
         LoginCheck::new(move || login.borrow().as_ref().is_none_or(|login| logins.is_valid(login)))
     }
 
     /// Begins an exchange by the mechanism that the client chose.
-    pub(super) fn handshake(&mut self, call: &Call, request: Request) -> Reply {
+    pub(crate) fn handshake(&mut self, call: &Call, request: Request) -> Reply {
         let request = match call.read::<SaslHandshakeRequest>(request) {
             Ok(request) => request,
             Err(closed) => return Reply::last(closed),
@@ -217,7 +218,7 @@ impl Sasl {
     }
 
     /// Continues the exchange with the token in a SaslAuthenticate request.
-    pub(super) async fn authenticate(&mut self, call: &Call, request: Request) -> Reply {
+    pub(crate) async fn authenticate(&mut self, call: &Call, request: Request) -> Reply {
         let request = match call.read::<SaslAuthenticateRequest>(request) {
             Ok(request) => request,
             Err(closed) => return Reply::last(closed),
@@ -255,7 +256,7 @@ impl Sasl {
     }
 
     /// Handles a token that follows version 0 of SaslHandshake. It has no way to report an error.
-    pub(super) async fn bare_token(&mut self, token: &[u8]) -> Reply {
+    pub(crate) async fn bare_token(&mut self, token: &[u8]) -> Reply {
         let Some(step) = self.step.take() else {
             return Reply::CLOSE;
         };

@@ -16,15 +16,16 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{BrokerId, ErrorCode, TopicPartition};
 
-use super::cluster::{node_id, nodes};
-use super::configs::{BROKER, TOPIC};
-use super::{Call, text};
+use crate::call::Call;
+use crate::cluster::{node_id, nodes};
+use crate::configs::{BROKER, TOPIC};
+use crate::convert::text;
 
 /// Kafka's topic name for the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
 /// DescribeLogDirs: reports the size of each partition on this broker.
-pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub(crate) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let about = match call.api.cluster.describe_broker(&call.caller) {
         Ok(about) => about,
         // Before version 3 there is no error field, and clients take an empty list for a refusal.
@@ -64,7 +65,7 @@ pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
 }
 
 /// Lists the resources that have configs: topics and brokers.
-pub(super) async fn list_with_configs(
+pub(crate) async fn list_with_configs(
     call: Call,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
@@ -97,7 +98,7 @@ pub(super) async fn list_with_configs(
 /// Describes the metadata quorum. Only the metadata leader knows each voter's real log end offset,
 /// so the offsets are approximated. An unfenced broker is reported as caught up, because a lagging
 /// broker would have lost its session.
-pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(crate) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let cluster = match call.api.cluster.describe_quorum(&call.caller) {
         Ok(cluster) => cluster,
         Err(refused) => {

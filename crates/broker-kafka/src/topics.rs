@@ -20,8 +20,10 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{ErrorCode, Refusal};
 
-use super::configs::{source, trimmed};
-use super::{Call, change_timeout, retry_until_ready, text, topic_ref};
+use crate::call::Call;
+use crate::configs::{source, trimmed};
+use crate::convert::{change_timeout, text, topic_ref};
+use crate::retry::retry_until_ready;
 
 /// Maximum number of concurrent changes per request.
 const MAX_CONCURRENT: usize = 32;
@@ -39,7 +41,7 @@ struct CreatedTopicInfo {
     configs: TopicConfigs,
 }
 
-pub(super) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(crate) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let within = change_timeout(request.timeout_ms);
     let (mut seen, mut twice) = (HashSet::new(), HashSet::new());
     for topic in &request.topics {
@@ -163,7 +165,7 @@ fn created(call: &Call, name: TopicName, made: Result<CreatedTopicInfo, Refusal>
     }
 }
 
-pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let within = change_timeout(request.timeout_ms);
     let named = request.topic_names.into_iter();
     let named = named.map(|name| DeleteTopicState::default().with_name(Some(name)));
@@ -187,7 +189,7 @@ pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTo
     DeleteTopicsResponse::default().with_responses(deleted)
 }
 
-pub(super) async fn add_partitions(call: Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub(crate) async fn add_partitions(call: Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let within = change_timeout(request.timeout_ms);
     let (call, validate_only) = (&call, request.validate_only);
     let added = request.topics.into_iter().map(|topic| async move {

@@ -13,10 +13,10 @@ use tidelog_kafka::messages::{
 use tidelog_kafka::versions::GROUP_VERSION;
 use tidelog_types::ErrorCode;
 
-use super::Call;
+use crate::call::Call;
 
 /// Refuses each partition separately, because the Java client does not show a top-level error.
-pub(super) async fn move_replicas(
+pub(crate) async fn move_replicas(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
@@ -44,7 +44,7 @@ pub(super) async fn move_replicas(
 
 /// Handles UpdateFeatures. Features cannot change, but a request for the current level succeeds, as
 /// in Kafka. Scripts send such a request to enable KIP-848.
-pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub(crate) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let mut answer = UpdateFeaturesResponse::default().with_error_message(None);
     let updates = request.feature_updates;
     let names_current = updates
@@ -63,6 +63,6 @@ pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) 
     answer
 }
 
-pub(super) async fn list_transactions(_: Call, _: ListTransactionsRequest) -> ListTransactionsResponse {
+pub(crate) async fn list_transactions(_: Call, _: ListTransactionsRequest) -> ListTransactionsResponse {
     ListTransactionsResponse::default()
 }

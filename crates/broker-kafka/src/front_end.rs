@@ -1,0 +1,37 @@
+//! Creates the protocol of each Kafka listener.
+
+use tidelog_broker::service::Services;
+use tidelog_broker_net::Protocol;
+
+use crate::call::KafkaApi;
+use crate::connection::KafkaProtocol;
+use crate::refused_requests::RefusedRequests;
+use crate::settings::KafkaSettings;
+
+/// The Kafka front end of one broker.
+pub struct Kafka {
+    services: Services,
+    settings: KafkaSettings,
+    refused_requests: RefusedRequests,
+}
+
+impl Kafka {
+    /// Creates the front end, and registers its metrics.
+    pub fn new(services: Services, settings: KafkaSettings) -> Self {
+        Self {
+            refused_requests: RefusedRequests::register(&services.metrics),
+            services,
+            settings,
+        }
+    }
+
+    /// Returns the protocol for the listener with this name.
+    pub fn protocol(&self, listener: &str) -> impl Protocol + use<> {
+        KafkaProtocol::new(KafkaApi {
+            listener: self.services.listener(listener),
+            services: self.services.clone(),
+            settings: self.settings,
+            refused_requests: self.refused_requests.clone(),
+        })
+    }
+}
