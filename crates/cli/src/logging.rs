@@ -5,6 +5,7 @@
 
 mod format;
 mod limit;
+mod targets;
 
 use std::fmt::{self, Write as _};
 use std::io::{self, IsTerminal};
@@ -60,6 +61,7 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
         ))
         .into());
     }
+    let parts: Vec<String> = parts.into_iter().map(targets::current).collect();
     let whole = format!("{SILENCED_BY_DEFAULT},{}", parts.join(","));
     Ok(EnvFilter::try_new(whole).map_err(|error| refused(&error))?)
 }
