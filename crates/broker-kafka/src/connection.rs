@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures::future::BoxFuture;
 use tidelog_broker::service::{Caller, Principal, client_id};
 use tidelog_broker_net::{ConnectionContext, InFlightGuard, Protocol};
 use tidelog_kafka::messages::ApiKey;
@@ -196,7 +197,13 @@ fn queued(reply: Reply) -> (PendingResponse, bool) {
 }
 
 impl Protocol for KafkaProtocol {
-    async fn serve(&self, context: ConnectionContext) {
+    fn serve(&self, context: ConnectionContext) -> BoxFuture<'_, ()> {
+        Box::pin(self.serve_connection(context))
+    }
+}
+
+impl KafkaProtocol {
+    async fn serve_connection(&self, context: ConnectionContext) {
         let ConnectionContext {
             io,
             origin,

@@ -26,12 +26,12 @@ impl Kafka {
     }
 
     /// Returns the protocol for the listener with this name.
-    pub fn protocol(&self, listener: &str) -> impl Protocol + use<> {
-        KafkaProtocol::new(KafkaApi {
+    pub fn protocol(&self, listener: &str) -> Box<dyn Protocol> {
+        Box::new(KafkaProtocol::new(KafkaApi {
             listener: self.services.listener(listener),
             services: self.services.clone(),
             settings: self.settings,
             refused_requests: self.refused_requests.clone(),
-        })
+        }))
     }
 }

@@ -5,6 +5,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidelog_broker::metrics::ConnectionCounts;
 use tidelog_tls::Stream;
 use tokio::net::TcpStream;
@@ -19,8 +20,9 @@ use super::usage::Usage;
 
 /// The protocol that a listener serves.
 pub trait Protocol: Send + Sync + 'static {
-    /// Serves a client's requests until the connection ends.
-    fn serve(&self, context: ConnectionContext) -> impl Future<Output = ()> + Send;
+    /// Serves a client's requests until the connection ends. The future is boxed, so that it is
+    /// compiled once, in the protocol's own crate.
+    fn serve(&self, context: ConnectionContext) -> BoxFuture<'_, ()>;
 }
 
 /// A connection, as passed to its protocol.
@@ -51,7 +53,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Serves requests until either side closes the connection.
-    pub(super) async fn serve(self, protocol: &impl Protocol, io: TcpStream, hint: Arc<ListenerHint>) {
+    pub(super) async fn serve(self, protocol: &dyn Protocol, io: TcpStream, hint: Arc<ListenerHint>) {
         let _open = self.counts.open();
         let usage = Usage::new(self.slot, self.deadlines.login.is_some());
         let watchdog = Watchdog {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use futures::future::BoxFuture;
 use tidelog_proto::keys::NOT_FOR_CLIENTS;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
@@ -13,23 +14,23 @@ use super::http::Http;
 use super::sniff::ListenerHint;
 
 /// A listener's own protocol, plus a gRPC fallback for clients that connect by mistake.
-pub struct OrGrpc<P> {
-    pub protocol: P,
+pub struct OrGrpc {
+    pub protocol: Box<dyn Protocol>,
     /// Responds with an error that names the right listener.
     pub grpc: Http,
 }
 
-impl<P: Protocol> Protocol for OrGrpc<P> {
-    async fn serve(&self, mut context: ConnectionContext) {
-        let shutdown = context.shutdown.clone();
-        match shutdown.run_until_cancelled(context.io.is_http2()).await {
-            // Box the large gRPC future. Otherwise it would increase the size of every connection's
-            // future.
-            Some(Ok(true)) => Box::pin(self.grpc.serve(context)).await,
-            Some(Ok(false)) => self.protocol.serve(context).await,
-            Some(Err(error)) => tracing::debug!(%error, "a connection failed"),
-            None => {}
-        }
+impl Protocol for OrGrpc {
+    fn serve(&self, mut context: ConnectionContext) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let shutdown = context.shutdown.clone();
+            match shutdown.run_until_cancelled(context.io.is_http2()).await {
+                Some(Ok(true)) => self.grpc.serve(context).await,
+                Some(Ok(false)) => self.protocol.serve(context).await,
+                Some(Err(error)) => tracing::debug!(%error, "a connection failed"),
+                None => {}
+            }
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::middleware::from_fn;
 use axum::{BoxError, Router};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use h2::RecvStream;
 use hyper::body::{Body, Incoming};
 use hyper::http::Extensions;
@@ -83,7 +84,13 @@ impl Http {
 }
 
 impl Protocol for Http {
-    async fn serve(&self, context: ConnectionContext) {
+    fn serve(&self, context: ConnectionContext) -> BoxFuture<'_, ()> {
+        Box::pin(self.serve_connection(context))
+    }
+}
+
+impl Http {
+    async fn serve_connection(&self, context: ConnectionContext) {
         let ConnectionContext {
             io,
             origin,

@@ -19,7 +19,7 @@ use super::sniff::ListenerHint;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A bound listener and the limits for its connections.
-pub struct Listener<P> {
+pub struct Listener {
     pub socket: TcpListener,
     pub hint: Arc<ListenerHint>,
     /// `None` if the broker has no certificate.
@@ -27,16 +27,19 @@ pub struct Listener<P> {
     pub gate: Arc<Gate>,
     pub counts: ConnectionCounts,
     pub deadlines: Deadlines,
-    pub protocol: P,
+    pub protocol: Arc<dyn Protocol>,
     /// Tracks the connection tasks.
     pub tasks: TaskTracker,
 }
 
-impl<P: Protocol> Listener<P> {
+impl Listener {
     /// Accepts connections until `stop` is cancelled, then closes the listening socket. Each open
     /// connection is shut down gracefully, and ends once its requests in flight have finished.
-    pub async fn serve(self, stop: CancellationToken) {
-        let protocol = Arc::new(self.protocol);
+    pub fn start(self, stop: CancellationToken) {
+        self.tasks.clone().spawn(self.serve(stop));
+    }
+
+    async fn serve(self, stop: CancellationToken) {
         while let Some(accepted) = stop.run_until_cancelled(self.socket.accept()).await {
             let (io, remote) = match accepted {
                 Ok(accepted) => accepted,
@@ -65,7 +68,7 @@ impl<P: Protocol> Listener<P> {
                 deadlines: self.deadlines,
                 stop: stop.clone(),
             };
-            let (protocol, hint) = (Arc::clone(&protocol), Arc::clone(&self.hint));
+            let (protocol, hint) = (Arc::clone(&self.protocol), Arc::clone(&self.hint));
             self.tasks
                 .spawn(async move { connection.serve(&*protocol, io, hint).await });
         }

@@ -7,9 +7,9 @@ use axum::Router;
 use tidelog_broker::metrics::Metrics;
 use tidelog_broker_net::deadlines::Deadlines;
 use tidelog_broker_net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
-use tidelog_broker_net::http::{Http, grpc, http};
+use tidelog_broker_net::http::{grpc, http};
 use tidelog_broker_net::sniff::ListenerHint;
-use tidelog_broker_net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
+use tidelog_broker_net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText, Protocol};
 use tidelog_metadata::peer::KEEP_ALIVE;
 use tidelog_tls::{BrokerCerts, ClientAuth};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
@@ -90,14 +90,14 @@ impl ListenerFactory {
         }))
     }
 
-    fn listener<P>(
+    fn listener(
         &self,
         name: &str,
         (socket, hint): (TcpListener, Arc<ListenerHint>),
         gate: &Arc<Gate>,
         deadlines: Deadlines,
-        protocol: P,
-    ) -> Listener<P> {
+        protocol: impl Protocol,
+    ) -> Listener {
         Listener {
             socket,
             hint,
@@ -105,7 +105,7 @@ impl ListenerFactory {
             gate: Arc::clone(gate),
             counts: self.metrics.connections_of(name),
             deadlines,
-            protocol,
+            protocol: Arc::new(protocol),
             tasks: self.tasks.clone(),
         }
     }
@@ -116,7 +116,7 @@ impl ListenerFactory {
         socket: TcpListener,
         hint: Arc<ListenerHint>,
         routes: Router,
-    ) -> Listener<Http> {
+    ) -> Listener {
         let deadlines = self.deadlines();
         self.listener(
             name,
@@ -131,12 +131,12 @@ impl ListenerFactory {
     /// timeout and response timeout are both as long as the idle timeout, because some clients
     /// connect long before their first request, and read responses only when their application
     /// polls. A gRPC client that connects by mistake gets an error that names the right listener.
-    pub(super) fn for_protocol<P>(
+    pub(super) fn for_protocol(
         &self,
         name: &str,
         (socket, hint): (TcpListener, Arc<ListenerHint>),
-        protocol: P,
-    ) -> Listener<OrGrpc<P>> {
+        protocol: Box<dyn Protocol>,
+    ) -> Listener {
         let routes = with_fallback(Routes::default(), &hint, not_for_clients);
         let deadlines = Deadlines {
             first_request: self.times.idle,
@@ -150,12 +150,7 @@ impl ListenerFactory {
         self.listener(name, (socket, hint), &self.clients, deadlines, protocol)
     }
 
-    pub(super) fn for_peers(
-        &self,
-        socket: TcpListener,
-        hint: Arc<ListenerHint>,
-        routes: Router,
-    ) -> Listener<Http> {
+    pub(super) fn for_peers(&self, socket: TcpListener, hint: Arc<ListenerHint>, routes: Router) -> Listener {
         let deadlines = Deadlines {
             login: None,
             idle: None,
@@ -193,7 +188,7 @@ impl ListenerFactory {
         let at = (socket, Arc::clone(&bound.hints.http));
         let protocol = http(self.times.http_idle, routes);
         let listener = self.listener("http", at, &self.http, deadlines, protocol);
-        self.tasks.spawn(listener.serve(stop));
+        listener.start(stop);
     }
 }
 

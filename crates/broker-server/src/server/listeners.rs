@@ -13,7 +13,6 @@ use tidelog_metadata::Metadata;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-use tonic::service::interceptor::InterceptedService;
 
 use super::bound::{BoundClients, BoundListeners};
 use super::listener_factory::ListenerFactory;
@@ -46,16 +45,16 @@ impl Listeners<'_> {
     }
 
     fn serve_peers(&self, socket: TcpListener, hint: &Arc<ListenerHint>) {
-        let replication =
-            ReplicationService::server(Arc::clone(self.replicas), self.hanging.clone(), self.stop.clone());
         let check = self.metadata.peers().check();
         let internal = Routes::new(self.metadata.raft_service())
             .add_service(self.metadata.propose_service())
-            .add_service(self.controller.service())
-            .add_service(InterceptedService::new(replication, check.clone()));
+            .add_service(self.controller.service());
+        let replication =
+            ReplicationService::new(Arc::clone(self.replicas), self.hanging.clone(), self.stop.clone());
+        let internal = replication.add_to(internal, check.clone());
         let routes = peer_routes(self.services, internal, hint, check);
         let listener = self.factory.for_peers(socket, Arc::clone(hint), routes);
-        self.services.tasks.spawn(listener.serve(self.stop.clone()));
+        listener.start(self.stop.clone());
     }
 
     fn serve_grpc(&self, clients: BoundClients, hint: &Arc<ListenerHint>) {
@@ -68,9 +67,7 @@ impl Listeners<'_> {
         let peers = self.metadata.peers().clone();
         let routes = client_routes(self.services, (&name, &address), hint, peers);
         let listener = self.factory.for_clients(&name, socket, Arc::clone(hint), routes);
-        self.services
-            .tasks
-            .spawn(listener.serve(self.services.stop.clone()));
+        listener.start(self.services.stop.clone());
     }
 
     fn serve_kafka(&self, clients: BoundClients, kafka: &Kafka, hint: &Arc<ListenerHint>) {
@@ -82,8 +79,6 @@ impl Listeners<'_> {
         tracing::info!(listener = name, address, "serving Kafka's clients");
         let at = (socket, Arc::clone(hint));
         let listener = self.factory.for_protocol(&name, at, kafka.protocol(&name));
-        self.services
-            .tasks
-            .spawn(listener.serve(self.services.stop.clone()));
+        listener.start(self.services.stop.clone());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_metadata::peer::PeerRequest;
+use tidelog_metadata::peer::{IdentityCheck, PeerRequest};
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_server::{Replication, ReplicationServer};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
@@ -10,6 +10,8 @@ use tidelog_types::{BrokerEpoch, BrokerId};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::session::Session;
@@ -32,19 +34,24 @@ pub struct ReplicationService {
 impl ReplicationService {
     /// Creates the service for the peer listener. Streams end when `stop` is cancelled or the disk
     /// stalls.
-    pub fn server(
+    pub fn new(
         manager: Arc<ReplicaManager>,
         hanging: watch::Receiver<Option<String>>,
         stop: CancellationToken,
-    ) -> ReplicationServer<Self> {
-        let service = Self {
+    ) -> Self {
+        Self {
             manager,
             hanging,
             stop,
-        };
-        ReplicationServer::new(service)
+        }
+    }
+
+    /// Adds the service to the peer listener's routes, for the callers that pass `check`.
+    pub fn add_to(self, routes: Routes, check: IdentityCheck) -> Routes {
+        let server = ReplicationServer::new(self)
             .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
+        routes.add_service(InterceptedService::new(server, check))
     }
 
     fn check_hello(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
