@@ -7,11 +7,11 @@ FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --profile shipped --locked --package tidelog --bin tidelog && strip target/shipped/tidelog
+RUN cargo build --release --locked --package tidelog --bin tidelog && strip target/release/tidelog
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libstdc++6 && rm -rf /var/lib/apt/lists/*
-COPY --from=build /src/target/shipped/tidelog /usr/local/bin/tidelog
+COPY --from=build /src/target/release/tidelog /usr/local/bin/tidelog
 RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/tidelog
 USER 10001:10001
 VOLUME /var/lib/tidelog

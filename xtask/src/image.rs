@@ -38,7 +38,7 @@ pub(crate) fn image(args: &ImageArgs) -> Result<()> {
         );
     }
     prerequisites::for_build()?;
-    let built = Binaries::product(Profile::Shipped)?;
+    let built = Binaries::product(Profile::Release)?;
     make(&built, &args.tag)
 }
 

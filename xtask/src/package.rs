@@ -31,7 +31,7 @@ pub(crate) fn package(args: &PackageArgs) -> Result<()> {
         "dpkg-deb is missing: make packages on Debian or Ubuntu, or install dpkg"
     );
     prerequisites::for_build()?;
-    let built = Binaries::product(Profile::Shipped)?;
+    let built = Binaries::product(Profile::Release)?;
     let folder = args.to.clone().unwrap_or_else(|| build_folder().join("packages"));
     for package in make(&built, &folder)? {
         println!("{}", package.display());

@@ -132,10 +132,8 @@ pub(crate) fn full_year(args: &FullYearArgs) -> Result<()> {
 pub(crate) enum Profile {
     /// The profile for tests.
     Dev,
-    /// The profile for builds from a checkout: the installed program and the demo.
+    /// The profile of the program that is installed, shipped and measured.
     Release,
-    /// The profile for distributed builds such as images, and for measurements.
-    Shipped,
 }
 
 impl Profile {
@@ -144,7 +142,6 @@ impl Profile {
         match self {
             Self::Dev => "dev",
             Self::Release => "release",
-            Self::Shipped => "shipped",
         }
     }
 
@@ -153,7 +150,6 @@ impl Profile {
         let name = match self {
             Self::Dev => "the dev profile, for tests",
             Self::Release => "release, as `cargo build --release` does",
-            Self::Shipped => "the shipped profile, which optimises the whole program at once",
         };
         eprintln!("building tidelog ({name}); {FIRST_BUILD}");
     }
@@ -180,11 +176,13 @@ impl Binaries {
 
     /// Builds the product as it is shipped, and one program of the harness.
     pub(crate) fn measured_by(program: &str) -> Result<Self> {
-        let profile = Profile::Shipped;
+        let profile = Profile::Release;
         let built = Self::product(profile)?;
         eprintln!("building the program that runs it: {program}");
         let harness = ["--bin", program, "--package", "tidelog-tests"];
-        built.add_programs(&[&harness[..], &["--profile", profile.name()]].concat())?;
+        // It makes some of the load, so it is optimised, unlike the demo in the same package.
+        let optimised = ["--config", "profile.release.package.tidelog-tests.opt-level=3"];
+        built.add_programs(&[&harness[..], &optimised, &["--profile", profile.name()]].concat())?;
         Ok(built)
     }
 
