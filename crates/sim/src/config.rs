@@ -9,6 +9,9 @@ use tidelog_types::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, TopicNa
 
 use crate::random::Random;
 
+/// Number of metadata voters.
+pub(crate) const VOTERS: usize = 3;
+
 /// A topic of the run.
 #[derive(Debug, Clone)]
 pub(crate) struct TopicSpec {

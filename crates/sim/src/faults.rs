@@ -20,12 +20,12 @@ use tidelog_history::Invariant;
 use tidelog_types::{BrokerId, TopicIdPartition};
 
 use crate::broker::Process;
-use crate::config::Config;
+use crate::config::{Config, VOTERS};
 use crate::context::SimEvent;
 use crate::message::Site;
 use crate::network::NetworkCut;
 use crate::random::Random;
-use crate::world::{VOTERS, World};
+use crate::world::World;
 
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

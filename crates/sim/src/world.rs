@@ -10,7 +10,7 @@ use tidelog_types::{BrokerId, DirectoryId};
 
 use crate::broker::{Disks, ExitReason, Process, Timer};
 use crate::clients::Clients;
-use crate::config::Config;
+use crate::config::{Config, VOTERS};
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
 use crate::faults::{FaultStep, Nemesis};
@@ -19,9 +19,6 @@ use crate::network::NetworkEvent;
 use crate::raft::{LogEntry, MetadataDisk, Payload, node_id};
 use crate::random::Random;
 use crate::recorder::{Options, Recorder};
-
-/// Number of metadata voters.
-pub(crate) const VOTERS: usize = 3;
 
 /// A broker's machine.
 pub(crate) struct Host {

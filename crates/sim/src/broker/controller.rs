@@ -23,12 +23,11 @@ use tidelog_types::{BrokerId, TopicId};
 use super::Process;
 use super::metadata::Purpose;
 use super::reach::PendingHeartbeat;
-use crate::config::{Config, TopicSpec};
+use crate::config::{Config, TopicSpec, VOTERS};
 use crate::context::Context;
 use crate::message::{Heartbeat, Message};
 use crate::network::Handle;
 use crate::raft::ELECTION_MAX;
-use crate::world::VOTERS;
 
 /// Timeout for the controller's proposals.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);

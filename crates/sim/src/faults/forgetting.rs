@@ -4,7 +4,8 @@
 
 use tidelog_types::BrokerId;
 
-use crate::world::{VOTERS, World};
+use crate::config::VOTERS;
+use crate::world::World;
 
 /// Maximum number of entries that a disk loses.
 const MAX_FORGOTTEN: u64 = 40;

@@ -6,8 +6,9 @@ use tidelog_types::{BrokerId, PartitionRegistration, TopicIdPartition};
 
 use super::Cluster;
 use crate::broker::Process;
+use crate::config::VOTERS;
 use crate::recorder::RunStats;
-use crate::world::{Host, VOTERS, World};
+use crate::world::{Host, World};
 
 impl Cluster {
     /// Returns the partition's replicas, with the leader first.
