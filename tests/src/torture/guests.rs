@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::BROKERS;
-use super::security::{Counts, TIMEOUT, insist};
+use super::steps::{Counts, TIMEOUT, insist};
 use crate::cluster::Cluster;
 use crate::secure;
 

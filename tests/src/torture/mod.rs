@@ -34,6 +34,7 @@ mod rollback;
 pub mod security;
 pub mod senders;
 pub mod settle;
+mod steps;
 mod thief;
 
 use std::collections::BTreeMap;

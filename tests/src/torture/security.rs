@@ -1,17 +1,13 @@
 //! The security of a torture run: the brokers' modes, the load's logins, and changes to its rights
 //! and to all certificates that must disturb nobody.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
-use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::json;
-use tidelog_client::{AclOperation, AclRule, Admin, Client, ErrorCode};
+use tidelog_client::{AclOperation, AclRule, Admin, Client};
 use tidelog_tls::{Authority, CERTIFICATE_FILE, Certificate, Holder, PREVIOUS_FILE, Validity};
 use tidelog_types::BrokerId;
 use tokio::task::JoinSet;
@@ -19,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::guests::Guests;
 use super::librdkafka::Librdkafka;
+use super::steps::{Counts, PACE, TIMEOUT, insist};
 use super::{BROKERS, Clients};
 use crate::cluster::{Cluster, http_get_with};
 use crate::secure::{self, ADMIN, Mode};
@@ -26,10 +23,6 @@ use crate::wait;
 
 /// The user of the load. Tidelog's client shows its certificate, and librdkafka its password.
 const USER: &str = "load";
-/// Timeout for one step, which may span several faults.
-pub(super) const TIMEOUT: Duration = Duration::from_mins(3);
-/// Time between two changes of one kind.
-const PACE: Duration = Duration::from_millis(500);
 /// Time after which librdkafka must log in again, in milliseconds.
 const SESSION_MS: &str = "15000";
 
@@ -109,16 +102,6 @@ impl Security {
     }
 }
 
-/// Counts changes by kind.
-#[derive(Clone, Default)]
-pub(super) struct Counts(Arc<Mutex<BTreeMap<&'static str, usize>>>);
-
-impl Counts {
-    pub(super) fn add(&self, kind: &'static str) {
-        *self.0.lock().entry(kind).or_default() += 1;
-    }
-}
-
 /// The tasks that change users, rights and certificates. Only a secure run has any.
 #[derive(Default)]
 pub struct Churn {
@@ -174,32 +157,6 @@ impl Churn {
             done??;
         }
         Ok(self.counts.0.lock().clone().into_iter().collect())
-    }
-}
-
-/// Repeats a call until it succeeds. Returns `None` if what it removes is gone already, which an
-/// earlier attempt may have done.
-pub(super) async fn insist<T, F>(what: &str, call: impl Fn() -> F) -> Result<Option<T>>
-where
-    F: Future<Output = tidelog_client::Result<T>>,
-{
-    let end = tokio::time::Instant::now() + TIMEOUT;
-    loop {
-        match call().await {
-            Ok(value) => return Ok(Some(value)),
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::ResourceNotFound | ErrorCode::DuplicateResource)
-                ) =>
-            {
-                return Ok(None);
-            }
-            Err(error) if error.is_denied() || tokio::time::Instant::now() > end => {
-                return Err(error).context(what.to_owned());
-            }
-            Err(_) => tokio::time::sleep(PACE).await,
-        }
     }
 }
 

@@ -23,7 +23,7 @@ use tonic::codegen::Service;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use super::security::{TIMEOUT, insist};
+use super::steps::{TIMEOUT, insist};
 use crate::cluster::Cluster;
 use crate::secure::{self, ADMIN};
 use crate::wait;

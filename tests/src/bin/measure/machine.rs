@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
-use crate::space::payload;
+use crate::payload::payload;
 
 const MIB: usize = 1024 * 1024;
 const DISK_MIB: usize = 256;

@@ -11,6 +11,7 @@ mod librdkafka;
 mod machine;
 mod pace;
 mod partitions;
+mod payload;
 mod plot;
 mod process;
 mod security;

@@ -7,7 +7,7 @@ use tidelog_client::{Client, NewTopic, Record};
 use tokio::task::JoinSet;
 use tokio::time::interval;
 
-use crate::space::payload;
+use crate::payload::payload;
 
 const TOPIC: &str = "paced";
 /// Time between two records.

@@ -16,7 +16,7 @@ use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::secure::{self, ADMIN};
 use tidelog_tls::{ClientCerts, Stream};
 
-use crate::space::payload;
+use crate::payload::payload;
 use crate::table::Table;
 use crate::{pace, process};
 

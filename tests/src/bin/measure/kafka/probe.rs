@@ -12,7 +12,7 @@ use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEnc
 use tidelog_tests::kafka::KafkaClient;
 
 use super::RECORD_BYTES;
-use crate::space::payload;
+use crate::payload::payload;
 
 /// Time between two records.
 const PACE: Duration = Duration::from_millis(1);

@@ -12,8 +12,9 @@ use tidelog_tests::wait;
 use tokio::task::block_in_place;
 use tokio::time::interval;
 
-use super::{MIB, payload};
+use super::MIB;
 use crate::machine;
+use crate::payload::payload;
 use crate::table::Table;
 use crate::throughput::bench;
 

@@ -21,11 +21,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
-use rand::RngExt;
 use tidelog_client::{Client, DeliveryFuture, Producer, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
 use tidelog_tests::wait;
+
+use crate::payload::payload;
 
 /// Maximum number of unacknowledged records.
 const MAX_IN_FLIGHT: usize = 20_000;
@@ -103,12 +103,6 @@ async fn small_brokers(brokers: u32) -> Result<Cluster> {
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     Ok(cluster)
-}
-
-/// Returns a random, incompressible value of the given size.
-pub(crate) fn payload(bytes: usize) -> Bytes {
-    let mut random = rand::rng();
-    (0..bytes).map(|_| random.random::<u8>()).collect()
 }
 
 /// Returns the disk usage of the brokers' data in bytes, excluding the space that each broker

@@ -9,7 +9,8 @@ use clap::Args;
 use tidelog_client::{Client, NewTopic, Record};
 use tokio::time::interval;
 
-use super::{Flood, MIB, live_bytes, payload, small_brokers, used_bytes};
+use super::{Flood, MIB, live_bytes, small_brokers, used_bytes};
+use crate::payload::payload;
 use crate::process;
 
 const PARTITIONS: u32 = 10;

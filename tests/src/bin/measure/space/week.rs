@@ -11,7 +11,8 @@ use tidelog_tests::cluster::{Broker, Cluster};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::{live_bytes, payload, small_brokers, used_bytes};
+use super::{live_bytes, small_brokers, used_bytes};
+use crate::payload::payload;
 use crate::{plot, process};
 
 const EVENTS: &str = "events";
