@@ -13,7 +13,7 @@ fn imports(files: &[(&str, &str)]) -> BTreeSet<Import> {
 }
 
 fn report(files: &[(&str, &str)]) -> String {
-    complaints(&imports(files)).join("\n")
+    complaints(&[imports(files)], &[]).join("\n")
 }
 
 #[test]
@@ -122,4 +122,55 @@ fn test_imports_are_ignored() {
         ("b.rs", "use crate::a::A; pub struct B;"),
     ];
     assert_eq!(report(&files), "");
+}
+
+const A_IMPORTS_B: Exception = Exception {
+    from: "a.rs",
+    to: "b.rs",
+    reason: "they are one thing",
+};
+
+#[test]
+fn exception_excuses_only_its_own_cycle() {
+    let mut files = [
+        ("lib.rs", "mod a; mod b; mod c;"),
+        ("a.rs", "use crate::{b::B, c::C}; pub struct A;"),
+        ("b.rs", "use crate::a::A; pub struct B;"),
+        ("c.rs", "pub struct C;"),
+    ];
+    assert_eq!(complaints(&[imports(&files)], &[A_IMPORTS_B]), [""; 0]);
+    files[3].1 = "use crate::a::A; pub struct C;";
+    assert_eq!(
+        complaints(&[imports(&files)], &[A_IMPORTS_B]),
+        ["a circle of imports:\n  a.rs imports C from c.rs\n  c.rs imports A from a.rs"]
+    );
+}
+
+#[test]
+fn exception_without_cycle_is_reported() {
+    let files = [
+        ("lib.rs", "mod a; mod b;"),
+        ("a.rs", "use crate::b::B;"),
+        ("b.rs", "pub struct B;"),
+    ];
+    let wrong = complaints(&[imports(&files)], &[A_IMPORTS_B]).join("\n");
+    assert!(wrong.starts_with("no circle leads from a.rs to b.rs"), "{wrong}");
+}
+
+#[test]
+fn every_target_but_tests_is_a_root() {
+    let metadata = serde_json::json!({
+        "workspace_root": "/w",
+        "packages": [
+            {"targets": [
+                {"kind": ["lib"], "src_path": "/w/a/src/lib.rs"},
+                {"kind": ["test"], "src_path": "/w/a/tests/all.rs"},
+            ]},
+            {"targets": [{"kind": ["bin"], "src_path": "/w/b/src/main.rs"}]},
+        ],
+    });
+    assert_eq!(
+        roots(&metadata).expect("roots"),
+        [Path::new("a/src/lib.rs"), Path::new("b/src/main.rs")]
+    );
 }
