@@ -60,11 +60,6 @@ const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         from: "crates/sim/src/raft/node.rs",
-        to: "crates/sim/src/raft/leader.rs",
-        reason: "leading is a set of methods of the node, which holds their state",
-    },
-    Exception {
-        from: "crates/sim/src/raft/node.rs",
         to: "crates/sim/src/raft/pre_vote.rs",
         reason: "the pre-vote is a set of methods of the node, which holds their state",
     },

@@ -9,7 +9,7 @@ use tidelog_cluster::Command;
 use tidelog_cluster::voting::is_majority;
 use tidelog_types::BrokerId;
 
-use super::node::{Raft, Role};
+use super::node::{Peer, Raft, Role};
 use super::{NodeId, Payload, RaftMessage, broker_of};
 use crate::context::Context;
 use crate::recorder::digest_of;
@@ -17,18 +17,6 @@ use crate::recorder::digest_of;
 const HEARTBEAT: Duration = Duration::from_millis(200);
 /// Maximum number of entries per message.
 const ENTRIES_AT_ONCE: usize = 64;
-
-/// The leader's replication state for another broker's Raft node.
-#[derive(Debug)]
-pub(super) struct Peer {
-    node: Option<NodeId>,
-    next: u64,
-    matched: u64,
-    sent: Duration,
-    is_acked: bool,
-    /// Send time of the latest message that the peer acknowledged.
-    acked: Option<Duration>,
-}
 
 impl Raft {
     /// Appends a command if this node is the leader. Returns its index and term.

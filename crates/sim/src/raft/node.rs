@@ -10,7 +10,6 @@ use tidelog_types::BrokerId;
 use tidelog_types::mutant::{self, Mutant};
 
 use super::disk::{MetadataDisk, Save, Snapshot};
-use super::leader::Peer;
 use super::pre_vote::PreVoteState;
 use super::{LogEntry, NodeId, Payload, RaftMessage, broker_of};
 use crate::broker::Timer;
@@ -59,6 +58,18 @@ enum AfterSync {
     RequestVotes(u64),
     Respond(Address, RaftMessage),
     Matched(u64),
+}
+
+/// The leader's replication state for another broker's Raft node.
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) node: Option<NodeId>,
+    pub(super) next: u64,
+    pub(super) matched: u64,
+    pub(super) sent: Duration,
+    pub(super) is_acked: bool,
+    /// Send time of the latest message that the peer acknowledged.
+    pub(super) acked: Option<Duration>,
 }
 
 impl Raft {
