@@ -1,10 +1,10 @@
 //! The simulated disk that holds a broker's partition logs. It wraps the in-memory reference model
 //! against which all storage implementations are tested, and adds random crashes.
 
+use std::any::Any;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use tidelog_group::Record;
 use tidelog_history::event::{Entry, Value};
 use tidelog_log::Progress;
 use tidelog_log::disk;
@@ -12,19 +12,30 @@ use tidelog_types::{BatchInfo, DirectoryId, Offset, TopicIdPartition};
 
 use crate::random::Random;
 
+/// A `Vec` of the records of any state machine. The simulation does not encode them.
+pub(crate) type CoordinatorRecords = Arc<dyn Any + Send + Sync>;
+
 /// A batch in a log.
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) info: BatchInfo,
     /// The batch as it appears in history events.
     pub(crate) entry: Arc<Entry>,
-    /// The group records, if a coordinator wrote the batch.
-    pub(crate) records: Option<Arc<Vec<Record>>>,
+    /// The records, if a coordinator wrote the batch.
+    pub(crate) records: Option<CoordinatorRecords>,
     /// Wall clock time at which the leader appended the batch.
     pub(crate) append_ms: i64,
 }
 
 impl Batch {
+    /// Returns the records that a coordinator wrote, or none if compaction has emptied the batch.
+    pub(crate) fn coordinator_records<R: 'static>(&self) -> &[R] {
+        self.records.as_deref().map_or(&[], |records| {
+            let records = records.downcast_ref::<Vec<R>>();
+            records.expect("only one kind of coordinator writes to a topic")
+        })
+    }
+
     /// True if compaction has removed all of the batch's records.
     pub(crate) fn is_emptied(&self) -> bool {
         self.entry.records().next().is_none()

@@ -12,6 +12,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Command, CommandOutput};
 use tidelog_replica::IsrChangeOutcome;
 
+use super::coordinators::CoordinatorEvent;
 use super::metadata::{MaybeOutcome, Purpose};
 use super::partition::Deletion;
 use super::{Process, Timer};
@@ -56,13 +57,13 @@ impl Process {
             Effect::BecameFollower { .. } => {
                 self.retention_schedule.forget(id);
                 self.role_changed(id, context);
-                self.resign(id, context);
+                self.notify_coordinators(CoordinatorEvent::Resigned(id), context);
                 self.notify_leader(id, LinkWork::Fetch, context);
             }
             Effect::WentOffline => {
                 self.retention_schedule.forget(id);
                 self.role_changed(id, context);
-                self.resign(id, context);
+                self.notify_coordinators(CoordinatorEvent::Resigned(id), context);
             }
             Effect::Written(_) => self.wake_followers(id, context),
             Effect::Durable(_) => self.notify_leader(id, LinkWork::Durable, context),
@@ -164,7 +165,7 @@ impl Process {
         });
         self.retention_schedule.soon(id);
         self.role_changed(id, context);
-        self.lead_groups(id, epoch, start, context);
+        self.notify_coordinators(CoordinatorEvent::Leads { id, epoch, start }, context);
     }
 
     fn role_changed(&mut self, id: TopicIdPartition, context: &mut Context) {
@@ -192,7 +193,7 @@ impl Process {
         }
         self.wake_readers_soon(id, context);
         self.notify_followers(id, context);
-        self.shard_soon(id, context);
+        self.notify_coordinators(CoordinatorEvent::Progress(id), context);
     }
 
     /// Sends the leader's progress to every follower.

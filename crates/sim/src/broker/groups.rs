@@ -1,76 +1,46 @@
-//! This broker's group coordinators, and the handling of member and commit requests.
+//! The group coordinator as a [`Kind`], and the handling of member and commit requests.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidelog_cluster::ClusterImage;
-use tidelog_coordinator::Leadership;
-use tidelog_group::{Command, MemberEpoch, MemberId, OffsetToCommit, RequestId, StreamId, Topic, Topics};
-use tidelog_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, murmur2};
+use tidelog_coordinator::Executor;
+use tidelog_group::{
+    Command, Coordinator, Effect, GroupConfig, MemberEpoch, MemberId, OffsetToCommit, Record, Reply,
+    RequestId, State, StreamId, Topic, Topics,
+};
+use tidelog_history::{EventKind, Invariant};
+use tidelog_types::{GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, murmur2};
 
 use super::Process;
-use super::shard::{Shard, not_here};
+use super::kind::Kind;
+use crate::config::Config;
 use crate::context::Context;
 use crate::message::{Address, ClientResponse, MemberMessage, Message};
 use crate::network::Handle;
+use crate::recorder::{RecordPosition, name};
 
-/// Maximum time that a commit waits for replication.
-const REPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The group coordinators on this broker. There is one, called a shard, for each partition of the
-/// offsets topic that the broker leads.
-#[derive(Default)]
-pub(super) struct Groups {
-    pub(super) shards: BTreeMap<PartitionIndex, Shard>,
-    pub(super) topics: Arc<Topics>,
-    next_stream: u64,
-    next_request: u64,
-}
+/// The coordinator of consumer groups, on the offsets topic.
+pub(super) struct Groups;
 
 /// Returns the partition of the offsets topic that a group belongs to.
 pub(crate) fn partition_of(group: &GroupId, partitions: u32) -> PartitionIndex {
     PartitionIndex(murmur2(group.as_str().as_bytes()) % partitions)
 }
 
-impl Process {
-    /// Starts the group coordinator (shard) for a partition of the offsets topic. This broker has
-    /// just become the partition's leader, with its epoch starting at offset `start`.
-    pub(super) fn lead_groups(
-        &mut self,
-        id: TopicIdPartition,
-        epoch: LeaderEpoch,
-        start: Offset,
-        context: &mut Context,
-    ) {
-        if id.topic_id != context.config.offsets_topic.id {
-            return;
-        }
-        let known = self.groups.shards.get(&id.partition);
-        if known.is_some_and(|shard| shard.epoch >= epoch) {
-            return;
-        }
-        self.resign(id, context);
-        let leadership = Leadership::new(start);
-        let shard = Shard::new(id, epoch, leadership, Arc::clone(&self.groups.topics), context);
-        self.groups.shards.insert(id.partition, shard);
-        self.shard_soon(id, context);
+impl Kind for Groups {
+    type Machine = Coordinator;
+    type View = Topics;
+    /// Joins and removals of members.
+    type Events = VecDeque<(RecordPosition, EventKind)>;
+
+    const REPLAY_INVARIANT: Invariant = Invariant::G12;
+
+    fn state_topic(config: &Config) -> TopicId {
+        config.offsets_topic.id
     }
 
-    /// Stops the group coordinator (shard) of an offsets partition that this broker no longer
-    /// leads.
-    pub(super) fn resign(&mut self, id: TopicIdPartition, context: &mut Context) {
-        if id.topic_id == context.config.offsets_topic.id
-            && let Some(mut shard) = self.groups.shards.remove(&id.partition)
-        {
-            self.end_shard(&mut shard, &not_here(), context);
-        }
-    }
-
-    /// Passes the topics in `image` to the group coordinators. Call this before applying the
-    /// image's leader changes, so that a new coordinator does not start with an older list of
-    /// topics.
-    pub(super) fn note_topics(&mut self, image: &ClusterImage, context: &mut Context) {
+    fn view(image: &ClusterImage) -> Topics {
         let deleted = image
             .deleted_topics()
             .map(|topic| (topic.id, topic.partitions.len() as u32));
@@ -81,27 +51,97 @@ impl Process {
             };
             (topic.name.clone(), known)
         }));
-        let topics = topics.with_deleted(deleted);
-        if *self.groups.topics == topics {
-            return;
-        }
-        self.groups.topics = Arc::new(topics);
-        let partitions: Vec<_> = self.groups.shards.keys().copied().collect();
-        for partition in partitions {
-            if let Some(shard) = self.groups.shards.get_mut(&partition) {
-                shard.set_topics(Arc::clone(&self.groups.topics));
+        topics.with_deleted(deleted)
+    }
+
+    fn machine(topics: Arc<Topics>, min_log_bytes: usize, config: &Config) -> Coordinator {
+        let config = GroupConfig {
+            heartbeat_interval: config.group_heartbeat,
+            session_timeout: config.group_session,
+            min_log_bytes,
+            ..GroupConfig::default()
+        };
+        Coordinator::new(config, topics)
+    }
+
+    fn follow(machine: &mut Coordinator, topics: Arc<Topics>) {
+        machine.set_topics(topics);
+    }
+
+    fn send(process: &mut Process, partition: PartitionIndex, effect: Effect, context: &mut Context) {
+        match effect {
+            Effect::Reply { request, reply } => {
+                let response = match reply {
+                    Reply::Committed(Ok(failures)) => ClientResponse::Committed(failures),
+                    Reply::Committed(Err(error)) | Reply::Deleted(Err(error)) => {
+                        ClientResponse::Refused(error)
+                    }
+                    Reply::Deleted(Ok(())) => ClientResponse::Done,
+                    // Simulated members use neither the classic protocol nor polling.
+                    Reply::Classic(_) | Reply::Polled(_) => return,
+                };
+                process.respond::<Self>(partition, request.0, response, context);
             }
-            self.run_shard(partition, context);
+            Effect::End { stream, .. } => {
+                let shard = process.shard_mut::<Self>(partition);
+                if let Some(handle) = shard.and_then(|shard| shard.streams.remove(&stream.0)) {
+                    process.close_stream(handle, Some(Message::Coordinator(effect)), context);
+                }
+            }
+            Effect::Joined { stream, .. }
+            | Effect::Assign { stream, .. }
+            | Effect::HeartbeatResponse { stream, .. } => {
+                process.send_to_member(partition, stream, effect, context);
+            }
         }
     }
 
-    pub(super) fn tick_groups(&mut self, context: &mut Context) {
-        let partitions: Vec<_> = self.groups.shards.keys().copied().collect();
-        for partition in partitions {
-            self.run_shard(partition, context);
+    fn last_message(stream: u64, why: &Refusal) -> Option<Message> {
+        Some(Message::Coordinator(Effect::End {
+            stream: StreamId(stream),
+            error: Some(why.clone()),
+        }))
+    }
+
+    fn equals_replay<'a>(machine: &Coordinator, records: impl Iterator<Item = &'a Record>) -> bool {
+        let mut replayed = State::default();
+        for record in records {
+            replayed.replay(record);
+        }
+        replayed == *machine.latest()
+    }
+
+    fn replayed(place: RecordPosition, record: &Record, context: &mut Context) {
+        if let Some(what) = member_event(record) {
+            context.history.record_membership(context.now, place, what);
         }
     }
 
+    fn appended<'a>(
+        events: &mut Self::Events,
+        executor: &Executor<Coordinator>,
+        records: impl Iterator<Item = (RecordPosition, &'a Record)>,
+        context: &mut Context,
+    ) {
+        note_commit(executor, context);
+        let is_expiry = matches!(executor.in_progress(), Some(Command::Expire { .. }));
+        for (place, record) in records {
+            if is_expiry {
+                context.history.note_timeout(place);
+            }
+            let news = member_event(record).filter(|_| !executor.is_copying());
+            events.extend(news.map(|what| (place, what)));
+        }
+    }
+
+    fn replicated(events: &mut Self::Events, end: Offset, context: &mut Context) {
+        while let Some((place, what)) = events.pop_front_if(|(place, _)| place.end <= end) {
+            context.history.record_membership(context.now, place, what);
+        }
+    }
+}
+
+impl Process {
     /// Handles a message on a member's stream.
     pub(super) fn on_member_message(
         &mut self,
@@ -109,18 +149,14 @@ impl Process {
         message: MemberMessage,
         context: &mut Context,
     ) {
-        let known = self.stream_of(handle);
+        let known = self.member_stream(handle);
         let (partition, command) = match (message, known) {
             (MemberMessage::Join(join), _) => {
                 let partition = partition_of(&join.group, context.config.offsets_topic.partitions);
-                if let Err(error) = self.serving_shard(partition) {
-                    return self.end_stream(handle, None, error, context);
-                }
-                self.groups.next_stream += 1;
-                let stream = StreamId(self.groups.next_stream);
-                if let Some(shard) = self.groups.shards.get_mut(&partition) {
-                    shard.streams.insert(stream, handle);
-                }
+                let stream = match self.open_stream::<Groups>(partition, handle) {
+                    Ok(stream) => StreamId(stream),
+                    Err(error) => return self.close_stream(handle, Groups::last_message(0, &error), context),
+                };
                 (partition, Command::Join { stream, join })
             }
             (MemberMessage::Heartbeat(epoch), Some((partition, stream))) => {
@@ -143,16 +179,16 @@ impl Process {
             ),
             (_, None) => return,
         };
-        self.submit_to_shard(partition, command, context);
+        self.submit_to_shard::<Groups>(partition, command, context);
     }
 
     /// Handles the loss of a member's stream.
     pub(super) fn member_gone(&mut self, handle: Handle, context: &mut Context) {
-        if let Some((partition, stream)) = self.stream_of(handle) {
-            if let Some(shard) = self.groups.shards.get_mut(&partition) {
-                shard.streams.remove(&stream);
+        if let Some((partition, stream)) = self.member_stream(handle) {
+            if let Some(shard) = self.shard_mut::<Groups>(partition) {
+                shard.streams.remove(&stream.0);
             }
-            self.submit_to_shard(partition, Command::Disconnected { stream }, context);
+            self.submit_to_shard::<Groups>(partition, Command::Disconnected { stream }, context);
         }
     }
 
@@ -167,38 +203,24 @@ impl Process {
         context: &mut Context,
     ) {
         let partition = partition_of(&group, context.config.offsets_topic.partitions);
-        if let Err(error) = self.serving_shard(partition) {
-            return self.reply(caller, id, ClientResponse::Refused(error), context);
-        }
-        let request = self.wait(partition, caller, id, context);
-        let command = Command::Commit {
-            request,
+        let command = |request| Command::Commit {
+            request: RequestId(request),
             group,
             member,
             instance_id: None,
             offsets,
         };
-        self.submit_to_shard(partition, command, context);
+        self.request_of_shard::<Groups>(partition, (caller, id), command, context);
     }
 
     /// Deletes a group. Responds once the deletion is replicated.
     pub(super) fn delete_group(&mut self, caller: Address, id: u64, group: GroupId, context: &mut Context) {
         let partition = partition_of(&group, context.config.offsets_topic.partitions);
-        if let Err(error) = self.serving_shard(partition) {
-            return self.reply(caller, id, ClientResponse::Refused(error), context);
-        }
-        let request = self.wait(partition, caller, id, context);
-        self.submit_to_shard(partition, Command::Delete { request, group }, context);
-    }
-
-    fn wait(&mut self, partition: PartitionIndex, caller: Address, id: u64, context: &Context) -> RequestId {
-        self.groups.next_request += 1;
-        let request = RequestId(self.groups.next_request);
-        if let Some(shard) = self.groups.shards.get_mut(&partition) {
-            let deadline = context.now + REPLICATE_TIMEOUT;
-            shard.waiters.insert(request, (caller, id, deadline));
-        }
-        request
+        let command = |request| Command::Delete {
+            request: RequestId(request),
+            group,
+        };
+        self.request_of_shard::<Groups>(partition, (caller, id), command, context);
     }
 
     /// Returns a group's committed offset. If the caller is a member, its epoch is checked in the
@@ -211,43 +233,76 @@ impl Process {
         context: &mut Context,
     ) -> Result<ClientResponse, Refusal> {
         let of = partition_of(group, context.config.offsets_topic.partitions);
-        self.serving_shard(of)?;
-        self.check_shard(of, context)?;
-        let shard = self.groups.shards.get(&of).ok_or_else(not_here)?;
-        let found = shard
-            .executor()?
-            .machine()
+        let found = self
+            .machine::<Groups>(of, context)?
             .offsets(group, member, Some(&[partition]))?;
         Ok(ClientResponse::Offset(
             found.first().map(|found| found.committed.offset),
         ))
     }
 
-    fn serving_shard(&self, partition: PartitionIndex) -> Result<(), Refusal> {
-        let shard = self.groups.shards.get(&partition).ok_or_else(not_here)?;
-        shard.executor().map(drop)
+    fn member_stream(&self, handle: Handle) -> Option<(PartitionIndex, StreamId)> {
+        let (partition, stream) = self.stream_of::<Groups>(handle)?;
+        Some((partition, StreamId(stream)))
     }
 
-    fn stream_of(&self, handle: Handle) -> Option<(PartitionIndex, StreamId)> {
-        self.groups.shards.iter().find_map(|(partition, shard)| {
-            let stream = shard.streams.iter().find(|(_, known)| **known == handle);
-            stream.map(|(stream, _)| (*partition, *stream))
-        })
-    }
-
-    pub(super) fn end_stream(
+    fn send_to_member(
         &mut self,
-        handle: Handle,
-        stream: Option<StreamId>,
-        error: Refusal,
+        partition: PartitionIndex,
+        stream: StreamId,
+        effect: Effect,
         context: &mut Context,
     ) {
-        let end = tidelog_group::Effect::End {
-            stream: stream.unwrap_or(StreamId(0)),
-            error: Some(error),
+        let Some(shard) = self.shard_mut::<Groups>(partition) else {
+            return;
         };
-        context.send_on(handle, Message::Coordinator(end));
-        self.uses.remove(&handle);
-        context.close(handle);
+        let Some(handle) = shard.streams.get(&stream.0).copied() else {
+            return;
+        };
+        // Occasionally simulate a member that has stopped reading, so that its stream is full.
+        if !context
+            .random
+            .per_mille(context.config.coordinator_faults.slow_member)
+        {
+            return context.send_on(handle, Message::Coordinator(effect));
+        }
+        shard.streams.remove(&stream.0);
+        if let Some(executor) = self.executor_mut::<Groups>(partition) {
+            executor.undelivered(&effect);
+        }
+        context.history.stats.slow_members += 1;
+        self.close_stream(handle, None, context);
     }
+}
+
+/// If the command in progress is a commit, adds its acceptance to the history.
+fn note_commit(executor: &Executor<Coordinator>, context: &mut Context) {
+    let Some(Command::Commit { group, member, .. }) = executor.in_progress() else {
+        return;
+    };
+    let known = executor.machine().latest().group(group);
+    let held = member.as_ref().and_then(|(member, _)| {
+        let known = known.filter(|known| known.member(member).is_some())?;
+        Some(known.member_epoch(member).0)
+    });
+    context.record(EventKind::CommitAccepted {
+        group: name(group.as_str()),
+        member: member
+            .as_ref()
+            .map(|(member, epoch)| (name(member.as_str()), epoch.0)),
+        held,
+    });
+}
+
+/// Converts a coordinator record into a `MemberJoined` or `MemberRemoved` event. The event goes
+/// into the history once the record is replicated.
+fn member_event(record: &Record) -> Option<EventKind> {
+    let Record::Member { group, member, value } = record else {
+        return None;
+    };
+    let (group, member) = (name(group.as_str()), name(member.as_str()));
+    Some(match value {
+        Some(_) => EventKind::MemberJoined { group, member },
+        None => EventKind::MemberRemoved { group, member },
+    })
 }

@@ -16,14 +16,17 @@
 //! - `retention`: deletion by age or size
 //! - `produce`, `serve`: client requests
 //! - `link`, `follower_session`: the follower's and the leader's side of replication
-//! - `groups`, `shard`: group coordinators
+//! - `coordinators`, `kind`, `shard`: the list of coordinators, and what all of them need
+//! - `groups`: the group coordinator
 
 mod applied;
 mod compaction;
 mod controller;
+mod coordinators;
 mod effects;
 mod follower_session;
 mod groups;
+mod kind;
 mod link;
 mod metadata;
 mod partition;
@@ -36,6 +39,7 @@ mod serve;
 mod shard;
 mod storage;
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +50,7 @@ use tidelog_cluster::level::{FeatureLevel, SupportedLevels};
 use tidelog_history::event::{Entry, Incarnation};
 use tidelog_replica::ConsumerRead;
 use tidelog_replica::retention::RetentionSchedule;
-use tidelog_types::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicIdPartition};
+use tidelog_types::{BrokerId, DirectoryId, TopicId, TopicIdPartition};
 
 use crate::context::{Context, SimEvent};
 use crate::disk::{Batch, Disk};
@@ -57,9 +61,9 @@ use crate::raft::{MetadataDisk, NodeId, Raft, node_id};
 use applied::AppliedMetadata;
 use compaction::{Compaction, Pass};
 use controller::Controller;
+use coordinators::CoordinatorEvent;
 use effects::Rebuild;
 use follower_session::{FollowerSession, LateRead};
-use groups::Groups;
 pub(crate) use groups::partition_of;
 use link::LeaderStream;
 use metadata::Proposals;
@@ -92,7 +96,7 @@ pub(crate) enum Timer {
     Rebuild(Box<Rebuild>),
     /// A compaction pass has finished reading, and now writes its result.
     Compact(Box<Pass>),
-    Shard(PartitionIndex),
+    Shard(TopicIdPartition),
 }
 
 /// A disk read in progress for a consumer.
@@ -155,7 +159,8 @@ pub(crate) struct Process {
     replicas: BTreeMap<TopicIdPartition, Partition>,
     links: BTreeMap<BrokerId, LeaderStream>,
     followers: BTreeMap<Handle, FollowerSession>,
-    groups: Groups,
+    /// One [`shard::Shards`] for each kind of coordinator.
+    shards: Vec<Box<dyn Any>>,
     producer_ids: ProducerIds,
     uses: BTreeMap<Handle, ConnectionUse>,
     /// For each session stream, the broker id and broker epoch in its most recent heartbeat.
@@ -221,7 +226,7 @@ impl Process {
             replicas: BTreeMap::new(),
             links: BTreeMap::new(),
             followers: BTreeMap::new(),
-            groups: Groups::default(),
+            shards: Vec::new(),
             producer_ids: ProducerIds::default(),
             uses: BTreeMap::new(),
             registrations_of_sessions: BTreeMap::new(),
@@ -235,6 +240,7 @@ impl Process {
             ended: None,
             stopping: None,
         };
+        process.start_coordinators();
         process.recover(context);
         process.restore(context);
         process.schedule(Duration::ZERO, Timer::Tick, context);
@@ -277,7 +283,7 @@ impl Process {
             Timer::Read(read) => self.finish_read(*read, context),
             Timer::Rebuild(rebuild) => self.rebuild(*rebuild, context),
             Timer::Compact(pass) => self.compact(*pass, context),
-            Timer::Shard(partition) => self.run_shard(partition, context),
+            Timer::Shard(id) => self.notify_coordinators(CoordinatorEvent::Due(id), context),
         }
         self.after(context);
     }
@@ -395,7 +401,7 @@ impl Process {
         self.tick_controller(context);
         self.tick_replicas(context);
         self.advance_links(context);
-        self.tick_groups(context);
+        self.notify_coordinators(CoordinatorEvent::Tick, context);
         self.tick_stop(context);
         let after = context.random.millis(20, 60);
         self.schedule(after, Timer::Tick, context);

@@ -13,7 +13,7 @@ use super::Process;
 use super::metadata::{MaybeOutcome, Purpose};
 use super::partition::Waiter;
 use crate::context::Context;
-use crate::disk::{Batch, Write};
+use crate::disk::{Batch, CoordinatorRecords, Write};
 use crate::message::{Address, ClientResponse, Message, Payload};
 use crate::network::Handle;
 
@@ -126,7 +126,7 @@ impl Process {
         id: TopicIdPartition,
         appended: &AppendOutcome,
         entry: Arc<Entry>,
-        records: Option<Arc<Vec<tidelog_group::Record>>>,
+        records: Option<CoordinatorRecords>,
         context: &mut Context,
     ) {
         let AppendOutcome::New {
@@ -159,13 +159,13 @@ impl Process {
         });
     }
 
-    /// Appends a group coordinator's records, provided that this broker is still the leader in
-    /// `epoch`. Returns the offset after the last record.
+    /// Appends a coordinator's records, provided that this broker is still the leader in `epoch`.
+    /// Returns the offset after the last record.
     pub(super) fn append_records(
         &mut self,
         id: TopicIdPartition,
         epoch: LeaderEpoch,
-        records: Vec<tidelog_group::Record>,
+        records: Vec<impl Send + Sync + 'static>,
         context: &mut Context,
     ) -> Result<Offset, Refusal> {
         let request = AppendRequest {

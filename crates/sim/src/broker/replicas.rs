@@ -11,6 +11,7 @@ use tidelog_history::EventKind;
 use tidelog_replica::{Assignment, Replica, SilenceDetector};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal, TopicIdPartition};
 
+use super::coordinators::CoordinatorEvent;
 use super::partition::Partition;
 use super::{Process, Timer};
 use crate::context::Context;
@@ -119,7 +120,7 @@ impl Process {
             }
         }
         let image = Arc::clone(&self.applied.image);
-        self.note_topics(&image, context);
+        self.notify_coordinators(CoordinatorEvent::Image(&image), context);
         self.apply_image(&image, context);
     }
 
@@ -224,7 +225,7 @@ impl Process {
                 let (attempt, result) = (waiter.attempt, Err(error));
                 context.send_on(waiter.handle, Message::Produced { attempt, result });
             }
-            self.resign(id, context);
+            self.notify_coordinators(CoordinatorEvent::Resigned(id), context);
             self.retention_schedule.forget(id);
             self.disk.delete(id);
         }

@@ -1,60 +1,69 @@
-//! Runs one group coordinator (a "shard"). This module provides the log, clock and member streams
-//! that the coordinator's [`Executor`] needs.
+//! Runs the state machine of one partition of a coordinator's topic (a "shard"). This module
+//! provides the log, clock and streams that the machine's [`Executor`] needs, for any [`Kind`].
 
+use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_coordinator::{Executor, Leadership, LoadStep, Loader, Machine as _, NotServed, Now, Step};
-use tidelog_group::{
-    Command, Coordinator, Effect, GroupConfig, Record, Reply, RequestId, State, StreamId, Topics,
-};
-use tidelog_history::{EventKind, Invariant};
+use tidelog_coordinator::{Executor, Leadership, LoadStep, Loader, Machine, NotServed, Now, Step};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition};
 
+use super::kind::{CommandOf, Kind, RecordOf};
 use super::{Process, Timer};
 use crate::context::Context;
+use crate::disk::Batch;
 use crate::message::{Address, ClientResponse, Message};
 use crate::network::Handle;
-use crate::recorder::{RecordPosition, name};
+use crate::recorder::RecordPosition;
 
 /// Maximum number of batches per read.
 const BATCHES_AT_ONCE: usize = 4;
-/// Size of the offsets log, in bytes, below which the coordinator does not trim it. Kept small, so
-/// that trimming happens often.
+/// Size of a log, in bytes, below which its coordinator does not trim it. Kept small, so that
+/// trimming happens often.
 const MIN_LOG_BYTES: usize = 6 * 1024;
 /// Maximum number of records per batch when the records of one coordinator command are appended in
 /// several batches.
 const RECORDS_AT_ONCE: u64 = 3;
+/// Maximum time that a request waits for replication.
+const REPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The group coordinator of one partition of the offsets topic. It lasts for one leader epoch of
-/// that partition.
-pub(super) struct Shard {
-    pub(super) id: TopicIdPartition,
-    pub(super) epoch: LeaderEpoch,
+/// The shards of one kind on this broker: one for each partition of the kind's topic that the
+/// broker leads.
+pub(super) struct Shards<K: Kind> {
+    by_partition: BTreeMap<PartitionIndex, Shard<K>>,
+    view: Arc<K::View>,
+    next_stream: u64,
+    next_request: u64,
+}
+
+/// The coordinator of one partition. It lasts for one leader epoch of that partition.
+pub(super) struct Shard<K: Kind> {
+    id: TopicIdPartition,
+    epoch: LeaderEpoch,
     leadership: Leadership,
-    pub(super) phase: Phase,
-    pub(super) streams: BTreeMap<StreamId, Handle>,
-    pub(super) waiters: BTreeMap<RequestId, (Address, u64, Duration)>,
+    phase: Phase<K>,
+    /// The clients' streams, by the number from [`Process::open_stream`].
+    pub(super) streams: BTreeMap<u64, Handle>,
+    /// The caller, the caller's id for the request, and the deadline of each pending request.
+    waiters: BTreeMap<u64, (Address, u64, Duration)>,
     /// Commands that arrived while an earlier command's remaining records were waiting for room in
     /// the log.
-    queue: VecDeque<Command>,
-    /// History events for joined and removed members whose records are appended but not replicated
-    /// yet.
-    members: VecDeque<(RecordPosition, EventKind)>,
+    queue: VecDeque<CommandOf<K>>,
+    events: K::Events,
     is_planned: bool,
 }
 
 /// Lifecycle state of a shard.
-pub(super) enum Phase {
-    Loading(Box<Load>),
-    Serving(Box<Executor<Coordinator>>),
+enum Phase<K: Kind> {
+    Loading(Box<Load<K>>),
+    Serving(Box<Executor<K::Machine>>),
     Ended,
 }
 
 /// A log replay in progress.
-pub(super) struct Load {
-    coordinator: Coordinator,
+struct Load<K: Kind> {
+    machine: K::Machine,
     loading: Loader,
     step: LoadStep,
     /// The next offset to replay.
@@ -63,17 +72,22 @@ pub(super) struct Load {
     not_before: Duration,
 }
 
-impl Load {
-    fn new(leadership: &Leadership, not_before: Duration, topics: Arc<Topics>, context: &Context) -> Self {
-        let config = GroupConfig {
-            heartbeat_interval: context.config.group_heartbeat,
-            session_timeout: context.config.group_session,
-            min_log_bytes: MIN_LOG_BYTES,
-            ..GroupConfig::default()
-        };
+impl<K: Kind> Default for Shards<K> {
+    fn default() -> Self {
+        Self {
+            by_partition: BTreeMap::new(),
+            view: Arc::default(),
+            next_stream: 0,
+            next_request: 0,
+        }
+    }
+}
+
+impl<K: Kind> Load<K> {
+    fn new(leadership: &Leadership, not_before: Duration, view: Arc<K::View>, context: &Context) -> Self {
         let loading = leadership.load();
         Self {
-            coordinator: Coordinator::new(config, topics),
+            machine: K::machine(view, MIN_LOG_BYTES, &context.config),
             step: loading.first(),
             loading,
             next: Offset::ZERO,
@@ -83,15 +97,15 @@ impl Load {
     }
 }
 
-impl Shard {
-    pub(super) fn new(
+impl<K: Kind> Shard<K> {
+    fn new(
         id: TopicIdPartition,
         epoch: LeaderEpoch,
         leadership: Leadership,
-        topics: Arc<Topics>,
+        view: Arc<K::View>,
         context: &Context,
     ) -> Self {
-        let load = Load::new(&leadership, Duration::ZERO, topics, context);
+        let load = Load::new(&leadership, Duration::ZERO, view, context);
         Self {
             id,
             epoch,
@@ -100,70 +114,236 @@ impl Shard {
             streams: BTreeMap::new(),
             waiters: BTreeMap::new(),
             queue: VecDeque::new(),
-            members: VecDeque::new(),
+            events: K::Events::default(),
             is_planned: false,
         }
     }
 
     /// Returns the shard's executor, or an error unless the shard is serving.
-    pub(super) fn executor(&self) -> Result<&Executor<Coordinator>, Refusal> {
+    fn executor(&self) -> Result<&Executor<K::Machine>, Refusal> {
         match &self.phase {
             Phase::Serving(executor) => Ok(executor),
-            Phase::Loading(_) => Err(Coordinator::refusal(NotServed::Loading)),
-            Phase::Ended => Err(not_here()),
+            Phase::Loading(_) => Err(K::Machine::refusal(NotServed::Loading)),
+            Phase::Ended => Err(not_here::<K>()),
         }
     }
 
-    pub(super) fn set_topics(&mut self, topics: Arc<Topics>) {
+    fn set_view(&mut self, view: Arc<K::View>) {
         match &mut self.phase {
-            Phase::Loading(load) => load.coordinator.set_topics(topics),
-            Phase::Serving(executor) => executor.machine_mut().set_topics(topics),
+            Phase::Loading(load) => K::follow(&mut load.machine, view),
+            Phase::Serving(executor) => K::follow(executor.machine_mut(), view),
             Phase::Ended => {}
         }
     }
 }
 
-/// Returns the error for a broker that does not lead the group's partition.
-pub(super) fn not_here() -> Refusal {
-    Coordinator::refusal(NotServed::NotHere)
+/// Returns the error for a broker that does not lead the partition.
+fn not_here<K: Kind>() -> Refusal {
+    K::Machine::refusal(NotServed::NotHere)
+}
+
+fn find_shards<K: Kind>(all: &mut [Box<dyn Any>]) -> &mut Shards<K> {
+    let found = all.iter_mut().find_map(|shards| shards.downcast_mut());
+    found.expect("every kind is in the list of coordinators")
 }
 
 impl Process {
-    /// If the partition has a group coordinator (shard) on this broker, schedules it to run and
-    /// check the log's progress.
-    pub(super) fn shard_soon(&mut self, id: TopicIdPartition, context: &mut Context) {
-        if id.topic_id != context.config.offsets_topic.id {
+    fn shards<K: Kind>(&self) -> &Shards<K> {
+        let found = self.shards.iter().find_map(|shards| shards.downcast_ref());
+        found.expect("every kind is in the list of coordinators")
+    }
+
+    fn shards_mut<K: Kind>(&mut self) -> &mut Shards<K> {
+        find_shards(&mut self.shards)
+    }
+
+    fn shard<K: Kind>(&self, partition: PartitionIndex) -> Option<&Shard<K>> {
+        self.shards::<K>().by_partition.get(&partition)
+    }
+
+    pub(super) fn shard_mut<K: Kind>(&mut self, partition: PartitionIndex) -> Option<&mut Shard<K>> {
+        self.shards_mut::<K>().by_partition.get_mut(&partition)
+    }
+
+    fn partitions_with_shards<K: Kind>(&self) -> Vec<PartitionIndex> {
+        self.shards::<K>().by_partition.keys().copied().collect()
+    }
+
+    /// Starts the shard of a partition that this broker leads from offset `start` on.
+    pub(super) fn start_shard<K: Kind>(
+        &mut self,
+        id: TopicIdPartition,
+        epoch: LeaderEpoch,
+        start: Offset,
+        context: &mut Context,
+    ) {
+        let known = self.shard::<K>(id.partition);
+        if known.is_some_and(|shard| shard.epoch >= epoch) {
             return;
         }
-        let shard = self.groups.shards.get_mut(&id.partition);
-        if let Some(shard) = shard.filter(|shard| !shard.is_planned) {
-            shard.is_planned = true;
-            let after = context.random.micros(10, 300);
-            self.schedule(after, Timer::Shard(id.partition), context);
+        self.stop_shard::<K>(id.partition, context);
+        let shards = self.shards_mut::<K>();
+        let shard = Shard::new(
+            id,
+            epoch,
+            Leadership::new(start),
+            Arc::clone(&shards.view),
+            context,
+        );
+        shards.by_partition.insert(id.partition, shard);
+        self.shard_soon::<K>(id.partition, context);
+    }
+
+    /// Stops the shard of a partition that this broker no longer leads.
+    pub(super) fn stop_shard<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
+        if let Some(mut shard) = self.shards_mut::<K>().by_partition.remove(&partition) {
+            self.end_shard(&mut shard, &not_here::<K>(), context);
         }
     }
 
-    pub(super) fn run_shard(&mut self, partition: PartitionIndex, context: &mut Context) {
-        let Some(shard) = self.groups.shards.get_mut(&partition) else {
+    /// If the view has changed, passes it to each shard and runs that shard.
+    pub(super) fn set_view<K: Kind>(&mut self, view: K::View, context: &mut Context) {
+        if *self.shards::<K>().view == view {
+            return;
+        }
+        let view = Arc::new(view);
+        self.shards_mut::<K>().view = Arc::clone(&view);
+        for partition in self.partitions_with_shards::<K>() {
+            if let Some(shard) = self.shard_mut::<K>(partition) {
+                shard.set_view(Arc::clone(&view));
+            }
+            self.run_shard::<K>(partition, context);
+        }
+    }
+
+    /// Returns a shard's state machine for a read. Fails unless the shard serves, and this broker
+    /// still leads its partition.
+    pub(super) fn machine<K: Kind>(
+        &self,
+        partition: PartitionIndex,
+        context: &Context,
+    ) -> Result<&K::Machine, Refusal> {
+        let executor = self.executor::<K>(partition)?;
+        self.check_shard::<K>(partition, context)?;
+        Ok(executor.machine())
+    }
+
+    /// Adds a client's stream to a serving shard, and returns the stream's number.
+    pub(super) fn open_stream<K: Kind>(
+        &mut self,
+        partition: PartitionIndex,
+        handle: Handle,
+    ) -> Result<u64, Refusal> {
+        self.executor::<K>(partition)?;
+        let shards = self.shards_mut::<K>();
+        shards.next_stream += 1;
+        if let Some(shard) = shards.by_partition.get_mut(&partition) {
+            shard.streams.insert(shards.next_stream, handle);
+        }
+        Ok(shards.next_stream)
+    }
+
+    /// Returns the shard and the number of the stream on a connection.
+    pub(super) fn stream_of<K: Kind>(&self, handle: Handle) -> Option<(PartitionIndex, u64)> {
+        self.shards::<K>()
+            .by_partition
+            .iter()
+            .find_map(|(partition, shard)| {
+                let stream = shard.streams.iter().find(|(_, known)| **known == handle);
+                stream.map(|(stream, _)| (*partition, *stream))
+            })
+    }
+
+    /// Closes a client's connection, after the message `last` if there is one.
+    pub(super) fn close_stream(&mut self, handle: Handle, last: Option<Message>, context: &mut Context) {
+        if let Some(message) = last {
+            context.send_on(handle, message);
+        }
+        self.uses.remove(&handle);
+        context.close(handle);
+    }
+
+    /// Submits the command for the request `id` of `caller`, or refuses the request if the shard
+    /// does not serve. `command` gets the number that [`Self::respond`] needs.
+    pub(super) fn request_of_shard<K: Kind>(
+        &mut self,
+        partition: PartitionIndex,
+        (caller, id): (Address, u64),
+        command: impl FnOnce(u64) -> CommandOf<K>,
+        context: &mut Context,
+    ) {
+        if let Err(error) = self.executor::<K>(partition) {
+            return self.reply(caller, id, ClientResponse::Refused(error), context);
+        }
+        let shards = self.shards_mut::<K>();
+        shards.next_request += 1;
+        let request = shards.next_request;
+        if let Some(shard) = shards.by_partition.get_mut(&partition) {
+            let deadline = context.now + REPLICATE_TIMEOUT;
+            shard.waiters.insert(request, (caller, id, deadline));
+        }
+        self.submit_to_shard::<K>(partition, command(request), context);
+    }
+
+    /// Responds to a request, unless it has timed out.
+    pub(super) fn respond<K: Kind>(
+        &mut self,
+        partition: PartitionIndex,
+        request: u64,
+        response: ClientResponse,
+        context: &mut Context,
+    ) {
+        let shard = self.shard_mut::<K>(partition);
+        if let Some((caller, id, _)) = shard.and_then(|shard| shard.waiters.remove(&request)) {
+            self.reply(caller, id, response, context);
+        }
+    }
+
+    /// If the partition has a shard, schedules it to run and check the log's progress.
+    pub(super) fn shard_soon<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
+        if let Some(shard) = self.shard_mut::<K>(partition).filter(|shard| !shard.is_planned) {
+            shard.is_planned = true;
+            let after = context.random.micros(10, 300);
+            self.run_shard_after::<K>(after, partition, context);
+        }
+    }
+
+    fn run_shard_after<K: Kind>(&self, after: Duration, partition: PartitionIndex, context: &mut Context) {
+        let topic_id = K::state_topic(&context.config);
+        self.schedule(
+            after,
+            Timer::Shard(TopicIdPartition { topic_id, partition }),
+            context,
+        );
+    }
+
+    pub(super) fn run_shards<K: Kind>(&mut self, context: &mut Context) {
+        for partition in self.partitions_with_shards::<K>() {
+            self.run_shard::<K>(partition, context);
+        }
+    }
+
+    pub(super) fn run_shard<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
+        let Some(shard) = self.shard_mut::<K>(partition) else {
             return;
         };
         shard.is_planned = false;
         match &shard.phase {
             Phase::Loading(load) => {
                 if load.not_before <= context.now {
-                    self.load(partition, context);
+                    self.load::<K>(partition, context);
                 }
             }
             Phase::Serving(executor) => {
                 if executor.awaits_replication() && !executor.is_appending() {
-                    match self.check_shard(partition, context) {
-                        Ok(high_watermark) => self.advance_shard(partition, high_watermark, context),
-                        Err(error) => return self.shard_refused(partition, error, context),
+                    match self.check_shard::<K>(partition, context) {
+                        Ok(high_watermark) => self.advance_shard::<K>(partition, high_watermark, context),
+                        Err(error) => return self.shard_refused::<K>(partition, error, context),
                     }
                 }
-                self.work(partition, context);
-                self.expire_commits(partition, context);
-                self.compare_with_log(partition, context);
+                self.work::<K>(partition, context);
+                self.expire_requests::<K>(partition, context);
+                self.compare_with_log::<K>(partition, context);
             }
             Phase::Ended => {}
         }
@@ -171,12 +351,8 @@ impl Process {
 
     /// Returns the high watermark of the coordinator's partition. Fails if this broker is no longer
     /// the partition's serving leader in the coordinator's epoch.
-    pub(super) fn check_shard(
-        &self,
-        partition: PartitionIndex,
-        context: &Context,
-    ) -> Result<Offset, Refusal> {
-        let shard = self.groups.shards.get(&partition).ok_or_else(not_here)?;
+    fn check_shard<K: Kind>(&self, partition: PartitionIndex, context: &Context) -> Result<Offset, Refusal> {
+        let shard = self.shard::<K>(partition).ok_or_else(not_here::<K>)?;
         let replica = &self.target(shard.id)?.replica;
         self.check_serving(context)?;
         let start = replica.earliest_offset(Some(shard.epoch))?.0;
@@ -184,11 +360,14 @@ impl Process {
     }
 
     /// Replays the log into the coordinator, as far as the high watermark allows.
-    fn load(&mut self, partition: PartitionIndex, context: &mut Context) {
-        let checked = self.check_shard(partition, context);
-        let topics = Arc::clone(&self.groups.topics);
-        let now = self.group_now(context);
-        let Some(shard) = self.groups.shards.get_mut(&partition) else {
+    fn load<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
+        let checked = self.check_shard::<K>(partition, context);
+        let view = Arc::clone(&self.shards::<K>().view);
+        let now = self.coordinator_now(context);
+        let Some(shard) = find_shards::<K>(&mut self.shards)
+            .by_partition
+            .get_mut(&partition)
+        else {
             return;
         };
         let high_watermark = match checked {
@@ -196,7 +375,7 @@ impl Process {
             Err(error) => {
                 shard.phase = match shard.leadership.load_failed(&error) {
                     Some(pause) => {
-                        let load = Load::new(&shard.leadership, context.now + pause, topics, context);
+                        let load = Load::new(&shard.leadership, context.now + pause, view, context);
                         Phase::Loading(Box::new(load))
                     }
                     None => Phase::Ended,
@@ -220,17 +399,15 @@ impl Process {
             };
             let batches = self.disk.read(shard.id, from, high_watermark, BATCHES_AT_ONCE);
             for batch in &batches {
-                for (record, at) in batch.records.iter().flat_map(|records| records.iter()).zip(1..) {
-                    load.coordinator.replay(record);
-                    load.replayed_bytes += record.size_bytes();
+                for (record, at) in batch.coordinator_records().iter().zip(1..) {
+                    load.machine.replay(record);
+                    load.replayed_bytes += K::Machine::size_bytes(record);
                     let place = RecordPosition {
                         partition,
                         epoch: batch.info.leader_epoch,
                         end: batch.info.base_offset + at,
                     };
-                    if let Some(what) = member_event(record) {
-                        context.history.record_membership(context.now, place, what);
-                    }
+                    K::replayed(place, record, context);
                 }
             }
             load.next = batches.last().map_or(from, |last| last.info.end_offset());
@@ -240,30 +417,37 @@ impl Process {
         shard.leadership.loaded();
         let end = shard.leadership.replay_until();
         if let Phase::Loading(load) = std::mem::replace(&mut shard.phase, Phase::Ended) {
-            let executor = Executor::new(load.coordinator, end, Some(load.replayed_bytes), now);
+            let executor = Executor::new(load.machine, end, Some(load.replayed_bytes), now);
             shard.phase = Phase::Serving(Box::new(executor));
         }
-        self.work(partition, context);
+        self.work::<K>(partition, context);
     }
 
-    /// Queues a client's command for the group coordinator. It runs at once, unless an earlier
-    /// command's records are still waiting for room in the log.
-    pub(super) fn submit_to_shard(
+    /// Queues a client's command for a shard. It runs at once, unless an earlier command's records
+    /// are still waiting for room in the log.
+    pub(super) fn submit_to_shard<K: Kind>(
         &mut self,
         partition: PartitionIndex,
-        command: Command,
+        command: CommandOf<K>,
         context: &mut Context,
     ) {
-        if let Some(shard) = self.groups.shards.get_mut(&partition)
+        if let Some(shard) = self.shard_mut::<K>(partition)
             && shard.executor().is_ok()
         {
             shard.queue.push_back(command);
-            self.work(partition, context);
+            self.work::<K>(partition, context);
         }
     }
 
-    fn executor_mut(&mut self, partition: PartitionIndex) -> Option<&mut Executor<Coordinator>> {
-        match &mut self.groups.shards.get_mut(&partition)?.phase {
+    fn executor<K: Kind>(&self, partition: PartitionIndex) -> Result<&Executor<K::Machine>, Refusal> {
+        self.shard::<K>(partition).ok_or_else(not_here::<K>)?.executor()
+    }
+
+    pub(super) fn executor_mut<K: Kind>(
+        &mut self,
+        partition: PartitionIndex,
+    ) -> Option<&mut Executor<K::Machine>> {
+        match &mut self.shard_mut::<K>(partition)?.phase {
             Phase::Serving(executor) => Some(executor),
             Phase::Loading(_) | Phase::Ended => None,
         }
@@ -271,12 +455,12 @@ impl Process {
 
     /// Performs the executor's steps and runs the queued commands, until the queue is empty or the
     /// coordinator must wait.
-    fn work(&mut self, partition: PartitionIndex, context: &mut Context) {
+    fn work<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
         loop {
-            if !self.perform_steps(partition, context) {
+            if !self.perform_steps::<K>(partition, context) {
                 return;
             }
-            let shard = self.groups.shards.get_mut(&partition);
+            let shard = self.shard_mut::<K>(partition);
             let Some(command) = shard.and_then(|shard| shard.queue.pop_front()) else {
                 return;
             };
@@ -284,13 +468,13 @@ impl Process {
                 let message = "the broker's session lapsed for a moment";
                 Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message))
             } else {
-                self.check_shard(partition, context)
+                self.check_shard::<K>(partition, context)
             };
             if let Err(error) = checked {
-                return self.shard_refused(partition, error, context);
+                return self.shard_refused::<K>(partition, error, context);
             }
-            let now = self.group_now(context);
-            if let Some(executor) = self.executor_mut(partition) {
+            let now = self.coordinator_now(context);
+            if let Some(executor) = self.executor_mut::<K>(partition) {
                 executor.take(command, now);
             }
         }
@@ -298,15 +482,13 @@ impl Process {
 
     /// Performs the executor's pending steps. Returns false if a command's remaining records are
     /// waiting for room in the log, or if the coordinator is not serving.
-    fn perform_steps(&mut self, partition: PartitionIndex, context: &mut Context) -> bool {
+    fn perform_steps<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) -> bool {
         loop {
-            let now = self.group_now(context);
+            let now = self.coordinator_now(context);
             let is_last = self
-                .groups
-                .shards
-                .get(&partition)
+                .shard::<K>(partition)
                 .is_none_or(|shard| shard.queue.is_empty());
-            let Some(executor) = self.executor_mut(partition) else {
+            let Some(executor) = self.executor_mut::<K>(partition) else {
                 return false;
             };
             let next = if is_last {
@@ -316,8 +498,8 @@ impl Process {
             };
             match next {
                 None => return true,
-                Some(Step::Send(effect)) => self.send_effect(partition, effect, context),
-                Some(Step::Trim(log_start)) => self.trim_log(partition, log_start, context),
+                Some(Step::Send(effect)) => K::send(self, partition, effect, context),
+                Some(Step::Trim(log_start)) => self.trim_log::<K>(partition, log_start, context),
                 Some(Step::Append {
                     records,
                     single_batch: as_one,
@@ -329,22 +511,22 @@ impl Process {
                     };
                     let records = records[..max.min(records.len())].to_vec();
                     // Computation takes no simulated time, so report a random duration to the
-                    // executor. This models the cost of computing a large group's assignment.
+                    // executor. This models a costly decision, such as a large group's assignment.
                     let took = if context.config.is_directed {
                         Duration::ZERO
                     } else {
                         context.random.millis(0, 40)
                     };
-                    if let Some(executor) = self.executor_mut(partition) {
+                    if let Some(executor) = self.executor_mut::<K>(partition) {
                         executor.took(took, now);
                     }
-                    self.append_some(partition, records, context);
+                    self.append_some::<K>(partition, records, context);
                     let waits = self
-                        .executor_mut(partition)
+                        .executor_mut::<K>(partition)
                         .is_some_and(|executor| executor.is_appending());
                     if waits && context.random.per_mille(700) {
                         let after = context.random.millis(1, 800);
-                        self.schedule(after, Timer::Shard(partition), context);
+                        self.run_shard_after::<K>(after, partition, context);
                         return false;
                     }
                 }
@@ -352,8 +534,8 @@ impl Process {
         }
     }
 
-    fn trim_log(&mut self, partition: PartitionIndex, log_start: Offset, context: &mut Context) {
-        let Some(shard) = self.groups.shards.get(&partition) else {
+    fn trim_log<K: Kind>(&mut self, partition: PartitionIndex, log_start: Offset, context: &mut Context) {
+        let Some(shard) = self.shard::<K>(partition) else {
             return;
         };
         let (id, epoch) = (shard.id, shard.epoch);
@@ -366,8 +548,13 @@ impl Process {
         }
     }
 
-    fn append_some(&mut self, partition: PartitionIndex, records: Vec<Record>, context: &mut Context) {
-        let Some(shard) = self.groups.shards.get(&partition) else {
+    fn append_some<K: Kind>(
+        &mut self,
+        partition: PartitionIndex,
+        records: Vec<RecordOf<K>>,
+        context: &mut Context,
+    ) {
+        let Some(shard) = self.shard::<K>(partition) else {
             return;
         };
         let (id, epoch, count) = (shard.id, shard.epoch, records.len());
@@ -383,10 +570,7 @@ impl Process {
         } else {
             self.append_records(id, epoch, records.clone(), context)
         };
-        if appended.is_ok() {
-            self.note_commit(partition, context);
-        }
-        let Some(shard) = self.groups.shards.get_mut(&partition) else {
+        let Some(shard) = self.shard_mut::<K>(partition) else {
             return;
         };
         let Phase::Serving(executor) = &mut shard.phase else {
@@ -399,118 +583,34 @@ impl Process {
                 return executor.refused(error);
             }
         };
-        let is_expiry = matches!(executor.in_progress(), Some(Command::Expire { .. }));
         let first = end - count as u64;
-        for (record, at) in records.iter().zip(1..) {
-            let place = RecordPosition {
-                partition,
-                epoch,
-                end: first + at,
-            };
-            if is_expiry {
-                context.history.note_timeout(place);
-            }
-            let news = member_event(record).filter(|_| !executor.is_copying());
-            shard.members.extend(news.map(|what| (place, what)));
-        }
+        let places = (1..).map(|at| RecordPosition {
+            partition,
+            epoch,
+            end: first + at,
+        });
+        K::appended(&mut shard.events, executor, places.zip(&records), context);
         executor.appended(count, end);
     }
 
-    fn note_commit(&self, partition: PartitionIndex, context: &mut Context) {
-        let Some(executor) = self
-            .groups
-            .shards
-            .get(&partition)
-            .and_then(|shard| shard.executor().ok())
-        else {
-            return;
-        };
-        let Some(Command::Commit { group, member, .. }) = executor.in_progress() else {
-            return;
-        };
-        let known = executor.machine().latest().group(group);
-        let held = member.as_ref().and_then(|(member, _)| {
-            let known = known.filter(|known| known.member(member).is_some())?;
-            Some(known.member_epoch(member).0)
-        });
-        context.record(EventKind::CommitAccepted {
-            group: name(group.as_str()),
-            member: member
-                .as_ref()
-                .map(|(member, epoch)| (name(member.as_str()), epoch.0)),
-            held,
-        });
-    }
-
-    fn advance_shard(&mut self, partition: PartitionIndex, high_watermark: Offset, context: &mut Context) {
-        let Some(shard) = self.groups.shards.get_mut(&partition) else {
+    fn advance_shard<K: Kind>(
+        &mut self,
+        partition: PartitionIndex,
+        high_watermark: Offset,
+        context: &mut Context,
+    ) {
+        let Some(shard) = self.shard_mut::<K>(partition) else {
             return;
         };
         let Phase::Serving(executor) = &mut shard.phase else {
             return;
         };
         executor.advance(high_watermark);
-        let covered = executor.high_watermark();
-        while let Some((place, what)) = shard.members.pop_front_if(|(place, _)| place.end <= covered) {
-            context.history.record_membership(context.now, place, what);
-        }
+        K::replicated(&mut shard.events, executor.high_watermark(), context);
     }
 
-    fn send_effect(&mut self, partition: PartitionIndex, effect: Effect, context: &mut Context) {
-        let Some(shard) = self.groups.shards.get_mut(&partition) else {
-            return;
-        };
-        match &effect {
-            Effect::Reply { request, reply } => {
-                // The caller may have timed out.
-                let Some((caller, id, _)) = shard.waiters.remove(request) else {
-                    return;
-                };
-                let response = match reply {
-                    Reply::Committed(Ok(failures)) => ClientResponse::Committed(failures.clone()),
-                    Reply::Committed(Err(error)) | Reply::Deleted(Err(error)) => {
-                        ClientResponse::Refused(error.clone())
-                    }
-                    Reply::Deleted(Ok(())) => ClientResponse::Done,
-                    // Simulated members use neither the classic protocol nor polling.
-                    Reply::Classic(_) | Reply::Polled(_) => return,
-                };
-                self.reply(caller, id, response, context);
-            }
-            Effect::End { stream, .. } => {
-                if let Some(handle) = shard.streams.remove(stream) {
-                    context.send_on(handle, Message::Coordinator(effect));
-                    self.uses.remove(&handle);
-                    context.close(handle);
-                }
-            }
-            Effect::Joined { stream, .. }
-            | Effect::Assign { stream, .. }
-            | Effect::HeartbeatResponse { stream, .. } => {
-                let Some(handle) = shard.streams.get(stream).copied() else {
-                    return;
-                };
-                // Occasionally simulate a member that has stopped reading, so that its stream is
-                // full.
-                if !context
-                    .random
-                    .per_mille(context.config.coordinator_faults.slow_member)
-                {
-                    return context.send_on(handle, Message::Coordinator(effect));
-                }
-                shard.streams.remove(stream);
-                if let Phase::Serving(executor) = &mut shard.phase {
-                    executor.undelivered(&effect);
-                }
-                context.history.stats.slow_members += 1;
-                self.uses.remove(&handle);
-                context.close(handle);
-            }
-        }
-    }
-
-    fn expire_commits(&mut self, partition: PartitionIndex, context: &mut Context) {
-        let Some(shard) = self.groups.shards.get_mut(&partition) else {
+    fn expire_requests<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
+        let Some(shard) = self.shard_mut::<K>(partition) else {
             return;
         };
         let now = context.now;
@@ -526,28 +626,28 @@ impl Process {
 
     /// Handles an error from the coordinator's log. Depending on the error, the coordinator either
     /// reloads its state or stops.
-    fn shard_refused(&mut self, partition: PartitionIndex, error: Refusal, context: &mut Context) {
-        let Some(mut shard) = self.groups.shards.remove(&partition) else {
+    fn shard_refused<K: Kind>(&mut self, partition: PartitionIndex, error: Refusal, context: &mut Context) {
+        let Some(mut shard) = self.shards_mut::<K>().by_partition.remove(&partition) else {
             return;
         };
         let mut leadership = shard.leadership;
         let log_end = shard.executor().map_or(Offset::ZERO, Executor::log_end);
         let reloads = leadership.interrupted(&error, log_end);
         context.history.stats.interrupted_coordinators += u64::from(reloads);
-        self.end_shard(&mut shard, &Coordinator::refusal(NotServed::Log(error)), context);
-        let topics = Arc::clone(&self.groups.topics);
-        let mut next = Shard::new(shard.id, shard.epoch, leadership, topics, context);
+        self.end_shard::<K>(&mut shard, &K::Machine::refusal(NotServed::Log(error)), context);
+        let view = Arc::clone(&self.shards::<K>().view);
+        let mut next = Shard::<K>::new(shard.id, shard.epoch, leadership, view, context);
         if !reloads {
             next.phase = Phase::Ended;
         }
-        self.groups.shards.insert(partition, next);
+        self.shards_mut::<K>().by_partition.insert(partition, next);
     }
 
-    /// Stops a group coordinator and fails all its streams and pending requests. Those requests may
-    /// or may not have taken effect.
-    pub(super) fn end_shard(&mut self, shard: &mut Shard, why: &Refusal, context: &mut Context) {
+    /// Stops a shard and fails all its streams and pending requests. Those requests may or may not
+    /// have taken effect.
+    fn end_shard<K: Kind>(&mut self, shard: &mut Shard<K>, why: &Refusal, context: &mut Context) {
         for (stream, handle) in std::mem::take(&mut shard.streams) {
-            self.end_stream(handle, Some(stream), why.clone(), context);
+            self.close_stream(handle, K::last_message(stream, why), context);
         }
         for (caller, id, _) in std::mem::take(&mut shard.waiters).into_values() {
             self.reply(caller, id, ClientResponse::Refused(why.clone()), context);
@@ -555,11 +655,11 @@ impl Process {
     }
 
     /// Occasionally checks that the coordinator's state equals a replay of its log.
-    fn compare_with_log(&self, partition: PartitionIndex, context: &mut Context) {
+    fn compare_with_log<K: Kind>(&self, partition: PartitionIndex, context: &mut Context) {
         if !context.random.per_mille(10) {
             return;
         }
-        let Some(shard) = self.groups.shards.get(&partition) else {
+        let Some(shard) = self.shard::<K>(partition) else {
             return;
         };
         let Ok(executor) = shard.executor() else { return };
@@ -568,41 +668,24 @@ impl Process {
         let is_settled = !executor.is_appending()
             && log.log_end() == executor.log_end()
             && log.written_end() == log.log_end()
-            && self.check_shard(partition, context).is_ok();
+            && self.check_shard::<K>(partition, context).is_ok();
         if !is_settled {
             return;
         }
-        let mut replayed = State::default();
-        for batch in self.disk.read(shard.id, Offset::ZERO, log.log_end(), usize::MAX) {
-            for record in batch.records.iter().flat_map(|records| records.iter()) {
-                replayed.replay(record);
-            }
-        }
-        if replayed != *executor.machine().latest() {
+        let batches = self.disk.read(shard.id, Offset::ZERO, log.log_end(), usize::MAX);
+        let records = batches.iter().flat_map(Batch::coordinator_records);
+        if !K::equals_replay(executor.machine(), records) {
             let (broker, id) = (self.broker, shard.id);
             let why =
                 format!("the coordinator of {id} on broker {broker} holds another state than its log gives");
-            context.history.fail(Invariant::G12, &why);
+            context.history.fail(K::REPLAY_INVARIANT, &why);
         }
     }
 
-    pub(super) fn group_now(&self, context: &Context) -> Now {
+    fn coordinator_now(&self, context: &Context) -> Now {
         Now {
             monotonic: self.local(context),
             wall_ms: self.stamp_ms(context),
         }
     }
-}
-
-/// Converts a coordinator record into a `MemberJoined` or `MemberRemoved` event. The event goes
-/// into the history once the record is replicated.
-fn member_event(record: &Record) -> Option<EventKind> {
-    let Record::Member { group, member, value } = record else {
-        return None;
-    };
-    let (group, member) = (name(group.as_str()), name(member.as_str()));
-    Some(match value {
-        Some(_) => EventKind::MemberJoined { group, member },
-        None => EventKind::MemberRemoved { group, member },
-    })
 }
