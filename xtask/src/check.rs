@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::prerequisites;
 use crate::run::cargo;
-use crate::{cycles, layering, messages, numbers, places, prose, sizes};
+use crate::{cycles, deny, languages, layering, messages, numbers, places, prose, sizes};
 
 /// Runs every check, the quick ones first.
 pub(crate) fn check() -> Result<()> {
@@ -12,19 +12,13 @@ pub(crate) fn check() -> Result<()> {
     step("layering", layering::check)?;
     step("import cycles", cycles::check)?;
     step("file sizes", sizes::check)?;
-    sizes::report()?;
     step("comments and pages", prose::check)?;
     step("paths in pages", places::check)?;
     step("error messages for clients", messages::check)?;
     step("numbers of rules and invariants", numbers::check)?;
-    if prerequisites::runs("cargo-deny") {
-        step("dependencies", || {
-            cargo(&["deny", "--log-level", "error", "check"], &[])
-        })?;
-    } else {
-        eprintln!("check: dependencies skipped: cargo-deny is not installed (cargo install cargo-deny)");
-    }
     prerequisites::for_build()?;
+    step("JavaScript, Python, Java and Go", languages::check)?;
+    step("dependencies", deny::check)?;
     step("lints", || {
         cargo(
             &[

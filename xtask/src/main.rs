@@ -5,8 +5,10 @@
 
 mod check;
 mod cycles;
+mod deny;
 mod image;
 mod install;
+mod languages;
 mod layering;
 mod messages;
 mod numbers;
@@ -20,6 +22,7 @@ mod releases;
 mod run;
 mod sizes;
 mod testing;
+mod tools;
 mod words;
 
 use std::process::ExitCode;
@@ -43,8 +46,8 @@ enum Command {
     Demo(run::DemoArgs),
     /// Run every test, or those that a change can reach
     Test(testing::TestArgs),
-    /// Check format, lints, docs, layering, import cycles, file sizes, and dependencies if
-    /// cargo-deny is installed
+    /// Check format, lints, docs, layering, import cycles, file sizes and dependencies, and the
+    /// JavaScript, Python, Java and Go files
     Check,
     /// Simulate whole clusters from seeds, and every known mutant
     Sim(proving::SimArgs),

@@ -4,8 +4,12 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 
 use anyhow::{Context, Result, bail};
+
+/// Held while packages are looked for and installed. apt-get fails if it is already running.
+static APT: Mutex<()> = Mutex::new(());
 
 /// A tool that the build or the tests need, and the Debian packages that provide it.
 struct Need {
@@ -27,17 +31,50 @@ const BUILD: &[Need] = &[
     },
 ];
 
+const NODE: Need = Need {
+    what: "Node.js with npm",
+    packages: &["nodejs", "npm"],
+    present: || runs("node") && runs("npm"),
+};
+
+const PYTHON: Need = Need {
+    what: "Python 3 with venv",
+    packages: &["python3", "python3-venv"],
+    present: || {
+        Command::new("python3")
+            .args(["-c", "import ensurepip, venv"])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .status()
+            .is_ok_and(|status| status.success())
+    },
+};
+
+const GO: Need = Need {
+    what: "Go",
+    packages: &["golang-go"],
+    present: || runs("go"),
+};
+
+const JDK: Need = Need {
+    what: "a JDK",
+    packages: &["default-jdk-headless"],
+    present: || runs("javac"),
+};
+
+const MAVEN: Need = Need {
+    what: "Maven",
+    packages: &["maven"],
+    present: || runs("mvn"),
+};
+
 const TESTS: &[Need] = &[
     Need {
         what: "Chromium",
         packages: &["chromium", "fonts-dejavu-core"],
         present: || runs("chromium"),
     },
-    Need {
-        what: "Node.js with npm",
-        packages: &["nodejs", "npm"],
-        present: || runs("node") && runs("npm"),
-    },
+    NODE,
     Need {
         what: "curl",
         packages: &["curl"],
@@ -53,44 +90,19 @@ const TESTS: &[Need] = &[
         packages: &["jq"],
         present: || runs("jq"),
     },
-    Need {
-        what: "Python 3 with venv",
-        packages: &["python3", "python3-venv"],
-        present: || {
-            Command::new("python3")
-                .args(["-c", "import ensurepip, venv"])
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .status()
-                .is_ok_and(|status| status.success())
-        },
-    },
+    PYTHON,
+    JDK,
+    MAVEN,
 ];
 
 const JUDGES: &[Need] = &[
     // Debian 12's packages of these two are too old: franz-go needs Go 1.26, which Go 1.21 or later
     // fetches by itself, and @platformatic/kafka needs Node.js 20.19.
-    Need {
-        what: "Go",
-        packages: &["golang-go"],
-        present: || runs("go"),
-    },
-    Need {
-        what: "Node.js with npm",
-        packages: &["nodejs", "npm"],
-        present: || runs("node") && runs("npm"),
-    },
+    GO,
+    NODE,
     // Kafka's broker needs Java 17 or later.
-    Need {
-        what: "a JDK",
-        packages: &["default-jdk-headless"],
-        present: || runs("javac"),
-    },
-    Need {
-        what: "Maven",
-        packages: &["maven"],
-        present: || runs("mvn"),
-    },
+    JDK,
+    MAVEN,
     Need {
         what: "make",
         packages: &["make"],
@@ -134,7 +146,24 @@ pub(crate) fn for_image() -> Result<()> {
     ensure(IMAGE)
 }
 
+pub(crate) fn for_javascript() -> Result<()> {
+    ensure(&[NODE])
+}
+
+pub(crate) fn for_python() -> Result<()> {
+    ensure(&[PYTHON])
+}
+
+pub(crate) fn for_java() -> Result<()> {
+    ensure(&[JDK, MAVEN])
+}
+
+pub(crate) fn for_go() -> Result<()> {
+    ensure(&[GO])
+}
+
 fn ensure(needs: &[Need]) -> Result<()> {
+    let _turn = APT.lock();
     let missing: Vec<&Need> = needs.iter().filter(|need| !(need.present)()).collect();
     if missing.is_empty() {
         return Ok(());

@@ -1,5 +1,4 @@
-//! Checks file sizes, which clippy cannot do, and reports line counts. Clippy itself bans `unwrap`
-//! outside tests.
+//! Checks file sizes, which clippy cannot do. Clippy itself bans `unwrap` outside tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -25,38 +24,6 @@ pub(crate) fn check() -> Result<()> {
         "files of more than {MAX_LINES} lines want splitting:\n  {}",
         long.join("\n  ")
     )
-}
-
-/// Crate groups in the line count report: the drivers, and the pure crates that hold their rules.
-const GROUPS: [(&str, &[&str]); 4] = [
-    ("sim", &["sim"]),
-    ("broker", &["broker"]),
-    ("client", &["client"]),
-    (
-        "pure",
-        &["cluster", "coordinator", "group", "log", "producer", "replica"],
-    ),
-];
-
-/// Prints the lines of Rust, including tests, in the simulation, the drivers and the pure crates.
-/// Rules should move from the first three groups to the last.
-pub(crate) fn report() -> Result<()> {
-    let sources = sources()?;
-    let mut counts = Vec::new();
-    for (name, crates) in GROUPS {
-        let mut lines = 0;
-        for path in &sources {
-            if crates
-                .iter()
-                .any(|of| path.starts_with(Path::new("crates").join(of)))
-            {
-                lines += count_lines(path)?;
-            }
-        }
-        counts.push(format!("{name} {lines}"));
-    }
-    println!("lines: {}", counts.join(", "));
-    Ok(())
 }
 
 /// Every Rust file of the checkout.

@@ -1,0 +1,92 @@
+//! Installs the checks' tools and libraries in the build folder, at their pinned versions.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::prerequisites;
+use crate::run::{build_folder, run, workspace_root};
+
+/// The folder of the files that pin the linters' versions.
+const PINS: &str = "xtask/linters";
+
+/// Returns the folder `name` among the tools. `install` fills it, unless that has already succeeded
+/// for the same `pins`.
+pub(crate) fn installed(
+    name: &str,
+    pins: &str,
+    install: impl FnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
+    let tools = std::path::absolute(build_folder().join("tools"))?;
+    std::fs::create_dir_all(&tools).with_context(|| format!("creating {}", tools.display()))?;
+    // Tests install side by side, and so may checkouts that share a build folder.
+    let lock = File::create(tools.join(format!("{name}.lock")))?;
+    lock.lock()?;
+    let folder = tools.join(name);
+    let stamp = folder.join("installed");
+    if std::fs::read_to_string(&stamp).is_ok_and(|known| known == pins) {
+        return Ok(folder);
+    }
+    if folder.exists() {
+        std::fs::remove_dir_all(&folder).with_context(|| format!("deleting {}", folder.display()))?;
+    }
+    std::fs::create_dir(&folder)?;
+    eprintln!("installing {}", folder.display());
+    install(&folder)?;
+    std::fs::write(stamp, pins)?;
+    Ok(folder)
+}
+
+/// Returns the path of a program from npm: `biome` or `tsc`.
+pub(crate) fn from_npm(program: &str) -> Result<PathBuf> {
+    prerequisites::for_javascript()?;
+    let pins = read(&workspace_root().join(PINS).join("package.json"))?;
+    let folder = installed("npm", &pins, |folder| {
+        std::fs::write(folder.join("package.json"), &pins)?;
+        let mut npm = Command::new("npm");
+        npm.args([
+            "install",
+            "--ignore-scripts",
+            "--no-audit",
+            "--no-fund",
+            "--loglevel=error",
+        ])
+        .current_dir(folder);
+        run(npm, "npm install")
+    })?;
+    Ok(folder.join("node_modules/.bin").join(program))
+}
+
+/// Returns the path of a program from PyPI: `ruff`, `mypy` or `pip`.
+pub(crate) fn from_pypi(program: &str) -> Result<PathBuf> {
+    prerequisites::for_python()?;
+    let requirements = workspace_root().join(PINS).join("requirements.txt");
+    let folder = installed("pypi", &read(&requirements)?, |folder| {
+        let mut venv = Command::new("python3");
+        venv.args(["-m", "venv"]).arg(folder);
+        run(venv, "python3 -m venv")?;
+        pip_install(Command::new(folder.join("bin/pip")), &requirements)
+    })?;
+    Ok(folder.join("bin").join(program))
+}
+
+pub(crate) fn pip_install(mut pip: Command, requirements: &Path) -> Result<()> {
+    pip.args([
+        "install",
+        "--quiet",
+        "--no-compile",
+        "--disable-pip-version-check",
+        "--requirement",
+    ])
+    .arg(requirements);
+    run(
+        pip,
+        &format!("pip install --requirement {}", requirements.display()),
+    )
+}
+
+pub(crate) fn read(file: &Path) -> Result<String> {
+    std::fs::read_to_string(file).with_context(|| format!("reading {}", file.display()))
+}
