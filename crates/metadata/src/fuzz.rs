@@ -92,13 +92,6 @@ mod tests {
     use crate::codec::security::tests::{alter, edits};
     use crate::raft_types::StoredMembership;
 
-    fn from_hex(line: &str) -> Vec<u8> {
-        (0..line.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap())
-            .collect()
-    }
-
     /// Returns a cluster with one broker, security entries, and a live, a restorable and a purged
     /// topic.
     fn state() -> SnapshotState {
@@ -170,7 +163,7 @@ mod tests {
             .iter()
             .map(|change| codec::encode(Value::Record(record::to_message(change))));
         lines
-            .map(|line| from_hex(line.trim()))
+            .map(|line| hex::decode(line.trim()).unwrap())
             .chain(records)
             .chain([state.to_bytes()])
             .collect()

@@ -19,8 +19,7 @@ use uuid::Uuid;
 
 use crate::exit::{Exit, Failure};
 use crate::output::{
-    self, Columns, FORMAT_HELP, Format, OutputFlag, OutputFormat, ShownHeader, ShownRecord, hex,
-    write_json_line,
+    self, Columns, FORMAT_HELP, Format, OutputFlag, OutputFormat, ShownHeader, ShownRecord, write_json_line,
 };
 
 /// `tidelog log …`
@@ -107,7 +106,7 @@ impl ShownBatch {
             records: header.record_count,
             size: info.size_bytes,
             crc: format!("{:08x}", header.crc),
-            sha256: hex(&Sha256::digest(bytes)),
+            sha256: hex::encode(Sha256::digest(bytes)),
             compression: header
                 .attributes
                 .compression()

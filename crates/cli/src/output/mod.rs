@@ -130,18 +130,6 @@ pub(crate) fn join(numbers: &[u32]) -> String {
     numbers.join(",")
 }
 
-/// Formats bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes
-        .iter()
-        .fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-            // Writing to a String cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,6 +151,5 @@ mod tests {
         assert_eq!(or_dash(Some(3)), "3");
         assert_eq!(or_dash(None::<u32>), "-");
         assert_eq!((join(&[1, 3]), join(&[])), ("1,3".to_owned(), "-".to_owned()));
-        assert_eq!(hex(&[0, 0xab, 0xff]), "00abff");
     }
 }

@@ -223,10 +223,7 @@ fn outcomes_round_trip() {
 const FIXTURE_V1: &str = include_str!("../../fixtures/commands-v1.hex");
 
 fn from_hex(line: &str) -> Vec<u8> {
-    (0..line.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap())
-        .collect()
+    hex::decode(line).unwrap()
 }
 
 #[test]

@@ -61,8 +61,6 @@ mod tests {
     use super::*;
 
     fn seeds() -> Vec<Vec<u8>> {
-        let byte = |text: &str, at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-        let unhex = |text: &str| (0..text.len()).step_by(2).map(|at| byte(text, at)).collect();
         let values = [
             include_str!("codec/fixtures/v1.txt"),
             include_str!("codec/fixtures/corrupt.txt"),
@@ -71,7 +69,7 @@ mod tests {
             .iter()
             .flat_map(|fixture| fixture.lines())
             .filter_map(|line| line.split_once(' '))
-            .map(|(_, value)| unhex(value));
+            .map(|(_, value)| hex::decode(value).unwrap());
         let mut header = vec![0; 80];
         header[23..27].copy_from_slice(&7_i32.to_be_bytes());
         let mut last = header.clone();

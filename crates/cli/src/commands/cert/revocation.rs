@@ -67,7 +67,7 @@ pub(super) async fn list(flags: &Flags) -> Result<()> {
     let show = |revoked: &RevokedCertificate| {
         let found = files.iter().find(|(_, known)| known.digest == revoked.digest);
         ShownRevocation {
-            digest: revoked.digest.map(|byte| format!("{byte:02x}")).concat(),
+            digest: hex::encode(revoked.digest),
             expires: output::moment(revoked.expires_ms),
             holder: found.and_then(|(_, known)| known.holder.as_ref().map(ToString::to_string)),
             file: found.map(|(file, _)| file.clone()),

@@ -1,7 +1,5 @@
 //! The committed encodings of the security command and its records.
 
-use std::fmt::Write as _;
-
 use tidelog_cluster::security::{MAX_EDITS, Resource};
 use tidelog_cluster::{Change, ClusterImage, Command, FeatureLevel, MetadataIndex, decide};
 
@@ -60,13 +58,6 @@ pub(crate) fn alter(edits: Vec<Edit>) -> Command {
     Command::AlterSecurity(AlterSecurity { edits, now_ms: 9 })
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
-}
-
 #[test]
 fn command_and_records_keep_their_encoding() {
     let (alter, mut image) = (alter(edits()), ClusterImage::default());
@@ -74,11 +65,11 @@ fn command_and_records_keep_their_encoding() {
     assert_eq!(command::from_bytes(&bytes).unwrap(), alter);
     image.feature_level = FeatureLevel::NEWEST;
     image.replay(MetadataIndex(1), &decide(&image, MetadataIndex(1), &alter).0);
-    let mut lines = vec![hex(&bytes)];
+    let mut lines = vec![hex::encode(bytes)];
     for change in image.to_changes() {
         if matches!(change, Change::SecuritySet(_)) {
             let message = record::to_message(&change);
-            lines.push(hex(&codec::encode(Value::Record(message.clone()))));
+            lines.push(hex::encode(codec::encode(Value::Record(message.clone()))));
             assert_eq!(
                 record::from_message(message).unwrap(),
                 record::StoredRecord::Change(change)

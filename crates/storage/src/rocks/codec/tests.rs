@@ -35,19 +35,6 @@ fn time_entry(append_ms: Option<i64>) -> TimeEntry {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    let digit = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(digit).collect()
-}
-
 /// Returns a named value of every kind, as version 1 encodes it. The fixture file has lines of
 /// `name hex`.
 fn values() -> Vec<(&'static str, Vec<u8>)> {
@@ -92,7 +79,7 @@ fn values() -> Vec<(&'static str, Vec<u8>)> {
 fn values_are_written_as_released() {
     let written: Vec<_> = values()
         .iter()
-        .map(|(name, value)| format!("{name} {}", hex(value)))
+        .map(|(name, value)| format!("{name} {}", hex::encode(value)))
         .collect();
     let fixture: Vec<_> = include_str!("fixtures/v1.txt").lines().collect();
     assert_eq!(written, fixture);
@@ -103,7 +90,7 @@ fn released_values_are_read() {
     let fixture: std::collections::HashMap<_, _> = include_str!("fixtures/v1.txt")
         .lines()
         .map(|line| line.split_once(' ').unwrap())
-        .map(|(name, value)| (name, unhex(value)))
+        .map(|(name, value)| (name, hex::decode(value).unwrap()))
         .collect();
     let partition = decode_partition(&fixture["partition"]).unwrap();
     assert_eq!((partition.topic_id.0.as_u128(), partition.partition.0), (UUID, 7));
@@ -142,7 +129,7 @@ fn released_values_are_read() {
 fn damaged_and_newer_values_are_refused() {
     for line in include_str!("fixtures/corrupt.txt").lines() {
         let (what, value) = line.split_once(' ').unwrap();
-        let refused = decode_producer(ProducerId(4001), &unhex(value));
+        let refused = decode_producer(ProducerId(4001), &hex::decode(value).unwrap());
         assert!(refused.is_err(), "{what}: {refused:?}");
     }
     let newer = DecodeError::Version {
