@@ -1,7 +1,7 @@
 //! Keeps log filters working that name a module of the broker by its path in earlier releases.
 
 /// The earlier path of each module, and its path today.
-const MOVED: [(&str, &str); 8] = [
+const MOVED: [(&str, &str); 10] = [
     ("tidelog_broker::grpc", "tidelog_broker_grpc"),
     ("tidelog_broker::kafka", "tidelog_broker_kafka"),
     ("tidelog_broker::net", "tidelog_broker_net"),
@@ -9,6 +9,14 @@ const MOVED: [(&str, &str); 8] = [
     ("tidelog_broker::config", "tidelog_broker_server::config"),
     ("tidelog_broker::http", "tidelog_broker_server::http"),
     ("tidelog_broker::open_files", "tidelog_broker_server::open_files"),
+    (
+        "tidelog_broker::service::authorizer",
+        "tidelog_broker::service::access::authorizer",
+    ),
+    (
+        "tidelog_broker::service::init_producer",
+        "tidelog_broker::service::log::init_producer",
+    ),
     ("tidelog_broker::server", "tidelog_broker_server::server"),
 ];
 
