@@ -66,8 +66,8 @@ pub struct InternalTopic {
     pub configs: &'static [(&'static str, &'static str)],
 }
 
-/// Returns all internal topics in creation order. A new internal topic must also be added to
-/// [`TopicName::is_internal`].
+/// Returns all internal topics in creation order. A new one needs a name that
+/// [`TopicName::is_internal`] knows already, or one that [`crate::level`] reserves.
 pub fn internal_topics() -> Vec<InternalTopic> {
     vec![InternalTopic {
         name: TopicName::consumer_offsets(),
