@@ -95,33 +95,33 @@ impl<L: StateLog> Member<L> {
                 subscription = convert::subscription(subscribe.clone())?;
             }
             let member = (&self.group, &subscription);
-            let (service, caller) = (&self.service, &self.caller);
+            let stream = self.service.admit(&self.caller, member, stream)?;
             let forwarded = match message.request {
                 Some(MemberRequest::Heartbeat(heartbeat)) => {
                     let epoch = MemberEpoch(heartbeat.member_epoch);
                     let command = |stream| Command::Heartbeat { stream, epoch };
-                    service.forward(caller, member, stream, command).await?
+                    stream.send(command).await
                 }
                 Some(MemberRequest::Revoked(revoked)) => {
-                    let owned = service.resolve(&convert::partitions(revoked.owned)?)?;
+                    let owned = self.service.resolve(&convert::partitions(revoked.owned)?)?;
                     let command = |stream| Command::Revoked {
                         stream,
                         version: AssignmentVersion(revoked.assignment_version),
                         owned: owned.into_iter().collect(),
                     };
-                    service.forward(caller, member, stream, command).await?
+                    stream.send(command).await
                 }
                 Some(MemberRequest::Subscribe(_)) => {
                     let subscription = subscription.clone();
                     let command = |stream| Command::Subscribe { stream, subscription };
-                    service.forward(caller, member, stream, command).await?
+                    stream.send(command).await
                 }
                 Some(MemberRequest::Leave(v1::Leave { keep_instance })) => {
                     let command = |stream| Command::Leave {
                         stream,
                         keep_instance,
                     };
-                    service.forward(caller, member, stream, command).await?
+                    stream.send(command).await
                 }
                 Some(MemberRequest::Join(_)) => {
                     let message = "a stream joins once: open another one to join again";

@@ -156,17 +156,16 @@ impl<L: StateLog> GroupService<L> {
         self.redirecting(&group, self.groups.join(join)).await
     }
 
-    /// Passes on a command from a member's stream, if the member still has the rights for its
-    /// `subscription`. Returns false if the coordinator is gone.
-    pub async fn forward(
+    /// Returns a member's stream for its next message, if the member still has the rights for its
+    /// `subscription`.
+    pub fn admit<'a>(
         &self,
         caller: &Caller,
         (group, subscription): (&GroupId, &Subscription),
-        stream: &MemberStream,
-        command: impl FnOnce(StreamId) -> Command,
-    ) -> Result<bool, Refusal> {
+        stream: &'a MemberStream,
+    ) -> Result<&'a MemberStream, Refusal> {
         caller.authorize_member(group, subscription)?;
-        Ok(stream.send(command).await)
+        Ok(stream)
     }
 
     /// Returns a new stream id for a member that polls for its assignment with heartbeats
