@@ -1,31 +1,51 @@
-//! How long one user's produce takes while 64 callers of two other users crowd the HTTP API of a
-//! broker with 1 GiB.
+//! How long one user's produce takes while 64 callers of two other users crowd a broker with
+//! 1 GiB, at its HTTP API or by gRPC.
 
+use std::future::{pending, ready};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use futures::stream;
 use serde_json::json;
-use tidelog_client::{Client, Record};
+use tidelog_client::{Client, NewTopic, Record};
+use tidelog_proto::v1;
+use tidelog_proto::v1::log_client::LogClient;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::crowd::{self, Crowd, HABITS, Habit, USERS};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::secure;
+use tokio::task::JoinSet;
+use tonic::Request;
+use tonic::transport::Channel;
 
 use crate::pace::percentile;
+use crate::payload::payload;
 
 const PAUSE: Duration = Duration::from_millis(20);
+const GRPC_READERS: usize = 64;
+/// Readers of the topic `noise`, whose one record is large and cannot be compressed.
+const NOISE: [Habit; 2] = [
+    Habit::StalledGet("topics/noise/records/0/0"),
+    Habit::Get("topics/noise/records/0/0/value"),
+];
 
 pub(super) async fn measure(seconds: u64) -> Result<()> {
-    let mixes: [(&str, &[Habit]); 4] = [
-        ("readers", &HABITS[..4]),
-        ("searchers", &HABITS[4..6]),
-        ("uploaders", &HABITS[6..]),
-        ("all of them", &HABITS),
+    // Each row has the habits of the HTTP callers, and says whether gRPC readers join them.
+    let mixes: [(&str, &[Habit], bool); 7] = [
+        ("readers", &HABITS[..4], false),
+        ("readers of noise", &NOISE, false),
+        ("searchers", &HABITS[4..6], false),
+        ("uploaders", &HABITS[6..], false),
+        ("all of them", &HABITS, false),
+        ("gRPC readers", &[], true),
+        ("all of them, and gRPC readers", &HABITS, true),
     ];
     println!("| crowd | gRPC, median ms | worst ms | HTTP, median ms | worst ms | peak MiB |");
     println!("| --- | --- | --- | --- | --- | --- |");
-    for (name, habits) in mixes {
-        let figures = beside(habits, Duration::from_secs(seconds)).await.context(name)?;
+    for (name, habits, has_grpc) in mixes {
+        let figures = beside(habits, has_grpc, Duration::from_secs(seconds))
+            .await
+            .context(name)?;
         println!(
             "| {name} | {} |",
             figures.map(|figure| format!("{figure:.0}")).join(" | ")
@@ -35,7 +55,7 @@ pub(super) async fn measure(seconds: u64) -> Result<()> {
 }
 
 /// Returns the figures of one row.
-async fn beside(habits: &[Habit], time: Duration) -> Result<[f64; 5]> {
+async fn beside(habits: &[Habit], has_grpc: bool, time: Duration) -> Result<[f64; 5]> {
     let mut cluster = Cluster::prepare(1, false, &[])?;
     secure::configure(&mut cluster)?;
     cluster
@@ -43,23 +63,30 @@ async fn beside(habits: &[Habit], time: Duration) -> Result<[f64; 5]> {
         .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "256MiB");
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
-    crowd::prepare(
-        &cluster,
-        &secure::client(&cluster, secure::ADMIN).connect().await?,
-    )
-    .await?;
-    let (mut users, mut token) = (Vec::new(), String::new());
+    let admin = secure::client(&cluster, secure::ADMIN).connect().await?;
+    crowd::prepare(&cluster, &admin).await?;
+    write_noise(&admin).await?;
+    let (mut users, mut tokens) = (Vec::new(), Vec::new());
     for user in USERS {
         secure::create_user(&cluster, user, &[("read,write", "topic:*")])?;
-        token = secure::admin(&cluster).ok(&["token", "create", user])?;
+        let token = secure::admin(&cluster).ok(&["token", "create", user])?;
         users.push(Api::of(&cluster.brokers()[0]).with_token(&token));
+        tokens.push(token.trim().to_owned());
     }
     let client = Client::builder(cluster.bootstrap())
-        .token(token.trim())
+        .token(&tokens[2])
         .connect()
         .await?;
     let (producer, other) = (client.producer().build().await?, users.remove(2));
-    let crowd = Crowd::start(&users, habits);
+    let crowd = (!habits.is_empty()).then(|| Crowd::start(&users, habits));
+    let mut readers = JoinSet::new();
+    for number in (0..GRPC_READERS).filter(|_| has_grpc) {
+        readers.spawn(read_by_grpc(
+            cluster.bootstrap().remove(0),
+            tokens[number % 2].clone(),
+            number / 2,
+        ));
+    }
     let (mut by_grpc, mut by_http, end) = (Vec::new(), Vec::new(), Instant::now() + time);
     while Instant::now() < end {
         let began = Instant::now();
@@ -71,7 +98,10 @@ async fn beside(habits: &[Habit], time: Duration) -> Result<[f64; 5]> {
         tokio::time::sleep(PAUSE).await;
     }
     let peak_mib = peak_kib(cluster.brokers()[0].pid().context("the broker has ended")?)? / 1024.0;
-    drop(crowd);
+    if let Some(ended) = readers.try_join_next() {
+        ended??;
+    }
+    drop((crowd, readers));
     let worst = |took: &[f64]| took.iter().copied().fold(0.0, f64::max);
     Ok([
         percentile(&by_grpc, 50),
@@ -80,6 +110,51 @@ async fn beside(habits: &[Habit], time: Duration) -> Result<[f64; 5]> {
         worst(&by_http),
         peak_mib,
     ])
+}
+
+async fn write_noise(admin: &Client) -> Result<()> {
+    let topic = NewTopic::new("noise").partitions(1);
+    admin
+        .admin()
+        .create_topic(topic.config("max.message.bytes", "16777216"))
+        .await?;
+    let producer = admin.producer().max_request_size(16 << 20).build().await?;
+    producer
+        .send(Record::to("noise").value(payload(crowd::LARGE_BYTES)))
+        .await?;
+    Ok(())
+}
+
+/// Fetches a large record again and again, decoded by the broker. Half of the readers never take
+/// their responses. Ends only if it cannot connect.
+async fn read_by_grpc(address: String, token: String, number: usize) -> Result<()> {
+    let (topic, stalls) = (["large", "noise"][number % 2], number % 4 < 2);
+    let fetch = v1::FetchRequest {
+        plain_records: true,
+        partitions: vec![v1::PartitionFetch {
+            topic: topic.to_owned(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let channel = Channel::from_shared(format!("http://{address}"))?
+        .connect()
+        .await?;
+    let mut log = LogClient::new(channel).max_decoding_message_size(usize::MAX);
+    loop {
+        let mut request = Request::new(stream::once(ready(fetch.clone())));
+        request
+            .metadata_mut()
+            .insert("authorization", format!("Bearer {token}").parse()?);
+        // The broker may refuse the call, or break it off.
+        if let Ok(mut responses) = log.fetch_stream(request).await {
+            if stalls {
+                pending::<()>().await;
+            }
+            let _ = responses.get_mut().message().await;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 fn peak_kib(pid: u32) -> Result<f64> {
