@@ -23,10 +23,10 @@ pub enum InvalidAclHost {
     #[error("a rule's host must be an IP address such as 10.0.0.7, or a network such as 10.0.0.0/8")]
     Syntax,
     /// The prefix is longer than the address. Holds the address's length in bits.
-    #[error("the network's prefix is longer than its address: use a length of 0 to {0}")]
+    #[error("the network prefix is too long for the address; use a length from 0 to {0}")]
     PrefixLength(u8),
     /// An IPv4 network is written as IPv6.
-    #[error("an IPv4 network is written with ::ffff: and would match no client: write it like 10.0.0.0/8")]
+    #[error("an IPv4 network written with ::ffff: matches no client; use the form 10.0.0.0/8")]
     Mapped,
 }
 

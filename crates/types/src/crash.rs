@@ -40,7 +40,7 @@ mod armed {
             // `tests/tests/cluster/shipped.rs` searches binaries for the `expect` message below, to
             // detect the `failpoints` feature. It cannot search for point names, because those can
             // appear in any unoptimised build.
-            hook.lock().expect("a hook of failpoints does not panic")(name);
+            hook.lock().expect("failpoint hooks do not panic")(name);
         }
     }
 

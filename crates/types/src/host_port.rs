@@ -45,21 +45,19 @@ enum Host {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidHostPort {
     /// The host or the port is missing.
-    #[error("{0:?} is not an address: write host:port, e.g. 127.0.0.1:7171 or [::1]:7171")]
+    #[error("{0:?} is not a valid address; use host:port, e.g. 127.0.0.1:7171 or [::1]:7171")]
     NotHostPort(String),
     /// The port is not a valid port number.
     #[error("{0:?}: the port must be a number from 1 to 65535")]
     BadPort(String),
     /// The host is neither a name nor a literal address.
-    #[error("{0:?}: the host is neither a name, nor an IPv4 address, nor an IPv6 address in brackets")]
+    #[error("{0:?}: the host must be a host name, an IPv4 address, or an IPv6 address in brackets")]
     BadHost(String),
     /// The text is a URL with a non-TLS scheme.
-    #[error("{0:?} is a URL: write host:port without a scheme, e.g. 127.0.0.1:7171")]
+    #[error("{0:?} is a URL; use host:port without a scheme, e.g. 127.0.0.1:7171")]
     Scheme(String),
     /// The text is a URL with a TLS scheme.
-    #[error(
-        "{0:?}: TLS is not spoken yet; write host:port without a scheme, and connections are in plain text"
-    )]
+    #[error("{0:?} is a URL; use host:port without a scheme. TLS is enabled by configuring certificates")]
     Tls(String),
 }
 
@@ -239,7 +237,12 @@ mod tests {
         }
         for text in ["https://h:7171", "HTTPS://h", "ssl://h:1"] {
             let error = parse(text).unwrap_err();
-            assert!(error.to_string().contains("TLS is not spoken yet"), "{error}");
+            assert!(
+                error
+                    .to_string()
+                    .contains("TLS is enabled by configuring certificates"),
+                "{error}"
+            );
         }
     }
 

@@ -13,6 +13,7 @@
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
+//! - [`plural()`]: counts in messages
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
@@ -40,6 +41,7 @@ mod network;
 pub mod offset;
 pub mod operation;
 pub mod partition;
+mod plural;
 pub mod printable;
 mod topic_id_check;
 
@@ -63,5 +65,6 @@ pub use network::Network;
 pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
 pub use operation::{AclOperation, UnknownOperation};
 pub use partition::PartitionRegistration;
+pub use plural::plural;
 pub use printable::Printable;
 pub use topic_id_check::check_topic_id;

@@ -111,8 +111,8 @@ impl fmt::Display for AclOperation {
 /// The text names no operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is no operation: use read, write, create, delete, alter, describe, describe-configs, alter-configs, \
-     idempotent-write or all"
+    "{0:?} is not an operation; use read, write, create, delete, alter, describe, describe-configs, \
+     alter-configs, idempotent-write or all"
 )]
 pub struct UnknownOperation(String);
 

@@ -23,11 +23,12 @@ pub fn check_topic_id(
     let cause = match known {
         Some(known) if known == requested => return Ok(()),
         Some(_) if mutant::is_on(Mutant::GoByTopicName) => return Ok(()),
-        Some(known) => format!("the topic of that name has id {known}"),
-        None => "there is no topic of that name".to_owned(),
+        Some(known) => format!("the current topic with that name has id {known}"),
+        None => "no topic has that name".to_owned(),
     };
     let message = format!(
-        "topic {name} with id {requested} is not known here: {cause}. It was deleted, or this broker has not heard of it yet: refresh metadata"
+        "topic {name} with id {requested} is unknown to this broker: {cause}. The topic was deleted, or \
+         the broker's metadata is behind; refresh metadata"
     );
     Err(Refusal::new(ErrorCode::UnknownTopicId, message))
 }

@@ -95,7 +95,7 @@ async fn short_examples_print_expected_output() -> Result<()> {
     ensure_contains(
         &run("errors", &cluster)?,
         &[
-            "FixCaller: bootstrap address \"localhost\" is not an address",
+            "FixCaller: bootstrap address \"localhost\" is not a valid address",
             "Nothing: TOPIC_ALREADY_EXISTS",
             "FixCaller: MESSAGE_TOO_LARGE",
             "max.message.bytes is 1024",

@@ -24,7 +24,7 @@ fn shipped_binary_has_no_mutants_or_crash_points() -> Result<()> {
         "the program was built with the feature `mutants`"
     );
     ensure!(
-        !holds(&program, "a hook of failpoints does not panic"),
+        !holds(&program, "failpoint hooks do not panic"),
         "the program was built with the feature `failpoints`"
     );
     Ok(())

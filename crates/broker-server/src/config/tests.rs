@@ -135,7 +135,10 @@ fn advertised_address_must_be_connectable() {
         assert!(text.contains("listeners.client"), "{text}");
     }
     let text = refusal(flag("listeners.peer.advertise", "https://h:7172"));
-    assert!(text.contains("TLS is not spoken yet"), "{text}");
+    assert!(
+        text.contains("TLS is enabled by configuring certificates"),
+        "{text}"
+    );
     assert!(refusal(flag("cluster.voters", "2=h:0")).contains("1 to 65535"));
     with([
         flag("listeners.client", "127.0.0.1:0"),

@@ -306,9 +306,12 @@ fn health_exits_0_ready_5_unready_3_unreachable() {
 #[test]
 fn invalid_address_exits_2_immediately() {
     for (bootstrap, why) in [
-        ("HOST", "write host:port"),
+        ("HOST", "use host:port"),
         ("localhost:99999", "1 to 65535"),
-        ("https://localhost:7171", "TLS is not spoken yet"),
+        (
+            "https://localhost:7171",
+            "TLS is enabled by configuring certificates",
+        ),
         ("http://localhost:7171", "without a scheme"),
         ("127.0.0.1:7171,::1:7171", "in brackets"),
         ("", "at least one host:port"),
