@@ -35,7 +35,7 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
         (ErrorCode::FencedMemberEpoch, ApiKey::OffsetCommit) => ErrorCode::UnknownMemberId,
         (known, _) => known,
     };
-    i16::try_from(compatible.number()).expect("codes of Kafka are small")
+    i16::try_from(compatible.number()).expect("Kafka error codes fit in 16 bits")
 }
 
 #[cfg(test)]

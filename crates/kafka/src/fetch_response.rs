@@ -61,7 +61,11 @@ pub struct FetchedPartition {
 /// # Panics
 /// If the request is not a fetch.
 pub fn encode(request_info: &RequestInfo, fetched: FetchResponseData) -> Vec<Bytes> {
-    assert_eq!(request_info.api.key, ApiKey::Fetch, "an answer of another API");
+    assert_eq!(
+        request_info.api.key,
+        ApiKey::Fetch,
+        "the response does not match the request's API"
+    );
     let version = request_info.version;
     let mut pieces = ChunkEncoder {
         version,
@@ -200,12 +204,13 @@ impl ChunkEncoder {
     }
 
     fn bytes_of(&self, part: &impl Encodable) -> usize {
-        part.compute_size(self.version).expect("a part of this version")
+        part.compute_size(self.version)
+            .expect("the field can be encoded in this API version")
     }
 
     fn put(&mut self, part: &impl Encodable) {
         part.encode(&mut self.out, self.version)
-            .expect("a part of this version");
+            .expect("the field can be encoded in this API version");
     }
 }
 

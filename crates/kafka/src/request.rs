@@ -32,7 +32,7 @@ pub const HEAD_BYTES: usize = 6;
 pub enum ProtocolError {
     /// The frame is too short or too long. The connection must be closed, because the start of the
     /// next request is unknown.
-    #[error("a request of {bytes} bytes: it may have {MIN_FRAME_BYTES} to {max}")]
+    #[error("invalid request size of {bytes} bytes; it must be between {MIN_FRAME_BYTES} and {max}")]
     Length {
         /// The frame's length prefix.
         bytes: i32,
@@ -41,7 +41,7 @@ pub enum ProtocolError {
     },
     /// The API or its version is not served. Only ApiVersions has a response for this case:
     /// [`versions::unsupported_version_response`](crate::versions::unsupported_version_response).
-    #[error("{} of version {version} is not served", name(*key))]
+    #[error("{} version {version} is not supported", name(*key))]
     Unsupported {
         /// The API key.
         key: i16,
@@ -51,7 +51,7 @@ pub enum ProtocolError {
         correlation_id: i32,
     },
     /// The request does not match its schema.
-    #[error("{} of version {version} cannot be read: {why}", name(*key))]
+    #[error("cannot parse {} request version {version}: {why}", name(*key))]
     Malformed {
         /// The API key.
         key: i16,
@@ -62,7 +62,7 @@ pub enum ProtocolError {
     },
     /// The response contains a field that its version cannot represent. This is a bug in the
     /// broker.
-    #[error("an answer of {} of version {version} cannot be written: {why}", name(*key))]
+    #[error("cannot encode {} response version {version}: {why}", name(*key))]
     Unencodable {
         /// The API key.
         key: i16,
@@ -154,7 +154,7 @@ impl Request {
     /// If `M` belongs to another API.
     pub fn decode<M: ServedRequest>(mut self) -> Result<M, ProtocolError> {
         let RequestInfo { api, version, .. } = self.info;
-        assert_eq!(M::KEY, api.key, "a message of another API");
+        assert_eq!(M::KEY, api.key, "the message does not match the request's API");
         let malformed = |why| ProtocolError::Malformed {
             key: api.key as i16,
             version,
@@ -179,7 +179,11 @@ impl RequestInfo {
     /// # Panics
     /// If the response belongs to another API.
     pub fn encode_response<M: ServedRequest>(&self, message: &M::Response) -> Result<Bytes, ProtocolError> {
-        assert_eq!(M::KEY, self.api.key, "an answer of another API");
+        assert_eq!(
+            M::KEY,
+            self.api.key,
+            "the response does not match the request's API"
+        );
         encode_response(self.correlation_id, self.version, message).map_err(|why| {
             ProtocolError::Unencodable {
                 key: self.api.key as i16,

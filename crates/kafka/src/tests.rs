@@ -375,7 +375,7 @@ fn kafka_w4_w5_newer_client_gets_supported_versions() {
 
     let refused = Request::read(head(ApiKey::Produce as i16, 2).into()).expect_err("a version");
     assert_eq!(versions::unsupported_version_response(&refused), None);
-    assert_eq!(refused.to_string(), "Produce of version 2 is not served");
+    assert_eq!(refused.to_string(), "Produce version 2 is not supported");
 }
 
 #[test]

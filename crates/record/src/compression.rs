@@ -72,7 +72,7 @@ impl fmt::Display for Compression {
 
 /// Error for an unknown compression name.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0:?} is no compression: use none, gzip, snappy, lz4 or zstd")]
+#[error("{0:?} is not a compression type; use none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression(pub String);
 
 impl FromStr for Compression {

@@ -12,28 +12,30 @@ pub const MAX_REPORTED_RECORDS: usize = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BatchError {
     /// Too short to hold a batch header.
-    #[error("a record batch has a header of 61 bytes, and these are {actual}: send whole batches")]
+    #[error(
+        "record batch is truncated: it has {actual} bytes, but the header alone needs 61; send complete \
+         batches"
+    )]
     HeaderTruncated {
         /// Number of bytes present.
         actual: usize,
     },
     #[error(
-        "record batch of magic {magic}: only RecordBatch v2 (magic 2) is taken; use a client of Kafka 0.11 or later"
+        "record batch has unsupported magic {magic}; only RecordBatch v2 (magic 2) is supported. Use a \
+         client for Kafka 0.11 or later"
     )]
     Magic {
         /// The magic byte found in the batch.
         magic: u8,
     },
     /// The length field is invalid.
-    #[error(
-        "record batch claims a length of {declared} bytes after the length field, at least 49 follow: the batch is damaged"
-    )]
+    #[error("record batch is corrupt: its length field is {declared}, but the minimum is 49")]
     Length {
         /// The field's value.
         declared: i32,
     },
     /// The batch is shorter than its header declares.
-    #[error("record batch of {declared} bytes, but only {actual} are there: it was cut short on its way")]
+    #[error("record batch is truncated: expected {declared} bytes, got {actual}")]
     Truncated {
         /// Size that the header declares, in bytes, including the header.
         declared: usize,
@@ -41,7 +43,9 @@ pub enum BatchError {
         actual: usize,
     },
     /// Extra bytes follow the batch.
-    #[error("record batch of {declared} bytes, but {actual} were sent: send exactly one batch a partition")]
+    #[error(
+        "record batch has {declared} bytes, but {actual} were sent; send exactly one batch per partition"
+    )]
     Trailing {
         /// Size that the header declares, in bytes, including the header.
         declared: usize,
@@ -49,11 +53,12 @@ pub enum BatchError {
         actual: usize,
     },
     /// A count or offset field is negative.
-    #[error("record batch with a {field} of {value}: the batch is damaged, or its producer is broken")]
+    #[error("record batch is corrupt: its {field} is negative ({value})")]
     Negative { field: &'static str, value: i64 },
     /// The batch's offsets exceed the maximum offset.
     #[error(
-        "record batch from offset {base_offset} on runs {last_offset_delta} offsets further, past the largest: it is damaged"
+        "record batch is corrupt: base offset {base_offset} plus last offset delta {last_offset_delta} \
+         exceeds the maximum offset"
     )]
     OffsetOverflow {
         /// The batch's base offset.
@@ -63,7 +68,8 @@ pub enum BatchError {
     },
     /// The record count does not match the offset range.
     #[error(
-        "record batch of {record_count} records over {offsets} offsets: its producer must count both alike"
+        "record batch has {record_count} records but spans {offsets} offsets; the producer must make these \
+         equal"
     )]
     CountDiffers {
         /// Record count in the header.
@@ -72,9 +78,7 @@ pub enum BatchError {
         offsets: u64,
     },
     /// The record count is more than the payload can hold.
-    #[error(
-        "record batch claims {record_count} records in {payload_bytes} bytes: it is damaged, or its producer is broken"
-    )]
+    #[error("record batch is corrupt: {record_count} records cannot fit in {payload_bytes} bytes")]
     CountTooLarge {
         /// Record count in the header.
         record_count: u32,
@@ -83,7 +87,8 @@ pub enum BatchError {
     },
     /// The checksum is wrong.
     #[error(
-        "record batch with CRC-32C {computed:#010x}, but its header says {stored:#010x}: it was damaged on its way; send it again"
+        "record batch is corrupt: its CRC-32C is {computed:#010x}, but its header says {stored:#010x}; \
+         send it again"
     )]
     Crc {
         /// The checksum in the header.
@@ -93,7 +98,8 @@ pub enum BatchError {
     },
     /// The batch exceeds the topic's size limit.
     #[error(
-        "record batch of {size_bytes} bytes, and max.message.bytes is {max_bytes}: raise it, or send smaller records or batches"
+        "record batch of {size_bytes} bytes exceeds max.message.bytes ({max_bytes}); raise the limit, or \
+         send smaller records or batches"
     )]
     TooLarge {
         /// Batch size in bytes, including the header.
@@ -102,29 +108,37 @@ pub enum BatchError {
         max_bytes: u32,
     },
     /// A produced batch has a non-zero base offset.
-    #[error("record batch with base offset {base_offset}: a producer leaves it 0, the broker fills it in")]
+    #[error(
+        "record batch has base offset {base_offset}; producers must set it to 0, because the broker \
+         assigns offsets"
+    )]
     BaseOffset {
         /// The base offset found.
         base_offset: Offset,
     },
     /// The compression number is not defined by Kafka.
-    #[error("record batch with compression {number}: use none, gzip, snappy, lz4 or zstd (0 to 4)")]
+    #[error(
+        "record batch has unknown compression type {number}; use none, gzip, snappy, lz4 or zstd (0 to 4)"
+    )]
     Compression {
         /// The number found.
         number: u8,
     },
     /// Undefined attribute bits are set.
-    #[error("record batch with unknown attribute bits {bits:#06x}: its producer is too new, or broken")]
+    #[error("record batch has unknown attribute bits {bits:#06x}; the producer is too new or faulty")]
     Attributes { bits: u16 },
     /// The batch uses a feature that is reserved for brokers, or that Tidelog does not support yet.
-    #[error("record batch with {what}: this is not taken from a producer")]
+    #[error("producers may not send a record batch with {what}")]
     NotForProducers { what: &'static str },
     /// The first timestamp is before 1970.
-    #[error("record batch with a first timestamp of {first_ms}: use milliseconds since 1970, or -1 for none")]
+    #[error(
+        "record batch has invalid first timestamp {first_ms}; use milliseconds since 1970, or -1 for none"
+    )]
     FirstTimestamp { first_ms: i64 },
     /// The producer fields are inconsistent.
     #[error(
-        "record batch of producer id {id}, epoch {epoch}, sequence {base_sequence}: all three are needed, or id -1 for none"
+        "record batch has producer id {id}, epoch {epoch} and sequence {base_sequence}; set all three, or \
+         set the producer id to -1"
     )]
     Producer {
         /// The id field.
@@ -135,9 +149,7 @@ pub enum BatchError {
         base_sequence: i32,
     },
     /// A stored batch has no leader epoch.
-    #[error(
-        "record batch at offset {base_offset} without a leader epoch: no leader appended it; verify the log it comes from"
-    )]
+    #[error("record batch at offset {base_offset} has no leader epoch; verify the log that it was read from")]
     NoLeaderEpoch {
         /// The batch's base offset.
         base_offset: Offset,
@@ -174,7 +186,7 @@ impl BatchError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CompressionError {
     /// The payload is not valid for its codec.
-    #[error("payload is not {codec}: {what}; its producer is broken")]
+    #[error("batch payload is not valid {codec}: {what}; check the producer")]
     Malformed {
         /// The codec that the batch names.
         codec: Compression,
@@ -183,7 +195,8 @@ pub enum CompressionError {
     },
     /// The payload decompresses to more than the limit. It may be a decompression bomb.
     #[error(
-        "{codec} payload becomes larger than the limit of {limit_bytes} bytes: make smaller batches or raise the limit"
+        "{codec} payload exceeds the limit of {limit_bytes} bytes when decompressed; send smaller batches, \
+         or raise the limit"
     )]
     TooLarge {
         codec: Compression,
@@ -219,32 +232,35 @@ impl CompressionError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecordError {
     /// A field is unterminated, out of range, or extends past the record.
-    #[error("record {index} of the batch: malformed {field}; the batch's producer is broken")]
+    #[error("record {index} of the batch has a malformed {field}; check the producer")]
     Malformed { index: u32, field: &'static str },
     /// A record's length goes past the payload, or the payload ends before the last record.
     #[error(
-        "record {index} of the batch ends past its payload of which {remaining} bytes are left: the batch's producer is broken"
+        "record {index} of the batch is truncated: only {remaining} bytes remain in the payload; check the \
+         producer"
     )]
     PastEnd { index: u32, remaining: usize },
     /// Bytes follow the fields of a record.
-    #[error("record {index} of the batch has {extra} bytes too many: the batch's producer is broken")]
+    #[error("record {index} of the batch has {extra} trailing bytes; check the producer")]
     Oversized { index: u32, extra: usize },
     /// An offset does not increase, or lies outside the batch.
     #[error(
-        "record {index} of the batch has offset delta {delta}, which does not follow the one before or leaves the batch"
+        "record {index} of the batch has invalid offset delta {delta}; deltas must increase and stay \
+         within the batch"
     )]
     OffsetDelta { index: u32, delta: i32 },
     /// Bytes follow the last record.
-    #[error("{extra} bytes follow the last record of the batch: the batch's producer is broken")]
+    #[error("the batch has {extra} trailing bytes after its last record; check the producer")]
     Trailing { extra: usize },
     #[error(
-        "record {index} of the batch has timestamp {timestamp_ms}: use milliseconds since 1970, or -1 for none"
+        "record {index} of the batch has invalid timestamp {timestamp_ms}; use milliseconds since 1970, or \
+         -1 for none"
     )]
     Timestamp { index: u32, timestamp_ms: i64 },
     /// Records for a compacted topic have no key. Holds their indices in the batch: at least one
     /// and at most [`MAX_REPORTED_RECORDS`].
     #[error(
-        "record {} of the batch has no key{}: a compacted topic takes only records with one",
+        "record {} of the batch has no key{}; a compacted topic requires a key in every record",
         indices[0],
         and_more(indices)
     )]
@@ -274,8 +290,8 @@ impl RecordError {
 fn and_more(indices: &[u32]) -> String {
     match indices.len() {
         0 | 1 => String::new(),
-        MAX_REPORTED_RECORDS.. => ", like many more of them".to_owned(),
-        count => format!(", like {} more of them", count - 1),
+        MAX_REPORTED_RECORDS.. => " (nor do many more)".to_owned(),
+        count => format!(" (nor do {} more)", count - 1),
     }
 }
 
@@ -311,10 +327,10 @@ pub enum ProducedError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The payload cannot be decompressed.
-    #[error("{0}; nothing of the batch was stored")]
+    #[error("{0}; the whole batch was rejected")]
     Compression(#[from] CompressionError),
     /// A record is unreadable or not allowed.
-    #[error("{0}; nothing of the batch was stored")]
+    #[error("{0}; the whole batch was rejected")]
     Record(#[from] RecordError),
 }
 
@@ -334,11 +350,12 @@ impl ProducedError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BuildError {
     /// A batch needs at least one record.
-    #[error("a batch of no records was to be built: append one first")]
+    #[error("cannot build an empty batch; append a record first")]
     Empty,
     /// The batch or a record exceeds the maximum size.
     #[error(
-        "a batch of {size_bytes} bytes was to be built, and the most are {max_bytes}: use smaller records or batches"
+        "batch size of {size_bytes} bytes exceeds the maximum of {max_bytes}; use smaller records or \
+         batches"
     )]
     TooLarge {
         /// The required size in bytes.
@@ -347,14 +364,15 @@ pub enum BuildError {
         max_bytes: usize,
     },
     /// More records than a batch may hold.
-    #[error("a batch holds at most {max} records: close it and begin another")]
+    #[error("a batch holds at most {max} records; start a new batch")]
     TooManyRecords { max: u32 },
     /// A record's timestamp is out of range.
-    #[error("record with timestamp {timestamp_ms}: use milliseconds since 1970, or -1 for none")]
+    #[error("record has invalid timestamp {timestamp_ms}; use milliseconds since 1970, or -1 for none")]
     Timestamp { timestamp_ms: i64 },
     /// The offset range cannot be covered by one batch.
     #[error(
-        "no batch covers the offsets from {base_offset} to {last_offset}: at most 2147483648, the first first"
+        "invalid batch offset range {base_offset} to {last_offset}; it must be ascending and span at most \
+         2147483648 offsets"
     )]
     Range {
         base_offset: Offset,

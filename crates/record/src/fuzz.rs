@@ -60,14 +60,14 @@ fn retain(batch: &Batch, records: &Records) {
     };
     let fewer = fewer
         .open(OPENED_BYTES)
-        .expect("what was opened opens with less in it");
+        .expect("a batch still decodes after records are removed");
     let all = records
         .iter()
         .map(|record| record.expect("every record was read"));
     let expected: Vec<_> = all.filter(keep).collect();
     let found: Vec<_> = fewer
         .iter()
-        .map(|record| record.expect("it was read before"))
+        .map(|record| record.expect("the record was already decoded once"))
         .collect();
     assert_eq!(found, expected);
 }
@@ -77,11 +77,13 @@ fn check_accepted(batch: &Batch) {
     let Ok(batch) = batch.clone().checked() else {
         return;
     };
-    let records = batch.open(DEFAULT_OPENED_BYTES).expect("what was taken opens");
+    let records = batch
+        .open(DEFAULT_OPENED_BYTES)
+        .expect("a validated batch can be decompressed");
     let mut next = 0;
     let mut max_timestamp_ms = -1;
     for record in &records {
-        let record = record.expect("what was taken is read");
+        let record = record.expect("a validated batch can be decoded");
         assert_eq!(record.offset.0, next);
         next += 1;
         max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);

@@ -241,9 +241,7 @@ impl BatchHeader {
     /// back as "no producer" or as a different epoch.
     pub(crate) fn with_producer(mut self, producer: Option<ProducerStamp>) -> Self {
         (self.producer_id, self.producer_epoch, self.base_sequence) = match producer {
-            Some(stamp) => stamp
-                .to_wire()
-                .expect("ids and epochs are checked where they come in"),
+            Some(stamp) => stamp.to_wire().expect("ids and epochs are validated on input"),
             None => (-1, -1, -1),
         };
         self
@@ -259,7 +257,7 @@ pub(crate) fn checksum(batch: &[u8]) -> u32 {
 pub(crate) fn seal(batch: &mut [u8], mut header: BatchHeader) -> BatchHeader {
     let room = batch
         .first_chunk_mut::<HEADER_BYTES>()
-        .expect("a batch is made with room for its header");
+        .expect("the batch buffer has room for the header");
     header.write(room);
     header.crc = checksum(batch);
     batch[at::CRC..at::ATTRIBUTES].copy_from_slice(&header.crc.to_be_bytes());

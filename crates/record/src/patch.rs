@@ -29,7 +29,7 @@ impl Batch {
         };
         assert!(
             header.last_offset() < Offset::MAX,
-            "offsets of a log stay below {}",
+            "log offsets must be below {}",
             Offset::MAX
         );
         let mut bytes = writable(self.into_bytes());

@@ -33,7 +33,7 @@ use crate::{
 
 /// The progress of a [`RecordCheck`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use = "a batch whose check is not finished is not checked"]
+#[must_use = "the batch is not validated until the check is finished"]
 pub enum CheckProgress {
     /// All records were checked and are valid.
     All,

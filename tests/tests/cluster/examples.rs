@@ -98,7 +98,7 @@ async fn short_examples_print_expected_output() -> Result<()> {
             "FixCaller: bootstrap address \"localhost\" is not a valid address",
             "Nothing: TOPIC_ALREADY_EXISTS",
             "FixCaller: MESSAGE_TOO_LARGE",
-            "max.message.bytes is 1024",
+            "max.message.bytes (1024)",
             "FixCaller: topic name \"no such topic\" is not allowed",
             "StartOver: the producer was closed",
         ],

@@ -127,7 +127,7 @@ async fn malformed_request_closes_only_its_connection() -> Result<()> {
     let broker = &cluster.brokers()[0];
     wait::until("the broker to say so", TIMEOUT, async || {
         let log = serde_json::to_string(&broker.log_lines()?)?;
-        ensure!(log.contains("Produce of version 2 is not served"), "{log}");
+        ensure!(log.contains("Produce version 2 is not supported"), "{log}");
         Ok(())
     })
     .await

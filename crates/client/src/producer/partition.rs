@@ -527,7 +527,7 @@ mod tests {
         };
         let one = with_size_advice(refusal(), 1).to_string();
         assert!(
-            one.contains("5000 bytes") && one.contains("max.message.bytes is 1024: raise it"),
+            one.contains("5000 bytes") && one.contains("max.message.bytes (1024); raise the limit"),
             "{one}"
         );
         assert!(!one.contains("batch_size"), "{one}");

@@ -4,6 +4,7 @@
 use std::io::{self, Read, Write};
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use tidelog_types::plural;
 
 use super::malformed;
 use crate::{Compression, CompressionError};
@@ -36,7 +37,7 @@ pub(super) fn reader<R: Read>(magic: &[u8], payload: R) -> Result<impl Read + us
     } else {
         Err(malformed(
             Compression::Lz4,
-            "it does not begin with the frame format's magic number",
+            "the LZ4 frame magic number is missing",
         ))
     }
 }
@@ -45,7 +46,7 @@ pub(super) fn reader<R: Read>(magic: &[u8], payload: R) -> Result<impl Read + us
 /// other LZ4 implementations ignore bytes after the frame, or fail if the end mark is missing.
 /// Skips over the blocks without decompressing them.
 pub(super) fn check_whole(payload: &[u8]) -> Result<(), CompressionError> {
-    let cut = || malformed(Compression::Lz4, "its frame is cut short");
+    let cut = || malformed(Compression::Lz4, "the frame is truncated");
     let mut rest = payload;
     rest.split_off(..FRAME_MAGIC.len()).ok_or_else(cut)?;
     let flags = *rest.first().ok_or_else(cut)?;
@@ -67,7 +68,7 @@ pub(super) fn check_whole(payload: &[u8]) -> Result<(), CompressionError> {
     if rest.is_empty() {
         Ok(())
     } else {
-        let what = format!("{} bytes follow its frame", rest.len());
+        let what = format!("the frame is followed by {}", plural(rest.len(), "extra byte"));
         Err(malformed(Compression::Lz4, what))
     }
 }

@@ -91,7 +91,7 @@ impl Blocks {
             .and_then(|length| length.try_into().ok())
             .map(|length| u32::from_be_bytes(length) as usize)
             .and_then(|length| rest.split_off(..length))
-            .ok_or_else(|| malformed(Compression::Snappy, "a block is cut short"))?;
+            .ok_or_else(|| malformed(Compression::Snappy, "a block is truncated"))?;
         self.at = payload.len() - rest.len();
         Ok(Some(block))
     }
@@ -102,7 +102,10 @@ pub(super) fn claimed_bytes(block: &[u8]) -> Result<usize, CompressionError> {
     let codec = Compression::Snappy;
     let claimed = decompress_len(block).map_err(|error| malformed(codec, error.to_string()))?;
     if claimed > block.len() * MAX_RATIO {
-        return Err(malformed(codec, "a block claims more than it can hold"));
+        return Err(malformed(
+            codec,
+            "a block declares an impossible uncompressed size",
+        ));
     }
     Ok(claimed)
 }

@@ -80,12 +80,12 @@ fn bad_payloads() -> Vec<Bad> {
         invalid(
             "three records counted as two",
             around(Compression::None, &[good(0), good(1), good(2)].concat(), 2),
-            "15 bytes follow",
+            "15 trailing bytes after its last record",
         ),
         invalid(
             "a byte behind the last record",
             around(Compression::None, &[good(0), vec![0]].concat(), 1),
-            "1 bytes follow",
+            "1 trailing bytes after its last record",
         ),
         invalid(
             "a last record that is cut",
@@ -95,12 +95,12 @@ fn bad_payloads() -> Vec<Bad> {
         corrupt(
             "more records than fit",
             around(Compression::None, &good(0), 5),
-            "5 records in 15 bytes",
+            "5 records cannot fit in 15 bytes",
         ),
         corrupt(
             "no payload",
             around(Compression::None, &[], 1),
-            "1 records in 0 bytes",
+            "1 records cannot fit in 0 bytes",
         ),
     ]
 }
@@ -119,42 +119,42 @@ fn bad_numbers() -> Vec<Bad> {
         invalid(
             "offsets from 1 on",
             of(&[good(1), good(2)]),
-            "record 0 of the batch has offset delta 1",
+            "record 0 of the batch has invalid offset delta 1",
         ),
         invalid(
             "an offset twice",
             of(&[good(0), good(0)]),
-            "record 1 of the batch has offset delta 0",
+            "record 1 of the batch has invalid offset delta 0",
         ),
         invalid(
             "a gap between offsets",
             of(&[good(0), good(2), good(1)]),
-            "record 1 of the batch has offset delta 2",
+            "record 1 of the batch has invalid offset delta 2",
         ),
         invalid(
             "offsets that fall",
             of(&[good(1), good(0)]),
-            "record 0 of the batch has offset delta 1",
+            "record 0 of the batch has invalid offset delta 1",
         ),
         invalid(
             "a negative offset",
             of(&[good(-1)]),
-            "record 0 of the batch has offset delta -1",
+            "record 0 of the batch has invalid offset delta -1",
         ),
         invalid(
             "an offset of 33 bits",
             of(&[good(1 << 33)]),
-            "record 0 of the batch: malformed offset",
+            "record 0 of the batch has a malformed offset",
         ),
         invalid(
             "a record before 1970",
             of(&[good(0), timed(-2000, 1)]),
-            "record 1 of the batch has timestamp -1000",
+            "record 1 of the batch has invalid timestamp -1000",
         ),
         invalid(
             "a timestamp past the last one",
             of(&[good(0), timed(i64::MAX, 1)]),
-            "record 1 of the batch: malformed timestamp",
+            "record 1 of the batch has a malformed timestamp",
         ),
     ]
 }
@@ -179,7 +179,7 @@ fn bad_fields() -> Vec<Bad> {
     };
     let field = |lengths: &[i64]| alone(|out| lengths.iter().for_each(|length| put(out, *length)));
     let raw = |bytes: &[u8]| around(Compression::None, bytes, 1);
-    let at_length = "record 0 of the batch: malformed length";
+    let at_length = "record 0 of the batch has a malformed length";
     vec![
         invalid("a record of no fields", raw(&[0; 7]), "malformed attributes"),
         invalid("a negative length", raw(&[0x01, 0, 0, 0, 0, 0, 0]), at_length),
@@ -192,12 +192,12 @@ fn bad_fields() -> Vec<Bad> {
         invalid(
             "a length past the payload",
             raw(&[0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0]),
-            "ends past its payload",
+            "is truncated: only",
         ),
         invalid(
             "a record longer than its fields",
             alone(|out| out.extend([0x01, 0x01, 0, 0])),
-            "1 bytes too many",
+            "1 trailing bytes;",
         ),
         invalid("a key of length -2", field(&[-2, -1, 0]), "malformed key"),
         invalid("a key past the record", field(&[9, -1, 0]), "malformed key"),
@@ -221,7 +221,7 @@ fn bad_fields() -> Vec<Bad> {
         invalid(
             "fewer headers than there are",
             header(1, &[2, b'k', 1, 2, b'k', 1]),
-            "3 bytes too many",
+            "3 trailing bytes;",
         ),
         invalid("a header without a key", header(1, &[1, 1]), "malformed headers"),
         invalid(
@@ -281,7 +281,11 @@ fn bad_compression() -> Vec<Bad> {
             invalid("compressed garbage", packed(&[0xa5; 300], 3), "record 0"),
             invalid("compressed zeros", packed(&[0; 300], 3), "record 0"),
             invalid("fewer records than counted", packed(&good, 4), "record 3"),
-            invalid("more records than counted", packed(&good, 2), "bytes follow"),
+            invalid(
+                "more records than counted",
+                packed(&good, 2),
+                "trailing bytes after its last record",
+            ),
             invalid("nothing compressed", packed(&[], 1), "record 0"),
             invalid(
                 "offsets that fall",
@@ -377,7 +381,7 @@ fn lz4_missing_end_mark_or_trailing_bytes_refused() {
     for bad in [without_end, &two, &[&frame[..], &[0]].concat(), &frame[..7]] {
         let error = validate(around(Compression::Lz4, bad, 1)).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidRecord, "{error}");
-        assert!(error.message.contains("payload is not lz4"), "{error}");
+        assert!(error.message.contains("payload is not valid lz4"), "{error}");
     }
 }
 
