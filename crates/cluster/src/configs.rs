@@ -124,7 +124,7 @@ impl TopicConfigs {
     ) -> Result<Self, Refusal> {
         if set.len() > MAX_CONFIGS {
             return Err(invalid(format!(
-                "{} configs are more than there are names; at most {MAX_CONFIGS}",
+                "too many configs: got {}, the maximum is {MAX_CONFIGS}",
                 set.len()
             )));
         }
@@ -150,8 +150,7 @@ impl TopicConfigs {
         let (min, max) = (self.min_compaction_lag_ms(), self.max_compaction_lag_ms());
         match max {
             Some(max) if max < min => Err(invalid(format!(
-                "{MAX_COMPACTION_LAG_MS} = {max} is less than {MIN_COMPACTION_LAG_MS} = {min}: records cannot be compacted \
-                 before they may be"
+                "{MAX_COMPACTION_LAG_MS} = {max} must not be less than {MIN_COMPACTION_LAG_MS} = {min}"
             ))),
             _ => Ok(()),
         }
@@ -164,8 +163,8 @@ impl TopicConfigs {
             return Ok(());
         };
         Err(invalid(format!(
-            "{key} = {} has no effect while {CLEANUP_POLICY} = {}: leave it out, or set {CLEANUP_POLICY} to {policy} or \
-             to compact,delete",
+            "{key} = {} has no effect while {CLEANUP_POLICY} = {}; omit it, or set {CLEANUP_POLICY} to \
+             {policy} or to compact,delete",
             self.set[key],
             self.cleanup_policy()
         )))
@@ -210,7 +209,10 @@ impl TopicConfigs {
         let mut changed = self.set.clone();
         for key in remove {
             if set.contains_key(key) {
-                let text = format!("{:?} is to be set and to be removed: say which", quoted(key));
+                let text = format!(
+                    "config {:?} cannot be both set and deleted in one request",
+                    quoted(key)
+                );
                 return Err(Refusal::new(ErrorCode::InvalidRequest, text));
             }
             if changed.remove(key).is_none() {
@@ -239,8 +241,9 @@ impl TopicConfigs {
     pub fn check_replicas(&self, replication_factor: u32) -> Result<(), Refusal> {
         match self.number(MIN_INSYNC_REPLICAS) {
             Some(minimum) if minimum > replication_factor => Err(invalid(format!(
-                "{MIN_INSYNC_REPLICAS} = {minimum} is more than the topic's {replication_factor} replicas: choose 1 to \
-                 {replication_factor}, or make a topic with more replicas"
+                "{MIN_INSYNC_REPLICAS} = {minimum} exceeds the topic's replication factor of \
+                 {replication_factor}; choose 1 to {replication_factor}, or create a topic with more \
+                 replicas"
             ))),
             _ => Ok(()),
         }

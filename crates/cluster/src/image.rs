@@ -229,7 +229,7 @@ impl ClusterImage {
     pub fn replay(&mut self, index: MetadataIndex, changes: &[Change]) {
         assert!(
             index >= self.index,
-            "metadata index {index} is replayed after {}",
+            "metadata index {index} was replayed out of order, after index {}",
             self.index
         );
         for change in changes {
@@ -309,7 +309,10 @@ impl ClusterImage {
         let id = partition.topic_id;
         let topic = match self.topics.get_mut(&id) {
             Some(topic) => topic,
-            None => self.deleted.get_mut(&id).expect("a partition follows its topic"),
+            None => self
+                .deleted
+                .get_mut(&id)
+                .expect("a topic is replayed before its partitions"),
         };
         let topic = Arc::make_mut(topic);
         let index = partition.partition.0 as usize;
@@ -319,7 +322,7 @@ impl ClusterImage {
                 assert_eq!(
                     topic.partitions.len(),
                     index,
-                    "partitions of {} are made in order",
+                    "partitions of {} must be created in order",
                     topic.name
                 );
                 topic.partitions.push(registration.clone());

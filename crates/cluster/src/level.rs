@@ -107,7 +107,7 @@ pub fn uses_log_files(image: &ClusterImage) -> bool {
 /// Refuses group members that use Kafka's classic protocol below feature level 2. At level 1, the
 /// group's coordinator may run a Tidelog version that does not know that protocol.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
-    require_level(image, SECOND, "a group of Kafka's classic protocol")
+    require_level(image, SECOND, "a consumer group with Kafka's classic protocol")
 }
 
 /// Refuses a name for a user's topic that the cluster's level reserves.
@@ -115,7 +115,7 @@ pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result
     if image.feature_level < FOURTH || name.as_str() != SHARE_GROUP_STATE {
         return Ok(());
     }
-    let text = format!("the topic name {name} is reserved for the cluster: choose another name");
+    let text = format!("topic name {name} is reserved for internal use; choose another name");
     Err(Refusal::new(ErrorCode::InvalidTopicException, text))
 }
 
@@ -128,8 +128,8 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
         return Ok(());
     }
     let text = format!(
-        "the cluster stays at feature level {at}: level {FOURTH} reserves the name of topic {name}; \
-         delete that topic, and restore it under another name to keep its records"
+        "the cluster stays at feature level {at}: level {FOURTH} reserves the topic name {name}; delete \
+         that topic, and restore it under another name to keep its records"
     );
     Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }
@@ -150,8 +150,8 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
     Err(Refusal::new(
         ErrorCode::UnsupportedVersion,
         format!(
-            "{what} needs feature level {needed}, and the cluster is at {at}: it rises an hour \
-             after its last broker was upgraded, or when somebody finalizes the upgrade"
+            "{what} needs feature level {needed}, but the cluster is at {at}; finalize the upgrade, or \
+             wait until one hour after the last broker was upgraded"
         ),
     ))
 }
@@ -159,7 +159,7 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
 /// If `command` needs a feature level above 1, returns that level and a description of the command.
 fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
     let what = match command {
-        Command::DeleteTopic(delete) if !delete.at_once => "a deletion that can be undone",
+        Command::DeleteTopic(delete) if !delete.at_once => "restorable topic deletion",
         Command::RestoreTopic(_) => "restoring a topic",
         Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "purging deleted topics",
         Command::AddPartitions(_) => "adding partitions",
@@ -170,9 +170,11 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::MarkBroker(mark) if mark.disk == DiskPace::Damaged => {
             return Some((FOURTH, "marking a broker as damaged".to_owned()));
         }
-        Command::ElectLeadersOf(_) => return Some((FOURTH, "an election of single partitions".to_owned())),
+        Command::ElectLeadersOf(_) => {
+            return Some((FOURTH, "leader election for selected partitions".to_owned()));
+        }
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {
-            return Some((FOURTH, "a network as the host of a rule".to_owned()));
+            return Some((FOURTH, "a rule with a network as its host".to_owned()));
         }
         Command::AlterSecurity(_) => return Some((THIRD, "changing users, rules or quotas".to_owned())),
         // No wildcard arm, so that a new command is not treated as level 1 by accident.
@@ -233,27 +235,27 @@ fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLev
         Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
     };
     if image.brokers.is_empty() {
-        return refused("no broker has joined it yet; ask again when all have".to_owned());
+        return refused("no broker has registered yet; retry when all brokers have registered".to_owned());
     }
     for (broker, known) in &image.brokers {
         if known.fenced {
             return refused(format!(
-                "broker {broker} is down, and may come back with an older version; start it, or \
-                 another one in its place, and ask again"
+                "broker {broker} is down and may still have an older version; start or replace it, then \
+                 retry"
             ));
         }
         match supported.get(broker) {
             Some(level) if *level >= to => {}
             Some(level) => {
                 return refused(format!(
-                    "broker {broker} speaks {level}, and not {to}; start it with the version of \
-                     the others"
+                    "broker {broker} supports only level {level}, not {to}; upgrade it to the version of \
+                     the other brokers"
                 ));
             }
             None => {
                 return refused(format!(
-                    "the metadata leader has not heard from broker {broker}, which may speak less \
-                     than {to}; start it, and ask again"
+                    "broker {broker} has not reported whether it supports level {to}; check that it is \
+                     running, then retry"
                 ));
             }
         }
@@ -365,19 +367,19 @@ mod tests {
     fn refusal_names_broker_that_blocks_upgrade() {
         let why = |levels| check_raise(&old(false), &supported(levels), FeatureLevel(2)).unwrap_err();
         assert!(
-            why(&[2, 1]).message.contains("broker 2 speaks 1"),
+            why(&[2, 1]).message.contains("broker 2 supports only level 1"),
             "{}",
             why(&[2, 1])
         );
         assert!(
-            why(&[2]).message.contains("not heard from broker 2"),
+            why(&[2]).message.contains("broker 2 has not reported"),
             "{}",
             why(&[2])
         );
         let mut empty = image(1, &[]);
         empty.replay(MetadataIndex(2), &[Change::FeatureLevel(FeatureLevel::FIRST)]);
         let nobody = check_raise(&empty, &supported(&[]), FeatureLevel(2)).unwrap_err();
-        assert!(nobody.message.contains("no broker has joined"), "{nobody}");
+        assert!(nobody.message.contains("no broker has registered"), "{nobody}");
         let down = check_raise(&old(true), &supported(&[2, 2]), FeatureLevel(2)).unwrap_err();
         assert!(down.message.contains("broker 2 is down"), "{down}");
     }

@@ -19,7 +19,7 @@ pub fn place(
     let (count, factor) = (brokers.len(), replication_factor as usize);
     assert!(
         (1..=count).contains(&factor),
-        "{factor} replicas are placed on {count} brokers"
+        "cannot place {factor} replicas on {count} brokers"
     );
     let start = (start % count as u64) as usize;
     (0..partitions as usize)

@@ -60,10 +60,10 @@ pub enum LossReason {
 impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Superseded => "the broker was registered anew",
-            Self::Fenced => "it was fenced",
-            Self::NotUnfenced => "it was not unfenced",
-            Self::Silence => "no heartbeat was answered for a session's length, or nobody reached the broker",
+            Self::Superseded => "the broker has a newer registration",
+            Self::Fenced => "the broker was fenced",
+            Self::NotUnfenced => "the request to unfence the broker was rejected",
+            Self::Silence => "heartbeats timed out, or other brokers could not reach this broker",
             Self::DiskHangs => "the broker's disk hangs",
         })
     }

@@ -96,7 +96,7 @@ fn creates_and_alters(program: &Program) -> Result<()> {
         &["INVALID_CONFIG", "did you mean \"max.message.bytes\"?"],
     )?;
     let minimum = program.run(&["topic", "create", "x", "-c", "min.insync.replicas=4"])?;
-    refused(&minimum, 1, &["more than the topic's 3 replicas"])?;
+    refused(&minimum, 1, &["exceeds the topic's replication factor of 3"])?;
     let fixed = program.run(&["topic", "alter", "orders", "-c", "partitions=12"])?;
     refused(
         &fixed,

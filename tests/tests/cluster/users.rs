@@ -25,7 +25,7 @@ async fn secrets_are_printed_once_and_never_logged() -> Result<()> {
     let password = program.ok(&words("user create billing"))?;
     ensure!(password.trim().len() == 32, "{password:?}");
     let again = program.run(&words("user create billing"))?;
-    refused(&again, 1, &["exists already", "set a new password"])?;
+    refused(&again, 1, &["already exists", "change the user's password"])?;
     ensure!(again.stdout.is_empty());
     refused(&program.run(&words("user password ada"))?, 4, &["does not exist"])?;
     let from_stdin = words("user create ada --password-stdin");

@@ -22,7 +22,7 @@ async fn broker_withholds_topic_metadata_until_caught_up() -> Result<()> {
     wait::until("the topic", TIMEOUT, async || {
         let made = Program::of(&cluster).run(&["topic", "create", "late", "-r", "2"])?;
         // An earlier attempt whose response was lost may have created the topic.
-        let is_there = made.status.success() || stderr(&made).contains("exists already");
+        let is_there = made.status.success() || stderr(&made).contains("already exists");
         ensure!(is_there, "{made:?}");
         Ok(())
     })

@@ -266,7 +266,7 @@ fn other_policy_config_is_refused_below_level_3() {
     assert!(
         refusal
             .message
-            .contains("1000 is less than min.compaction.lag.ms = 5000"),
+            .contains("1000 must not be less than min.compaction.lag.ms = 5000"),
         "{refusal}"
     );
     let both = [

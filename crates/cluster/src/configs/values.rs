@@ -89,9 +89,9 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
         MIN_INSYNC_REPLICAS => in_range(key, value, 1, i16::MAX as u32),
         UNCLEAN_LEADER_ELECTION => one_of(key, value, &["true", "false"]),
         CLEANUP_POLICY => one_of(key, value, POLICIES),
-        MESSAGE_TIMESTAMP_TYPE => honoured_only(key, value, "stamping records with the time of append"),
+        MESSAGE_TIMESTAMP_TYPE => honoured_only(key, value, "timestamping at log append time"),
         COMPRESSION_TYPE if all => one_of(key, value, COMPRESSIONS),
-        COMPRESSION_TYPE => honoured_only(key, value, "compression by the broker"),
+        COMPRESSION_TYPE => honoured_only(key, value, "broker-side compression"),
         RETENTION_MS => limit(key, value, "milliseconds"),
         RETENTION_BYTES => limit(key, value, "bytes"),
         MIN_CLEANABLE_DIRTY_RATIO => share(key, value),
@@ -143,7 +143,7 @@ fn number_or_flag(key: &str, value: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(invalid(format!(
-        "{key} = {:?} is neither a number nor true or false",
+        "{key} = {:?} must be a number, true or false",
         quoted(value)
     )))
 }
@@ -157,7 +157,7 @@ fn no_config(key: &str) -> Refusal {
         _ => {}
     }
     invalid(format!(
-        "{:?} is not a topic config of this version; leave it out",
+        "{:?} is not a topic config in this version; omit it",
         quoted(key)
     ))
 }
@@ -197,7 +197,7 @@ fn limit(key: &str, value: &str, unit: &str) -> Result<(), Refusal> {
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is neither a number of {unit} from 0 to {} nor {UNLIMITED}, which keeps everything",
+            "{key} = {:?} must be a number of {unit} from 0 to {}, or {UNLIMITED} for no limit",
             quoted(value),
             i64::MAX
         )))
@@ -209,7 +209,7 @@ fn one_of(key: &str, value: &str, allowed: &[&str]) -> Result<(), Refusal> {
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is none of {}",
+            "{key} = {:?} must be one of {}",
             quoted(value),
             allowed.join(", ")
         )))
@@ -238,7 +238,7 @@ fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is refused: {what} is not honoured yet; leave {key} out, or set it to {honoured}",
+            "{key} = {:?} is not allowed: {what} is not supported yet; omit {key}, or set it to {honoured}",
             quoted(value)
         )))
     }
@@ -246,8 +246,8 @@ fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
 
 fn creation_only(key: &str, what: &str) -> Refusal {
     invalid(format!(
-        "{key} is not a topic config: a topic's {what} is given when it is created, beside its configs, and cannot be changed \
-         afterwards; create another topic that has what you need, and move to it"
+        "{key} is not a topic config: the {what} is set when the topic is created, and cannot be changed \
+         afterwards with a config; create another topic to change it"
     ))
 }
 

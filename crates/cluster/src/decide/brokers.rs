@@ -53,7 +53,7 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
     let id = register.broker;
     if image.broker(id).is_none() && image.brokers.len() >= MAX_BROKERS {
         return invalid(format!(
-            "broker {id} is one too many: a cluster has at most {MAX_BROKERS}"
+            "broker {id} cannot register: the cluster has reached its limit of {MAX_BROKERS} brokers"
         ));
     }
     if register.listeners.len() > MAX_LISTENERS {
@@ -76,8 +76,8 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
     }
     if register.supported_level < image.feature_level {
         return invalid(format!(
-            "broker {id} speaks feature level {}, and the cluster is at {}: it would not \
-             understand the others; start it with their version",
+            "broker {id} supports feature level {}, but the cluster is at level {}; upgrade it to the \
+             version of the other brokers",
             register.supported_level, image.feature_level
         ));
     }
@@ -125,7 +125,7 @@ pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> D
         return Err(Refusal::new(
             ErrorCode::InvalidRequest,
             format!(
-                "broker {} was drained to stop; it must register anew before it serves",
+                "broker {} is shutting down; it must register again before it can serve requests",
                 broker.id
             ),
         ));

@@ -84,17 +84,19 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
         return restored_before(topic, restore);
     }
     let Some(topic) = image.deleted_topic(id) else {
-        let text = format!("no deleted topic has the id {id}: it was purged, or there never was one");
+        let text = format!("no deleted topic has the id {id}; the topic was purged or never existed");
         return refuse(ErrorCode::UnknownTopicId, text);
     };
     let name = restore.name.as_ref().unwrap_or(&topic.name);
     if name.is_internal() {
-        let text = format!("{name} is a name of the cluster's own topics: choose another");
+        let text = format!("topic name {name} is reserved for internal topics; choose another name");
         return refuse(ErrorCode::InvalidTopicException, text);
     }
     level::check_topic_name(image, name)?;
     if image.topic_by_name(name).is_some() {
-        let text = format!("there is another topic {name} now: restore the deleted one under another name");
+        let text = format!(
+            "another topic named {name} already exists; restore the deleted topic under another name"
+        );
         return refuse(ErrorCode::TopicAlreadyExists, text);
     }
     let mut changes = vec![Change::Topic {
@@ -120,7 +122,7 @@ fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decision {
         Some(wanted) if *wanted != topic.name => refuse(
             ErrorCode::TopicAlreadyExists,
             format!(
-                "the topic of id {} is not deleted: its name is {}",
+                "the topic with id {} is not deleted; its name is {}",
                 topic.id, topic.name
             ),
         ),

@@ -120,7 +120,7 @@ fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&B
         Some(broker) => Err(Refusal::new(
             ErrorCode::StaleBrokerEpoch,
             format!(
-                "broker {id} of epoch {epoch} was registered anew with epoch {}",
+                "broker {id} has stale epoch {epoch}; it has since registered with epoch {}",
                 broker.epoch
             ),
         )),
@@ -188,7 +188,7 @@ fn user_topic<'a>(image: &'a ClusterImage, id: TopicId, what: &str) -> Result<&'
         return refuse(ErrorCode::UnknownTopicId, text);
     };
     if topic.name.is_internal() {
-        let text = format!("{} belongs to the cluster and cannot {what}", topic.name);
+        let text = format!("internal topic {} cannot {what}", topic.name);
         return refuse(ErrorCode::InvalidTopicException, text);
     }
     Ok(topic)

@@ -53,8 +53,8 @@ fn check_proposer(name: &str, old: &PartitionRegistration, alter: &AlterPartitio
         return refuse(
             ErrorCode::FencedLeaderEpoch,
             format!(
-                "{name} is in leader epoch {}, the proposal of epoch {}",
-                old.leader_epoch, alter.leader_epoch
+                "ISR update for {name} has stale leader epoch {}; the current epoch is {}",
+                alter.leader_epoch, old.leader_epoch
             ),
         );
     }
@@ -62,8 +62,8 @@ fn check_proposer(name: &str, old: &PartitionRegistration, alter: &AlterPartitio
         return refuse(
             ErrorCode::UnknownLeaderEpoch,
             format!(
-                "{name} is in leader epoch {}, the proposal already in {}",
-                old.leader_epoch, alter.leader_epoch
+                "ISR update for {name} has unknown leader epoch {}; the current epoch is {}",
+                alter.leader_epoch, old.leader_epoch
             ),
         );
     }
@@ -71,7 +71,7 @@ fn check_proposer(name: &str, old: &PartitionRegistration, alter: &AlterPartitio
         return refuse(
             ErrorCode::NotLeaderOrFollower,
             format!(
-                "broker {} proposes for {name} but does not lead it",
+                "broker {} cannot update the ISR of {name}: it is not the leader",
                 alter.leader.broker
             ),
         );
@@ -80,8 +80,8 @@ fn check_proposer(name: &str, old: &PartitionRegistration, alter: &AlterPartitio
         return refuse(
             ErrorCode::InvalidUpdateVersion,
             format!(
-                "{name} is in partition epoch {}, the proposal starts from {}",
-                old.partition_epoch, alter.partition_epoch
+                "ISR update for {name} has partition epoch {}, but the current epoch is {}",
+                alter.partition_epoch, old.partition_epoch
             ),
         );
     }
@@ -92,16 +92,16 @@ fn check_members(name: &str, old: &PartitionRegistration, alter: &AlterPartition
     let members: BTreeSet<_> = alter.isr.iter().map(|member| member.broker).collect();
     let invalid = |message| refuse(ErrorCode::InvalidRequest, message);
     if members.len() != alter.isr.len() {
-        return invalid(format!("the ISR proposed for {name} names a broker twice"));
+        return invalid(format!("the proposed ISR for {name} contains a broker twice"));
     }
     if let Some(stranger) = members.iter().find(|member| !old.replicas.contains(member)) {
         return invalid(format!(
-            "the ISR proposed for {name} names broker {stranger}, which holds no replica"
+            "the proposed ISR for {name} contains broker {stranger}, which is not a replica"
         ));
     }
     if !alter.isr.contains(&alter.leader) {
         return invalid(format!(
-            "the ISR proposed for {name} lacks its leader, broker {}",
+            "the proposed ISR for {name} does not contain the leader, broker {}",
             alter.leader.broker
         ));
     }
@@ -121,18 +121,15 @@ fn check_eligible(
         let why = match image.broker(id) {
             None => "is not registered".to_owned(),
             Some(broker) if broker.epoch != member.epoch => {
-                format!(
-                    "was registered anew with epoch {}, not {}",
-                    broker.epoch, member.epoch
-                )
+                format!("has broker epoch {}, not {}", broker.epoch, member.epoch)
             }
             Some(broker) if broker.fenced => "is fenced".to_owned(),
-            Some(broker) if broker.draining && !old.isr.contains(&id) => "is being drained".to_owned(),
+            Some(broker) if broker.draining && !old.isr.contains(&id) => "is shutting down".to_owned(),
             Some(_) => continue,
         };
         return refuse(
             ErrorCode::IneligibleReplica,
-            format!("broker {id} may not be in the ISR of {name}: it {why}"),
+            format!("broker {id} is not eligible for the ISR of {name}: it {why}"),
         );
     }
     Ok(())

@@ -15,7 +15,7 @@ use crate::security::{Edit, Entry, Key, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Quota
 pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
     if alter.edits.len() > MAX_EDITS {
         let count = alter.edits.len();
-        let text = format!("{count} changes at once are too many: send at most {MAX_EDITS}");
+        let text = format!("too many changes in one request ({count}); send at most {MAX_EDITS}");
         return refuse(ErrorCode::InvalidRequest, text);
     }
     let mut draft = Draft {
@@ -119,10 +119,18 @@ impl Draft {
 
     fn check_room(&self, key: &Key) -> Result<(), Refusal> {
         let (limit, kind, advice) = match key {
-            Key::User(_) => (MAX_ENTRIES, "users", "delete some"),
-            Key::Token(_) => (MAX_ENTRIES, "tokens", "revoke some"),
-            Key::Rule(_) => (MAX_RULES, "rules", "remove some, or join them by a prefix"),
-            Key::Quota(_) => (MAX_ENTRIES, "quotas", "remove some, or set a default"),
+            Key::User(_) => (MAX_ENTRIES, "users", "delete unused users"),
+            Key::Token(_) => (MAX_ENTRIES, "tokens", "revoke unused tokens"),
+            Key::Rule(_) => (
+                MAX_RULES,
+                "rules",
+                "remove unused rules, or combine rules with a prefix",
+            ),
+            Key::Quota(_) => (
+                MAX_ENTRIES,
+                "quotas",
+                "remove unused quotas, or set a default quota",
+            ),
             Key::Revocation(_) => (
                 MAX_ENTRIES,
                 "revoked certificates",
@@ -132,7 +140,7 @@ impl Draft {
         if self.security.count_like(key) < limit {
             return Ok(());
         }
-        let text = format!("the cluster has {limit} {kind}, which is the limit: {advice}");
+        let text = format!("the cluster has reached its limit of {limit} {kind}; {advice}");
         refuse(ErrorCode::PolicyViolation, text)
     }
 
@@ -152,7 +160,7 @@ impl Draft {
 
 /// Returns the refusal to create a user whose name is taken.
 pub fn user_exists(name: &UserName) -> Refusal {
-    let text = format!("user {name} exists already: choose another name, or set a new password for it");
+    let text = format!("user {name} already exists; choose another name, or change the user's password");
     Refusal::new(ErrorCode::DuplicateResource, text)
 }
 

@@ -4,7 +4,7 @@
 use tidelog_types::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_PARTITIONS_PER_TOPIC, MAX_TOPICS};
 use tidelog_types::{
     BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, PartitionRegistration, Refusal,
-    TopicIdPartition, TopicName,
+    TopicIdPartition, TopicName, plural,
 };
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
@@ -29,7 +29,10 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     if create.internal != name.is_internal() {
         return refuse(
             ErrorCode::InvalidTopicException,
-            format!("{name} is not a name for this: internal topics are made by the cluster alone"),
+            format!(
+                "cannot create topic {name}: internal topics have reserved names, and only the cluster can \
+                 create them"
+            ),
         );
     }
     if let Some(known) = image.topic_by_name(name) {
@@ -46,7 +49,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         }
         return refuse(
             ErrorCode::TopicAlreadyExists,
-            format!("topic {name} exists already; choose another name, or delete it first"),
+            format!("topic {name} already exists; choose another name, or delete it first"),
         );
     }
     if let Some(known) = image.deleted_topic(create.topic_id) {
@@ -60,7 +63,9 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     if image.is_purged(create.topic_id) {
         return refuse(
             ErrorCode::UnknownTopicId,
-            format!("topic {name} was created by this very proposal, and deleted since"),
+            format!(
+                "topic {name} was created by an earlier attempt of this request, and has since been deleted"
+            ),
         );
     }
     level::check_topic_name(image, name)?;
@@ -141,8 +146,8 @@ fn check_partitions(image: &ClusterImage, create: &CreateTopic) -> Result<u32, R
         return refuse(
             ErrorCode::InvalidRequest,
             format!(
-                "topic {name} is one too many: the cluster may have {MAX_TOPICS} topics, and has {topics}, and {deleted} that \
-                 were deleted and can be restored; delete those that nobody needs at once"
+                "cannot create topic {name}: the cluster has reached its limit of {MAX_TOPICS} topics \
+                 ({topics} live, {deleted} deleted but restorable); permanently delete unused topics"
             ),
         );
     }
@@ -159,8 +164,9 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
     refuse(
         ErrorCode::InvalidPartitions,
         format!(
-            "topic {name} cannot have {more} partitions more: the cluster has {present}, {deleted} of them of topics that were \
-             deleted and can be restored, and may have {MAX_PARTITIONS_PER_CLUSTER}"
+            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER}, and \
+             {present} exist ({deleted} of them in deleted topics that can still be restored)",
+            plural(more, "partition")
         ),
     )
 }
@@ -176,8 +182,8 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
     refuse(
         too_few_brokers(image, factor),
         format!(
-            "topic {} cannot have {factor} replicas: {active} of {registered} registered brokers are alive; start more brokers, or \
-             ask for 1 to {} replicas",
+            "topic {} cannot have replication factor {factor}: only {active} of {registered} registered \
+             brokers are alive; start more brokers, or use a replication factor from 1 to {}",
             create.name,
             active.max(1)
         ),
@@ -198,7 +204,7 @@ fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
 /// Adds partitions to a topic. Their replicas are placed as if the topic had been created with the
 /// new partition count. Existing partitions do not move.
 pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decision {
-    let topic = user_topic(image, add.topic_id, "have more partitions")?;
+    let topic = user_topic(image, add.topic_id, "be given more partitions")?;
     let (name, present) = (&topic.name, topic.partitions.len() as u32);
     let added = CommandOutput::PartitionsAdded {
         partitions: add.total,
@@ -207,8 +213,9 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             ErrorCode::InvalidPartitions,
             format!(
-                "topic {name} has {} partitions and cannot have {}: partitions are only ever added",
-                add.expected, add.total
+                "topic {name} has {} and cannot be changed to {}; the partition count can only increase",
+                plural(add.expected, "partition"),
+                add.total
             ),
         );
     }
@@ -220,7 +227,9 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             ErrorCode::InvalidPartitions,
             format!(
-                "topic {name} has {present} partitions now, and not {}: somebody added some meanwhile; look, and ask again",
+                "topic {name} now has {}, not {}, because another request added partitions; check the \
+                 topic and retry",
+                plural(present, "partition"),
                 add.expected
             ),
         );
@@ -229,7 +238,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             ErrorCode::InvalidPartitions,
             format!(
-                "topic {name} has {present} partitions and cannot have {}; choose at most {MAX_PARTITIONS_PER_TOPIC}",
+                "topic {name} has {} and cannot grow to {}; the maximum is {MAX_PARTITIONS_PER_TOPIC}",
+                plural(present, "partition"),
                 add.total
             ),
         );
@@ -242,7 +252,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             too_few_brokers(image, replication_factor),
             format!(
-                "topic {name} has {replication_factor} replicas of each partition, and {} brokers are alive: start more brokers",
+                "topic {name} has replication factor {replication_factor}, but the number of live brokers \
+                 is {}; start more brokers",
                 active.len()
             ),
         );

@@ -52,7 +52,7 @@ impl Edit {
                 .try_for_each(|(mechanism, verifier)| validate_verifier(mechanism, verifier)),
             Self::SetVerifier(_, mechanism, verifier) => validate_verifier(*mechanism, verifier),
             Self::AddToken(_, token) if token.note.len() > Token::MAX_NOTE_BYTES => invalid(format!(
-                "the token's note has {} bytes: use at most {}",
+                "the token's note is too long ({} bytes); the maximum is {}",
                 token.note.len(),
                 Token::MAX_NOTE_BYTES
             )),
@@ -83,7 +83,7 @@ fn validate_verifier(mechanism: Mechanism, verifier: &Verifier) -> Result<(), Re
 fn validate_rule(rule: &Rule) -> Result<(), String> {
     if !(1..=Rule::MAX_NAME_BYTES).contains(&rule.name.len()) {
         return Err(format!(
-            "a rule's resource name has {} bytes: use 1 to {}",
+            "a rule's resource name has {} bytes; it must have 1 to {}",
             rule.name.len(),
             Rule::MAX_NAME_BYTES
         ));

@@ -51,7 +51,10 @@ fn adding_partitions_needs_higher_total_and_expected_count() {
         assert!(refused.message.contains('3'), "{refused}");
     }
     let fewer = log.apply(add(3, 2)).unwrap_err().message;
-    assert!(fewer.contains("has 3") && fewer.contains("have 2"), "{fewer}");
+    assert!(
+        fewer.contains("has 3") && fewer.contains("changed to 2"),
+        "{fewer}"
+    );
     log.fence(1);
     log.fence(2);
     assert_eq!(log.code(add(3, 4)), ErrorCode::LeaderNotAvailable);

@@ -115,7 +115,7 @@ fn min_isr_above_replication_factor_is_refused() {
         create.topic_id = topic_id(1);
         let refusal = log.apply(Command::CreateTopic(create)).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::InvalidConfig);
-        let expected = format!("more than the topic's {replicas} replicas");
+        let expected = format!("exceeds the topic's replication factor of {replicas}");
         assert!(refusal.message.contains(&expected), "{refusal}");
     }
     log.topic(&[("min.insync.replicas", "3")]);
