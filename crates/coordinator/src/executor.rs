@@ -247,12 +247,12 @@ impl<M: Machine> Executor<M> {
     pub fn appended(&mut self, count: usize, end: Offset) {
         assert!(
             count > 0 && end > self.log_end,
-            "{count} records were appended up to {end}, and the log ended at {}",
+            "{count} records were appended with end offset {end}, but the log previously ended at {}",
             self.log_end
         );
         self.log_end = end;
         let Some(mut in_progress) = self.in_progress.take() else {
-            unreachable!("records were appended that no decision asked for");
+            unreachable!("records were appended without a pending decision");
         };
         let records = &M::records(&in_progress.decision)[in_progress.appended..][..count];
         self.snapshots.appended(records.iter().map(M::size_bytes).sum());
@@ -261,7 +261,7 @@ impl<M: Machine> Executor<M> {
         let wanted = M::records(&in_progress.decision).len();
         assert!(
             in_progress.appended == wanted || M::is_splittable(&in_progress.decision),
-            "{} of {wanted} records were appended, which belong together",
+            "only {} of {wanted} records of an atomic write were appended",
             in_progress.appended
         );
         if in_progress.appended == wanted {
@@ -294,10 +294,10 @@ impl<M: Machine> Executor<M> {
     fn begin(&mut self, origin: Origin<M>, now: Now) {
         assert!(
             self.in_progress.is_none(),
-            "a command is taken while another's records are being appended"
+            "a command was started while the records of another command were being appended"
         );
         let Some(command) = origin.command() else {
-            unreachable!("a snapshot is no command");
+            unreachable!("a snapshot cannot be handled as a command");
         };
         let decision = self.machine.decide(command, now);
         if M::records(&decision).is_empty() {
@@ -344,7 +344,7 @@ impl<M: Machine> Executor<M> {
 
     fn not_appended(&mut self, error: Refusal) {
         let Some(in_progress) = self.in_progress.take() else {
-            unreachable!("an append was refused that no decision asked for");
+            unreachable!("an append was rejected without a pending decision");
         };
         let PendingAppend {
             origin,

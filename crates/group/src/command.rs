@@ -311,7 +311,7 @@ pub struct CommitFailure {
 /// Records to append, and effects to perform once they are replicated. A decision is only a
 /// proposal: dropping it changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[must_use = "a decision is only a proposal until it is applied"]
+#[must_use = "a decision has no effect until it is applied"]
 pub struct Decision {
     /// Records to append. They form one batch unless the decision is splittable.
     pub records: Vec<Record>,

@@ -396,12 +396,12 @@ impl Machine for Coordinator {
         assert_eq!(
             decision.records.is_empty(),
             end.is_none(),
-            "an end offset belongs to appended records"
+            "an end offset requires appended records"
         );
         if let Some(end) = end {
             assert!(
                 end > self.end,
-                "appended records end at {end}, not after {}",
+                "appended records end at offset {end}, which must be above {}",
                 self.end
             );
             self.end = end;

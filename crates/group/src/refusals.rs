@@ -10,15 +10,15 @@ pub(crate) fn refusal(why: NotServed) -> Refusal {
     let (code, message) = match why {
         NotServed::NotHere => (
             ErrorCode::NotCoordinator,
-            "this broker does not coordinate the group: find its coordinator and ask there".to_owned(),
+            "this broker is not the group's coordinator; look up the coordinator and retry there".to_owned(),
         ),
         NotServed::Loading => (
             ErrorCode::CoordinatorLoadInProgress,
-            "the group's coordinator is reading its state: ask again in a moment".to_owned(),
+            "the group coordinator is loading its state; retry shortly".to_owned(),
         ),
         NotServed::TooLarge(why) => (
             ErrorCode::InvalidRequest,
-            format!("the group's state does not fit a batch: {why}"),
+            format!("the group's state is too large for one batch: {why}"),
         ),
         NotServed::Log(error) => return log_refused(error),
     };
@@ -38,11 +38,14 @@ fn log_refused(error: Refusal) -> Refusal {
     let message = match code {
         ErrorCode::NotCoordinator => {
             format!(
-                "this broker does not coordinate the group any more ({error}): find its coordinator and ask there"
+                "this broker is no longer the group's coordinator ({error}); look up the coordinator and \
+                 retry there"
             )
         }
-        ErrorCode::InvalidRequest => format!("the log of the group's coordinator refused: {error}"),
-        _ => format!("the group's coordinator could not use its log: {error}; ask again"),
+        ErrorCode::InvalidRequest => {
+            format!("the group coordinator's write to its log was rejected: {error}")
+        }
+        _ => format!("the group coordinator cannot access its log: {error}; retry"),
     };
     Refusal::new(code, message).with_leader(error.leader)
 }

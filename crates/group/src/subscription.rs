@@ -44,14 +44,15 @@ impl Subscription {
         let bytes: usize = topics.iter().map(|topic| topic.as_str().len()).sum();
         if bytes > MAX_SUBSCRIBED_BYTES {
             let message = format!(
-                "a subscription names {} topics in {bytes} bytes, at most {MAX_SUBSCRIBED_BYTES} are allowed: use a regular expression",
+                "the subscription lists {} topics in {bytes} bytes, but at most {MAX_SUBSCRIBED_BYTES} \
+                 bytes are allowed; use a regular expression",
                 topics.len()
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let regex = regex.filter(|source| !source.is_empty());
         if topics.is_empty() && regex.is_none() {
-            let message = "a subscription names no topic: give topics, a regular expression, or both";
+            let message = "the subscription is empty; specify topics, a regular expression, or both";
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let pattern = regex.map(compile).transpose()?;
@@ -164,7 +165,7 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
     if source.len() > MAX_REGEX_BYTES {
         let length = source.len();
         return Err(refused(format!(
-            "a regular expression of {length} bytes is too long: at most {MAX_REGEX_BYTES}"
+            "the regular expression is too long ({length} bytes); the maximum is {MAX_REGEX_BYTES}"
         )));
     }
     let (compiled, prefix) = whole_name(&source).map_err(|why| {
@@ -192,7 +193,7 @@ fn whole_name(source: &str) -> Result<(Regex, String), String> {
         .build_from_hir(&anchored)
         .map(|compiled| (compiled, prefix))
         .map_err(|error| match error.size_limit() {
-            Some(limit) => format!("compiled it takes more than {limit} bytes"),
+            Some(limit) => format!("its compiled size exceeds {limit} bytes"),
             None => error.to_string(),
         })
 }

@@ -105,7 +105,7 @@ impl Topics {
                 partition,
             })
             .ok_or_else(|| {
-                let message = format!("there is no partition {name}-{partition}");
+                let message = format!("partition {name}-{partition} does not exist");
                 Refusal::new(ErrorCode::UnknownTopicOrPartition, message)
             })
     }

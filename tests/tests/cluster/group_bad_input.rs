@@ -279,7 +279,7 @@ async fn each_invalid_commit_gets_its_own_error() -> Result<()> {
     check(
         &nobody.error.context("taken")?,
         ErrorCode::UnknownMemberId,
-        "only they may commit",
+        "only members may commit",
     )?;
     let stranger = v1::Joined {
         member_id: "stranger".to_owned(),

@@ -293,7 +293,7 @@ fn several_batches_are_one_decision() {
 }
 
 #[test]
-#[should_panic(expected = "belong together")]
+#[should_panic(expected = "records of an atomic write")]
 fn unsplittable_decision_must_be_appended_whole() {
     let mut executor = executor();
     executor.take(Command::Add(vec![1, 2]), NOW);

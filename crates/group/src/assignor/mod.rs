@@ -52,7 +52,7 @@ impl FromStr for AssignorName {
             "range" => Ok(Self::Range),
             other => {
                 let other: String = other.chars().take(64).collect();
-                let message = format!("there is no assignor {other:?}: use \"uniform\" or \"range\"");
+                let message = format!("unknown assignor {other:?}; use \"uniform\" or \"range\"");
                 Err(Refusal::new(ErrorCode::UnsupportedAssignor, message))
             }
         }

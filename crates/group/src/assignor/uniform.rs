@@ -238,7 +238,7 @@ impl Balance {
     fn remove_one(&mut self, place: MemberIndex, class: Class) -> TopicIdPartition {
         let held = self.held[place]
             .get_mut(&class)
-            .expect("a mover was chosen for holding this class");
+            .expect("the chosen member holds a partition of this class");
         let HeldPartition { partition, .. } = held.pop_last().expect("empty classes are removed");
         if held.is_empty() {
             self.held[place].remove(&class);

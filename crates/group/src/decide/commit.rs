@@ -155,7 +155,7 @@ pub(crate) fn check_committer(
 fn check_sizes(offsets: &[OffsetToCommit]) -> Result<(), Refusal> {
     if offsets.len() > MAX_OFFSETS_PER_COMMIT {
         let message = format!(
-            "a commit names {} partitions, at most {MAX_OFFSETS_PER_COMMIT} are allowed: split it",
+            "the commit has {} partitions, but at most {MAX_OFFSETS_PER_COMMIT} are allowed; split it",
             offsets.len()
         );
         return Err(errors::invalid_request(message));
@@ -163,7 +163,8 @@ fn check_sizes(offsets: &[OffsetToCommit]) -> Result<(), Refusal> {
     let metadata: usize = offsets.iter().map(|offset| offset.metadata.len()).sum();
     if metadata > MAX_COMMIT_METADATA_BYTES && offsets.len() > 1 {
         let message = format!(
-            "a commit carries {metadata} bytes of metadata, at most {MAX_COMMIT_METADATA_BYTES} are allowed: split it"
+            "the commit has {metadata} bytes of metadata, but at most {MAX_COMMIT_METADATA_BYTES} are \
+             allowed; split it"
         );
         return Err(errors::invalid_request(message));
     }
@@ -193,7 +194,8 @@ fn check_offset<'a>(
         .resolve(&wanted.topic, wanted.topic_id, wanted.partition)?;
     if wanted.metadata.len() > MAX_OFFSET_METADATA_BYTES {
         let message = format!(
-            "the metadata of {}-{} has {} bytes, at most {MAX_OFFSET_METADATA_BYTES} are allowed",
+            "the offset metadata for {}-{} has {} bytes, but at most {MAX_OFFSET_METADATA_BYTES} are \
+             allowed",
             wanted.topic,
             wanted.partition,
             wanted.metadata.len()

@@ -137,10 +137,10 @@ fn removed(context: Context<'_>, group: &GroupId, member: &MemberId) -> Refusal 
     let session = context.sessions.get(group, member);
     let was_slow = session.is_some_and(|session| session.expires > context.now.monotonic);
     let why = if was_slow {
-        "did not give up its partitions within max.poll.interval"
+        "did not release its partitions within max.poll.interval"
     } else {
-        "was silent for the session timeout"
+        "sent no heartbeat within the session timeout"
     };
-    let message = format!("member {member} of group {group} {why} and was removed: join again");
+    let message = format!("member {member} of group {group} {why} and was removed; rejoin the group");
     Refusal::new(ErrorCode::UnknownMemberId, message)
 }

@@ -343,7 +343,7 @@ pub(super) fn check_generation(id: &GroupId, group: &ClassicGroup, generation: i
         return Ok(());
     }
     let message = format!(
-        "group {id} is in generation {}, and the member in {generation}: join again",
+        "the member sent generation {generation}, but group {id} is in generation {}; rejoin the group",
         group.generation
     );
     Err(Refusal::new(ErrorCode::IllegalGeneration, message))

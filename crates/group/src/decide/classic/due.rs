@@ -17,8 +17,9 @@ pub(in crate::decide) fn decide(context: Context<'_>, id: &GroupId) -> Decision 
     let gone = members.filter(|(_, member)| member.is_expired(now) || (is_late && !member.has_synced));
     let gone: Vec<MemberId> = gone.map(|(member, _)| member.clone()).collect();
     for member in &gone {
-        let message =
-            format!("member {member} of group {id} was silent for too long and was removed: join again");
+        let message = format!(
+            "member {member} was removed from group {id} because its session timed out; rejoin the group"
+        );
         change.remove(member, &Refusal::new(ErrorCode::UnknownMemberId, message));
     }
     if !gone.is_empty() || is_late {

@@ -45,21 +45,23 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
     let known = change.context.state.group(id);
     if known.is_some_and(|known| known.members().next().is_some()) {
         let message = format!(
-            "group {id} has members of the newer protocol (group.protocol=consumer): stop them first, or use another group"
+            "group {id} has members that use group.protocol=consumer; stop them first, or use another group"
         );
         return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
     }
     check_session(change.context.config, join.session_timeout)?;
     if join.protocols.len() > MAX_CLASSIC_PROTOCOLS || metadata_bytes(join) > MAX_CLASSIC_METADATA_BYTES {
         let message = format!(
-            "a member may name {MAX_CLASSIC_PROTOCOLS} protocols, and say {MAX_CLASSIC_METADATA_BYTES} bytes in them: subscribe to less"
+            "the join request exceeds the limit of {MAX_CLASSIC_PROTOCOLS} protocols or \
+             {MAX_CLASSIC_METADATA_BYTES} bytes of metadata; subscribe to fewer topics"
         );
         return Err(errors::invalid_request(message));
     }
     let others = change.group.others(join).map(bytes_of);
     if others.sum::<usize>() + metadata_bytes(join) > MAX_CLASSIC_GROUP_BYTES {
         let message = format!(
-            "the members of group {id} say more than {MAX_CLASSIC_GROUP_BYTES} bytes to each other: use fewer, or subscribe to less"
+            "the member metadata of group {id} exceeds {MAX_CLASSIC_GROUP_BYTES} bytes; use fewer members, \
+             or subscribe to fewer topics"
         );
         return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
     }
@@ -67,7 +69,8 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
         return Ok(());
     }
     let message = format!(
-        "no protocol that this member knows is known to all members of group {id}: they must have an assignor in common"
+        "the member supports no protocol that all members of group {id} support; configure a common \
+         assignor"
     );
     Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message))
 }
@@ -78,7 +81,7 @@ fn check_session(config: &GroupConfig, timeout: Duration) -> Result<(), Refusal>
         return Ok(());
     }
     let message = format!(
-        "session.timeout.ms = {}: choose {} to {}",
+        "session.timeout.ms = {} is out of range; use {} to {}",
         timeout.as_millis(),
         shortest.as_millis(),
         longest.as_millis()

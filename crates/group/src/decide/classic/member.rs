@@ -43,7 +43,7 @@ fn leave_one(change: &mut Change<'_>, leaver: &ClassicLeaver) -> Result<(), Refu
             holder.ok_or_else(|| errors::unknown_instance(change.id, instance))?
         }
         (None, None) => {
-            let message = "a member without an id or an instance id: name one of them";
+            let message = "the request has neither a member id nor an instance id; set one of them";
             return Err(Refusal::new(ErrorCode::UnknownMemberId, message));
         }
     };

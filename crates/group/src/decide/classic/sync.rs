@@ -26,7 +26,9 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
     if is_other(&sync.protocol_type, Some(&change.group.protocol_type))
         || is_other(&sync.protocol, change.group.protocol.as_ref())
     {
-        let message = format!("group {id} agreed on another protocol than this member names: join again");
+        let message = format!(
+            "the member's protocol differs from the protocol selected for group {id}; rejoin the group"
+        );
         return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
     }
     match change.group.phase {
@@ -65,8 +67,8 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
     let bytes: usize = assignments.values().map(|assignment| assignment.len()).sum();
     if bytes > MAX_CLASSIC_ASSIGNMENT_BYTES {
         let message = format!(
-            "assignments of {bytes} bytes in all, at most {MAX_CLASSIC_ASSIGNMENT_BYTES} are allowed: use fewer members or \
-             partitions"
+            "the assignments total {bytes} bytes, but at most {MAX_CLASSIC_ASSIGNMENT_BYTES} are allowed; \
+             use fewer members or partitions"
         );
         return Err(errors::invalid_request(message));
     }
