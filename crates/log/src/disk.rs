@@ -143,7 +143,7 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
     /// # Panics
     /// If the partition already exists.
     pub fn create(&mut self, partition: P) {
-        assert!(!self.contains(partition), "{partition} is created once");
+        assert!(!self.contains(partition), "{partition} must be created only once");
         self.written.insert(partition, Log::default());
         self.durable.insert(partition, Log::default());
     }
@@ -365,7 +365,7 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
             let (noted, end) = (log.high_watermark, log.end);
             assert!(
                 noted <= end,
-                "{partition} ends at {end}, and {noted} was committed"
+                "{partition} ends at offset {end}, below its committed offset {noted}"
             );
         }
     }
@@ -374,7 +374,7 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
         let (mut written, mut durable) = (None, Vec::new());
         for (partition, write) in self.unsynced.drain(..count) {
             let progress = perform(&mut self.durable, partition, &write)
-                .expect("it was performed on what is written before");
+                .expect("the operation already succeeded on the written state");
             if write.is_barrier() {
                 self.is_blocked = false;
                 written = progress;
@@ -484,7 +484,7 @@ impl<B: StoredBatch> Log<B> {
         for info in batches.iter().map(StoredBatch::info) {
             if !info.continues(self.start, end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to {partition} begins at {}, its log ends at {end}",
+                    "an append to {partition} begins at offset {}, but the log ends at {end}",
                     info.base_offset
                 )));
             }
@@ -532,7 +532,7 @@ impl<B: StoredBatch> Log<B> {
         let places: Option<Vec<_>> = batches.iter().map(|batch| self.place_of(batch.info())).collect();
         let Some(places) = places else {
             return Err(StoreError::Failed(format!(
-                "a batch in {partition} was to take the place of others that it does not cover"
+                "a replacement batch in {partition} does not cover the batches that it replaces"
             )));
         };
         // Go backwards, so that the indices of earlier batches stay valid.

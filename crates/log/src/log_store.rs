@@ -287,7 +287,10 @@ impl Replacement {
     pub fn check(&self) -> Result<(), String> {
         let new = self.batch.info;
         let (Some(first), Some(last)) = (self.replaced.first(), self.replaced.last()) else {
-            return Err(format!("the batch at {} replaces nothing", new.base_offset));
+            return Err(format!(
+                "the replacement batch at offset {} replaces no batches",
+                new.base_offset
+            ));
         };
         let continues = |pair: &[BatchInfo]| pair[0].end_offset() == pair[1].base_offset;
         let is_whole = self.replaced.windows(2).all(continues);
@@ -298,7 +301,8 @@ impl Replacement {
         let largest_ms = self.replaced.iter().map(|old| old.max_timestamp_ms).max();
         if !is_of_one_epoch || largest_ms != Some(new.max_timestamp_ms) {
             return Err(format!(
-                "the batch at {} has another leader epoch or largest timestamp than what it replaces",
+                "the replacement batch at offset {} differs from the original batches in leader epoch or \
+                 maximum timestamp",
                 new.base_offset
             ));
         }
@@ -306,7 +310,8 @@ impl Replacement {
             return Ok(());
         }
         Err(format!(
-            "a batch from {} to {} does not cover what it replaces, from {} to {}",
+            "the replacement batch (offsets {} to {}) does not cover the original batches (offsets {} to \
+             {})",
             new.base_offset, new.last_offset, first.base_offset, last.last_offset
         ))
     }
@@ -328,7 +333,7 @@ pub struct ReadBatches {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed during this or an earlier call. The store is poisoned.
-    #[error("storage failed: {0}; the broker must stop; start it again once the cause is gone")]
+    #[error("storage failed: {0}; the broker must stop. Fix the cause, then restart it")]
     Failed(String),
     /// Stored bytes are damaged.
     #[error("damaged data in {partition} at offset {offset}: {what}")]
@@ -343,7 +348,7 @@ pub enum StoreError {
     #[error("{0} is not in this data directory")]
     UnknownPartition(LocalPartition),
     /// The directory already holds a replica of this partition.
-    #[error("{partition} is in this data directory already, as {local}")]
+    #[error("{partition} already exists in this data directory as {local}")]
     AlreadyExists {
         /// The partition that was to be created.
         partition: TopicIdPartition,

@@ -409,7 +409,7 @@ impl<E: Cause> SendQueue<E> {
             self.entries
                 .iter()
                 .all(|entry| entry.flight.is_none() && !entry.unresolved),
-            "R9: what may have been written keeps its sequence"
+            "R9: a batch that may have been written must keep its sequence number"
         );
         self.identity = Some(identity);
         self.next_sequence = Sequence::ZERO;

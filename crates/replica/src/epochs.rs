@@ -14,7 +14,7 @@ impl EpochCache {
     pub fn new(entries: Vec<EpochEntry>, log_start: Offset) -> Self {
         assert!(
             entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset <= b.start_offset),
-            "the epochs of a stored log rise: {entries:?}"
+            "the leader epochs of a stored log must increase: {entries:?}"
         );
         let mut cache = Self { entries };
         cache.trim(log_start);
@@ -36,7 +36,7 @@ impl EpochCache {
         let latest = self.latest();
         assert!(
             latest <= Some(batch.leader_epoch),
-            "P21: epoch {} after {latest:?}",
+            "P21: leader epoch {} cannot follow {latest:?}",
             batch.leader_epoch
         );
         if latest == Some(batch.leader_epoch) {

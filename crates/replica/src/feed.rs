@@ -51,7 +51,7 @@ impl Limits {
 
 const _: () = assert!(
     Limits::DEFAULT.message_bytes + 2 * MAX_MAX_MESSAGE_BYTES as usize <= MAX_GRPC_MESSAGE_BYTES,
-    "a message with a largest batch at its end must fit"
+    "a replication message must have room for a batch of the maximum size"
 );
 
 /// The result of running a follower's fetch against a partition.

@@ -40,7 +40,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MESSAGE_PARTITIONS: usize = 10_000;
 const _: () = assert!(
     2 * 64 * MESSAGE_PARTITIONS <= MAX_GRPC_MESSAGE_BYTES,
-    "a fetch or a durable end takes less than 64 bytes of a message"
+    "a fetch or durable-end entry must take less than 64 bytes of a message"
 );
 
 /// The reason why a follower partition needs to send a message to its leader.
@@ -79,8 +79,8 @@ pub enum CloseReason {
 impl fmt::Display for CloseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotOpened => "the replication stream did not open",
-            Self::Reregistered => "this broker was registered anew",
+            Self::NotOpened => "the replication stream could not be opened",
+            Self::Reregistered => "this broker has registered again",
         })
     }
 }

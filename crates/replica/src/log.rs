@@ -46,7 +46,7 @@ impl ReplicaLog {
     pub fn recovered(state: PartitionLog, now: Duration) -> Self {
         assert!(
             state.log_start <= state.log_end,
-            "a log begins at or before its end"
+            "the log start offset must not exceed the log end offset"
         );
         Self {
             log_start: state.log_start,
@@ -140,7 +140,7 @@ impl ReplicaLog {
     pub(crate) fn push(&mut self, batch: &BatchInfo, now: Duration) -> Option<EpochEntry> {
         assert!(
             batch.continues(self.log_start, self.log_end),
-            "a batch continues its log"
+            "a batch must begin at the log end offset"
         );
         self.producers.replay(batch, now);
         if batch.base_offset < self.log_start {
@@ -192,7 +192,7 @@ impl ReplicaLog {
     /// Moves the high watermark forward; never back.
     pub(crate) fn advance_high_watermark(&mut self, to: Offset, effects: &mut Vec<Effect>) {
         if to > self.high_watermark {
-            assert!(to <= self.log_end, "the high watermark lies within the log");
+            assert!(to <= self.log_end, "the high watermark must be within the log");
             self.high_watermark = to;
             self.producers.committed(to);
             effects.push(Effect::HighWatermark(to));
@@ -210,7 +210,7 @@ impl ReplicaLog {
     ) {
         assert!(
             self.is_quiet(),
-            "R5: a log is truncated only while nothing is under way"
+            "R5: a log must not be truncated while writes are in flight"
         );
         let below = self.high_watermark > to;
         if !mutant::is_on(Mutant::StaleEpochCache) {
@@ -246,7 +246,7 @@ impl ReplicaLog {
     pub(crate) fn reset(&mut self, start: Offset, effects: &mut Vec<Effect>) {
         assert!(
             self.is_quiet(),
-            "R5: a log is reset only while nothing is under way"
+            "R5: a log must not be reset while writes are in flight"
         );
         let producers = self.producers.reset(start);
         self.epochs.clear();

@@ -236,13 +236,13 @@ pub struct AcceptedFetch {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFetch {
     /// The response is for another leader epoch, or arrived while a truncation is pending. Drop it.
-    #[error("the answer is for leader epoch {answered}, which is no longer followed")]
+    #[error("the fetch response is for stale leader epoch {answered}")]
     Stale {
         /// The leader epoch of the corresponding fetch.
         answered: LeaderEpoch,
     },
     /// The response's batches do not continue the log.
-    #[error("a batch at offset {base_offset} does not continue a log that ends at {log_end}")]
+    #[error("the fetched batch begins at offset {base_offset}, but the log ends at {log_end}")]
     Gap {
         /// The batch's base offset.
         base_offset: Offset,
@@ -250,7 +250,9 @@ pub enum InvalidFetch {
         log_end: Offset,
     },
     /// A batch's leader epoch is lower than the one before it, or higher than the leader's (P21).
-    #[error("a batch at offset {base_offset} has leader epoch {epoch}, which cannot follow {after:?}")]
+    #[error(
+        "the fetched batch at offset {base_offset} has leader epoch {epoch}, which cannot follow {after:?}"
+    )]
     EpochOutOfOrder {
         /// The batch's base offset.
         base_offset: Offset,

@@ -238,7 +238,10 @@ impl ProducerTable {
 
     /// Undoes every batch from `to` on.
     pub fn truncate(&mut self, to: Offset, now: Duration) -> ProducerChanges {
-        assert!(self.can_truncate(to), "P25: the producers below {to} need a scan");
+        assert!(
+            self.can_truncate(to),
+            "P25: producer state below offset {to} must be rebuilt from the log"
+        );
         let mut touched = Vec::new();
         while let Some(undo) = self.undo.pop_back_if(|undo| undo.base_offset >= to) {
             touched.push(undo.id);

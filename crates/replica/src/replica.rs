@@ -441,7 +441,7 @@ impl Replica {
         let log = &self.log;
         if from < log.log_start || from > log.log_end {
             let message = format!(
-                "offset {from} is out of range: the log has {} to {}",
+                "offset {from} is out of range: the log spans offsets {} to {}",
                 log.log_start, log.log_end
             );
             return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message));
@@ -472,7 +472,7 @@ impl Replica {
     pub fn latest_offset(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         if self.log.high_watermark < leader.start_offset && !mutant::is_on(Mutant::ServeLatestEarly) {
-            let message = "the new leader does not know yet what is committed; ask again";
+            let message = "the new leader has not established the high watermark yet; retry";
             return Err(Refusal::new(ErrorCode::OffsetNotAvailable, message));
         }
         Ok((self.log.high_watermark, leader.epoch))
@@ -505,8 +505,9 @@ impl Replica {
         }
         if log_start > self.log.high_watermark && !mutant::is_on(Mutant::DeleteUncommitted) {
             let end = self.log.high_watermark;
-            let message =
-                format!("offset {log_start} is past the high watermark {end}: only committed records go");
+            let message = format!(
+                "offset {log_start} is past the high watermark {end}; only committed records can be deleted"
+            );
             return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message));
         }
         let mut effects = Vec::new();
@@ -525,7 +526,7 @@ impl Replica {
     ) -> Result<(bool, Vec<Effect>), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         if leader.isr.len() < leader.min_isr {
-            let message = "fewer in-sync replicas than min.insync.replicas; nothing was deleted, try again";
+            let message = "fewer in-sync replicas than min.insync.replicas; nothing was deleted, retry later";
             return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));
         }
         let is_committed = leader.committed_start >= log_start || mutant::is_on(Mutant::AnswerDeletionEarly);
@@ -691,16 +692,14 @@ impl Replica {
         let Some(requested) = requested else { return Ok(()) };
         let (code, what) = match requested.cmp(&epoch) {
             Ordering::Equal => return Ok(()),
-            Ordering::Less => (
-                ErrorCode::FencedLeaderEpoch,
-                "a newer leader epoch began; refresh metadata",
-            ),
+            Ordering::Less => (ErrorCode::FencedLeaderEpoch, "refresh metadata"),
             Ordering::Greater => (
                 ErrorCode::UnknownLeaderEpoch,
-                "this broker has not heard of that leader epoch yet; try again",
+                "retry when this broker has caught up",
             ),
         };
-        let message = format!("asked in leader epoch {requested}, but it is {epoch} here: {what}");
+        let message =
+            format!("the request has leader epoch {requested}, but this broker has epoch {epoch}; {what}");
         Err(Refusal::new(code, message).with_leader(leader.map(|leader| (leader, epoch))))
     }
 
@@ -708,11 +707,12 @@ impl Replica {
         let (leader, epoch) = self.leader();
         let message = match leader {
             Some(leader) => {
-                format!("this broker does not lead the partition: broker {leader} does, in epoch {epoch}")
+                format!(
+                    "this broker is not the partition leader; the leader is broker {leader} (epoch {epoch})"
+                )
             }
-            None => {
-                "this broker does not lead the partition, and knows no leader; refresh metadata".to_owned()
-            }
+            None => "this broker is not the partition leader, and the leader is unknown; refresh metadata"
+                .to_owned(),
         };
         Refusal::new(ErrorCode::NotLeaderOrFollower, message)
             .with_leader(leader.map(|leader| (leader, epoch)))
@@ -722,18 +722,24 @@ impl Replica {
 fn refusal(code: ErrorCode) -> Refusal {
     let what = match code {
         ErrorCode::NotEnoughReplicas => {
-            "fewer in-sync replicas than min.insync.replicas; nothing was appended, try again"
+            "fewer in-sync replicas than min.insync.replicas; nothing was appended, retry later"
         }
         ErrorCode::NotEnoughReplicasAfterAppend => {
-            "the batch is stored, but on fewer in-sync replicas than min.insync.replicas; it may or may not stay, try again"
+            "the batch was written to fewer in-sync replicas than min.insync.replicas, so it may or may \
+             not be kept; retry"
         }
         ErrorCode::UnknownProducerId => {
-            "nothing is remembered any more of the producer, and its batch does not begin at sequence 0; start a new epoch"
+            "the broker has no state for this producer, and the batch does not begin at sequence 0; start \
+             a new producer epoch"
         }
-        ErrorCode::InvalidProducerEpoch => "a newer instance of the producer exists; this one must stop",
-        ErrorCode::OutOfOrderSequenceNumber => "there is a gap in the producer's sequence",
-        ErrorCode::DuplicateSequenceNumber => "the batch was stored before, too long ago to say where",
-        ErrorCode::StaleBrokerEpoch => "the fetching broker was registered anew since",
+        ErrorCode::InvalidProducerEpoch => "this producer was fenced by a newer instance and must stop",
+        ErrorCode::OutOfOrderSequenceNumber => {
+            "the batch's sequence number is out of order: an earlier batch is missing"
+        }
+        ErrorCode::DuplicateSequenceNumber => {
+            "the batch is a duplicate of an older batch whose offset is no longer known"
+        }
+        ErrorCode::StaleBrokerEpoch => "the fetching broker's epoch is stale",
         ErrorCode::NotLeaderOrFollower => "the fetching broker is not a replica of the partition",
         _ => "refused",
     };

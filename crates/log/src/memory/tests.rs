@@ -116,7 +116,7 @@ fn append_with_gap_poisons_store() {
     store.step_write();
     let failures = recorder.reports().failures;
     assert!(
-        matches!(&failures[..], [StoreError::Failed(why)] if why.contains("begins at 5")),
+        matches!(&failures[..], [StoreError::Failed(why)] if why.contains("begins at offset 5")),
         "{failures:?}"
     );
     store.fail("again");
@@ -133,7 +133,7 @@ fn append_with_gap_poisons_store() {
 }
 
 #[test]
-#[should_panic(expected = "ends at 1, and 2 was committed")]
+#[should_panic(expected = "ends at offset 1, below its committed offset 2")]
 fn log_ending_below_high_watermark_fails_to_open() {
     let (store, _, local) = stepped();
     append(&store, local, 0);

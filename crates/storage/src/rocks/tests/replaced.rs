@@ -118,12 +118,12 @@ fn invalid_replacement_fails_store_without_writing() {
     };
     fails(
         |batch| batch.replaced[1].leader_epoch.0 += 1,
-        "another leader epoch",
+        "differs from the original batches in leader epoch",
     );
-    fails(|batch| batch.replaced.truncate(2), "largest timestamp");
+    fails(|batch| batch.replaced.truncate(2), "maximum timestamp");
     fails(|batch| drop(batch.replaced.drain(..1)), "does not cover");
     fails(|batch| batch.replaced.swap(0, 1), "does not cover");
-    fails(|batch| batch.replaced.clear(), "replaces nothing");
+    fails(|batch| batch.replaced.clear(), "replaces no batches");
     // Change only the batch's `info`. The header inside the batch's bytes is not checked here.
     let beyond = |batch: &mut Replacement| batch.batch.info.last_offset = Offset(100);
     fails(beyond, "lie between 0 and 100");
