@@ -73,8 +73,9 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 pub enum FormError {
     /// This broker's data directory has been replaced in the cluster by another data directory.
     #[error(
-        "broker {broker} starts on a data directory (node {found}) whose place another one has taken (node {known}). Start it on that \
-         one; or move this one aside and start on an empty one, which takes the place in turn"
+        "the data directory of broker {broker} (node {found}) has been replaced by a newer directory (node \
+         {known}). Start the broker on the newer directory, or move this directory aside and start on an \
+         empty one"
     )]
     Replaced {
         broker: BrokerId,
@@ -84,15 +85,15 @@ pub enum FormError {
     },
     /// Most voters are part of another cluster.
     #[error(
-        "broker {broker} has the data directory of another cluster than the one that --cluster names: {refusal}. Put this cluster's \
-         directory back, or name the brokers of the directory's own cluster"
+        "the data directory of broker {broker} belongs to a different cluster than the brokers in \
+         --cluster: {refusal}. Use this cluster's data directory, or correct --cluster"
     )]
     OtherCluster {
         broker: BrokerId,
         /// The error message from a voter.
         refusal: String,
     },
-    #[error("the metadata of this broker stopped: {0}")]
+    #[error("this broker's metadata service stopped: {0}")]
     Stopped(String),
 }
 
@@ -201,12 +202,12 @@ impl Bootstrap {
             Step::Join { leader } => {
                 if let Err(why) = self.join(leader).await {
                     self.wait(format!(
-                        "broker {leader}, which leads the metadata, to take this one in: {why}"
+                        "the metadata leader, broker {leader}, to admit this broker: {why}"
                     ));
                 }
             }
             Step::Refuse(error) => {
-                tracing::error!(%error, "this broker takes no part in the metadata");
+                tracing::error!(%error, "this broker cannot join the metadata quorum");
                 self.progress.send_replace(Formation::Refused(error));
                 return true;
             }
@@ -219,7 +220,7 @@ impl Bootstrap {
         self.progress.send_if_modified(|progress| {
             let is_logged = matches!(progress, Formation::Waiting(known) if *known == what);
             if !is_logged {
-                tracing::info!(waiting_for = what, "this broker is not part of its cluster yet");
+                tracing::info!(waiting_for = what, "this broker has not joined its cluster yet");
                 *progress = Formation::Waiting(what);
             }
             !is_logged
@@ -251,7 +252,7 @@ impl Bootstrap {
         if let Some(leader) = leader.filter(|leader| !others.is_empty() && *leader != self.config.broker)
             && let Err(why) = self.join(leader).await
         {
-            tracing::debug!(%leader, why, "the old directory is not replaced yet");
+            tracing::debug!(%leader, why, "the old data directory has not been removed from the metadata quorum yet");
         }
         member && others.is_empty()
     }
@@ -268,9 +269,9 @@ impl Bootstrap {
         let mut client = RaftClient::new(channel);
         match tokio::time::timeout(JOIN_TIMEOUT, client.join(join)).await {
             Ok(Ok(answer)) if answer.get_ref().accepted => Ok(()),
-            Ok(Ok(_)) => Err("it does not lead any more".to_owned()),
+            Ok(Ok(_)) => Err("it is no longer the leader".to_owned()),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("it gives no answer".to_owned()),
+            Err(_) => Err("the join request timed out".to_owned()),
         }
     }
 }
@@ -297,7 +298,7 @@ async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults
                     (id, HelloResult::OtherCluster(status.message().to_owned()))
                 }
                 Ok(Err(status)) => {
-                    tracing::debug!(broker = %id, %status, "a voter does not answer");
+                    tracing::debug!(broker = %id, %status, "hello request to a voter failed");
                     (id, HelloResult::Nothing)
                 }
                 Err(_) => (id, HelloResult::Nothing),
@@ -346,7 +347,7 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
             refusal: (*refusal).clone(),
         }),
         Some(refusal) => Step::Wait(format!("a voter of this cluster: {refusal}")),
-        None => Step::Wait("another voter to answer".to_owned()),
+        None => Step::Wait("another voter to respond".to_owned()),
     }
 }
 
@@ -383,7 +384,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
         })
     } else {
         Step::Wait(format!(
-            "more voters to answer: one of them knows this broker on another data directory (node {known})"
+            "more voters to respond: one voter has this broker registered with another data directory \
+             (node {known})"
         ))
     })
 }
@@ -394,7 +396,7 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults
     let broker_of = |node: &u64| RaftNodeId(*node).broker();
     let brokers: BTreeSet<BrokerId> = voters.iter().filter_map(broker_of).collect();
     if brokers.is_empty() {
-        return Some("a broker that knows who votes on the metadata".to_owned());
+        return Some("a broker that knows the current metadata voters".to_owned());
     }
     let answering = |broker: &BrokerId| answers.get(broker).and_then(HelloResult::hello);
     let here: BTreeSet<BrokerId> = brokers
@@ -406,14 +408,14 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults
         return None;
     }
     let missing = brokers.difference(&here).map(|broker| match answering(broker) {
-        _ if *broker == config.broker => format!("{broker} (this one) and its directory is a new one"),
-        Some(_) => format!("{broker} and its directory is a new one"),
-        None => format!("{broker} and it does not answer"),
+        _ if *broker == config.broker => format!("{broker} (this broker) has a new data directory"),
+        Some(_) => format!("{broker} has a new data directory"),
+        None => format!("{broker} is not responding"),
     });
     Some(format!(
-        "a majority of the voters on the data directories that the cluster knows: it needs broker {}. Start those that are down, and put \
-         the old directories back where they are new, until {} of {} are there; a cluster that lost more of them for good has lost \
-         metadata that it acknowledged, and does not go on by itself",
+        "a majority of the voters with their registered data directories: broker {}. Start the stopped \
+         brokers or restore their old directories until {} of {} are available. Without that majority, \
+         committed metadata may be lost, so the cluster does not recover automatically",
         missing.collect::<Vec<_>>().join(", broker "),
         brokers.len() / 2 + 1,
         brokers.len(),
@@ -447,14 +449,17 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
             (Some(what), _) => Step::Wait(what),
             (None, Some(leader)) => Step::Join { leader },
             (None, None) if leads_on_another => Step::Wait(format!(
-                "another broker to lead the metadata: to its voters broker {} leads, on another data directory; if that runs, stop one of the two",
+                "another broker to become the metadata leader: the voters report broker {} as leader, with \
+                 a different data directory; if that process is still running, stop one of the two",
                 config.broker
             )),
-            (None, None) => Step::Wait("a metadata leader, to join".to_owned()),
+            (None, None) => Step::Wait("a metadata leader to be elected".to_owned()),
         };
     }
     if !config.voters.contains_key(&config.broker) {
-        return Step::Wait("a cluster to join: no configured voter is part of one yet".to_owned());
+        return Step::Wait(
+            "a cluster to join: none of the configured voters has joined a cluster yet".to_owned(),
+        );
     }
     let silent = answers
         .iter()
@@ -462,7 +467,7 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     if let Some((id, _)) = silent {
         let address = config.voters.get(id).map_or("", String::as_str);
         return Step::Wait(format!(
-            "broker {id} at {address}: every configured voter must be there to form a cluster"
+            "broker {id} at {address}: all configured voters must be running to form a cluster"
         ));
     }
     if config.voters.keys().next() != Some(&config.broker) {

@@ -54,7 +54,11 @@ fn snapshot(data: &[u8]) {
         let bytes = [body, &crc32c::crc32c(body).to_le_bytes()].concat();
         if let Ok((_, state)) = SnapshotState::from_bytes(&bytes) {
             let again = SnapshotState::from_bytes(&state.to_bytes()).map(|(_, state)| state);
-            assert_eq!(again.ok(), Some(state), "what was read can be written and read");
+            assert_eq!(
+                again.ok(),
+                Some(state),
+                "a decoded value must survive encoding and decoding"
+            );
         }
     }
 }

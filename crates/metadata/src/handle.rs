@@ -57,11 +57,12 @@ pub enum StartError {
     Database(#[from] DbError),
     /// The configured timings are inconsistent.
     #[error(
-        "raft timings: {0}; the heartbeat must be below the shortest election timeout, and that below the longest"
+        "raft timings: {0}; the heartbeat interval must be below the minimum election timeout, which must \
+         be below the maximum"
     )]
     Timings(String),
     /// The runtime or Raft failed to start.
-    #[error("raft did not start: {0}")]
+    #[error("raft failed to start: {0}")]
     Raft(String),
 }
 
@@ -255,7 +256,7 @@ impl Metadata {
     /// Waits until this node is part of a cluster.
     pub async fn formed(&self) -> Result<(), FormError> {
         let mut formation = self.inner.formation.clone();
-        let stopped = || FormError::Stopped("it was shut down".to_owned());
+        let stopped = || FormError::Stopped("shutdown was requested".to_owned());
         let last = formation
             .wait_for(|state| !matches!(state, Formation::Waiting(_)))
             .await;
@@ -343,7 +344,8 @@ impl Metadata {
         // so there are few wakeups.
         let mut server = self.inner.raft.server_metrics();
         while server.changed().await.is_ok() {}
-        self.failure().unwrap_or_else(|| "raft is gone".to_owned())
+        self.failure()
+            .unwrap_or_else(|| "the raft task has exited".to_owned())
     }
 
     /// Stops sending leader heartbeats. Without this, a leader that shuts down together with all
@@ -356,13 +358,13 @@ impl Metadata {
     pub async fn shutdown(&self) {
         self.inner.stop.cancel();
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(%error, "raft did not stop in order");
+            tracing::warn!(%error, "raft did not shut down cleanly");
         }
         if tokio::time::timeout(CLOSE_TIMEOUT, self.inner.closed.cancelled())
             .await
             .is_err()
         {
-            tracing::warn!("the metadata database is still in use");
+            tracing::warn!("the metadata database is still in use at shutdown");
         }
     }
 
@@ -570,7 +572,7 @@ async fn name_cluster(raft: Raft, mut images: watch::Receiver<Arc<ClusterImage>>
             });
             let bytes = crate::raft_types::EncodedCommand(codec::command::to_bytes(&command));
             let written = tokio::time::timeout(NAMING_TIMEOUT, raft.client_write(bytes)).await;
-            tracing::debug!(named = written.is_ok(), "named the cluster");
+            tracing::debug!(named = written.is_ok(), "proposed a cluster id");
         }
         tokio::select! {
             () = stop.cancelled() => return,

@@ -42,7 +42,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
     let broker = node
         .broker()
-        .ok_or_else(|| Status::invalid_argument(format!("{node} is no node of a broker")))?;
+        .ok_or_else(|| Status::invalid_argument(format!("raft node {node} does not belong to a broker")))?;
     let before = membership(metadata);
     let others = other_nodes(&before, node);
     if others.is_empty() {
@@ -72,7 +72,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
             .chain([node.0])
             .collect();
         change(metadata, node, ChangeMembers::ReplaceAllVoters(next)).await?;
-        tracing::info!(%node, replaced = ?others, "a new directory votes in the place of one that is gone");
+        tracing::info!(%node, replaced = ?others, "a voter's lost data directory was replaced by a new one");
     } else {
         add_learner(metadata, node, address).await?;
     }
@@ -83,7 +83,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
         .collect();
     if !forgotten.is_empty() {
         change(metadata, node, ChangeMembers::RemoveNodes(forgotten)).await?;
-        tracing::info!(%node, "a learner with a lost directory was replaced");
+        tracing::info!(%node, "a non-voter's lost data directory was replaced by a new one");
     }
     Ok(())
 }
@@ -95,7 +95,9 @@ fn membership(metadata: &Metadata) -> Membership {
 }
 
 fn not_taken(node: RaftNodeId, error: &dyn std::fmt::Display) -> Status {
-    Status::unavailable(format!("node {node} was not taken in: {error}"))
+    Status::unavailable(format!(
+        "node {node} could not be added to the metadata quorum: {error}"
+    ))
 }
 
 async fn add_learner(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
@@ -125,10 +127,7 @@ async fn has_caught_up(
     let led = led.map_err(|error| not_taken(node, &error))?;
     match &led.replication {
         Some(_) => Ok(()),
-        None => Err(not_taken(
-            node,
-            &"this broker does not lead the metadata any more",
-        )),
+        None => Err(not_taken(node, &"this broker is no longer the metadata leader")),
     }
 }
 
@@ -154,30 +153,31 @@ async fn others_are_gone(
 ) -> Result<(), Status> {
     let alive = |how: String| {
         Status::failed_precondition(format!(
-            "broker {broker} is known on another data directory, which {how}. Two processes may not have one broker id: the one that was \
-             there first keeps it"
+            "broker id {broker} is already in use by a process with another data directory, which {how}. \
+             Stop that process, or use a different broker id"
         ))
     };
     if broker == metadata.broker() {
-        return Err(alive("leads the metadata".to_owned()));
+        return Err(alive("is the metadata leader".to_owned()));
     }
     let image = metadata.image();
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
     if let Some(old) = registered.filter(|registered| RaftNodeId::new(broker, registered.directory) != node) {
         return Err(alive(format!(
-            "still has a session (directory {}): a session ends within seconds of its broker",
+            "still has a session (directory {}; sessions expire a few seconds after a broker stops)",
             old.directory
         )));
     }
     let place = metadata.peers().address(broker).unwrap_or_default();
     match node_at(metadata, broker).await {
         Ok(found) if found == node => Ok(()),
-        Ok(found) if others.contains(&found.0) => Err(alive(format!("answers at {place}"))),
+        Ok(found) if others.contains(&found.0) => Err(alive(format!("is running at {place}"))),
         Ok(found) => Err(Status::failed_precondition(format!(
-            "node {found} answers at {place}, where broker {broker} is reached, and not node {node}"
+            "expected node {node} at {place}, the address of broker {broker}, but found node {found}"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "broker {broker} is reached at {place}, and node {node} does not answer there: {why}; check the addresses in --cluster"
+            "node {node} is not responding at {place}, the address of broker {broker}: {why}; check the \
+             addresses in --cluster"
         ))),
     }
 }

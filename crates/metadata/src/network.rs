@@ -87,22 +87,24 @@ fn undecodable<E: std::error::Error>(error: DecodeError) -> Failure<E> {
     RPCError::Network(NetworkError::new(&error))
 }
 
-/// Awaits a response for at most `limit`. Every failure is reported as unreachable, so that Raft
-/// backs off.
-async fn within<T, E: std::error::Error>(
+/// Awaits a response for at most `limit`. The error is a message for the operator.
+async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, Failure<E>> {
+) -> Result<T, String> {
     match tokio::time::timeout(limit, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => {
-            tracing::debug!(%status, "a raft call failed");
-            Err(RPCError::Unreachable(Unreachable::new(&AnyError::error(
-                status.message(),
-            ))))
+            tracing::debug!(%status, "raft request failed");
+            Err(status.message().to_owned())
         }
-        Err(elapsed) => Err(unreachable_node(&elapsed)),
+        Err(_) => Err(format!("the request timed out after {} ms", limit.as_millis())),
     }
+}
+
+/// Reports any failed call as unreachable, so that Raft backs off.
+fn failed_call<E: std::error::Error>(message: String) -> Failure<E> {
+    unreachable_node(&AnyError::error(message))
 }
 
 impl RaftNetwork<TypeConfig> for Connection {
@@ -122,7 +124,7 @@ impl RaftNetwork<TypeConfig> for Connection {
         if let Some(broker) = self.target.broker() {
             self.reach.note(broker, answer.as_ref().map(|_| ()));
         }
-        let answer = answer?;
+        let answer = answer.map_err(failed_call)?;
         self.note_reached();
         rpc::appended_from(answer).map_err(undecodable)
     }
@@ -134,7 +136,9 @@ impl RaftNetwork<TypeConfig> for Connection {
     ) -> Result<InstallSnapshotResponse<u64>, Failure<InstallSnapshotError>> {
         let message = rpc::segment_to(self.target.0, request);
         let mut client = self.client()?;
-        let answer = within(option.hard_ttl(), client.install_snapshot(message)).await?;
+        let answer = within(option.hard_ttl(), client.install_snapshot(message))
+            .await
+            .map_err(failed_call)?;
         self.note_reached();
         if let Some(mismatch) = answer.mismatch {
             let error = InstallSnapshotError::SnapshotMismatch(rpc::mismatch_from(mismatch));
@@ -150,7 +154,9 @@ impl RaftNetwork<TypeConfig> for Connection {
     async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, Failure> {
         let message = rpc::vote_request_to(self.target.0, &request);
         let mut client = self.client()?;
-        let answer = within(SYNC_TIMEOUT, client.vote(message)).await?;
+        let answer = within(SYNC_TIMEOUT, client.vote(message))
+            .await
+            .map_err(failed_call)?;
         rpc::voted_from(&answer).map_err(undecodable)
     }
 

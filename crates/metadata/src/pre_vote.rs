@@ -53,7 +53,7 @@ impl PreVoter {
                 Ok(Some(Ok((node, None)))) => poll.mark_silent(node),
                 Ok(Some(Err(_))) | Err(_) => {}
                 Ok(None) => {
-                    tracing::debug!(?poll, "the voters do not agree to it");
+                    tracing::debug!(?poll, "pre-vote round failed");
                     return false;
                 }
             }
@@ -82,7 +82,7 @@ async fn request_pre_vote(peers: &PeerPool, node: RaftNodeId, last: Option<LogId
         }
         Err(status) if status.code() == Code::Unimplemented => Some(PreVote::GRANTED),
         Err(status) => {
-            tracing::debug!(%node, %status, "a voter gives no opinion");
+            tracing::debug!(%node, %status, "pre-vote request to a voter failed");
             None
         }
     }

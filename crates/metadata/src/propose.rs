@@ -45,13 +45,13 @@ pub type Authorize<'a> = &'a (dyn Fn() -> Result<(), Refusal> + Sync);
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
     /// No leader accepted the command in time. It is not in the log.
-    #[error("no metadata leader took the command within {0:?}; nothing was changed; try again")]
+    #[error("no metadata leader accepted the change within {0:?}; nothing was changed; try again")]
     NoLeader(Duration),
     /// The command may be in the log, and may be applied later.
-    #[error("it is not known whether the command was applied: {0}; look, or try again")]
+    #[error("the metadata change may or may not have been applied: {0}; check the result, or try again")]
     Indeterminate(String),
     /// This broker's metadata stopped.
-    #[error("this broker's metadata stopped: {0}")]
+    #[error("this broker's metadata service stopped: {0}")]
     Stopped(String),
 }
 
@@ -96,7 +96,8 @@ impl Metadata {
     ) -> Result<Outcome<A>, ProposeError> {
         let outcome = self.decided(proposal.command(), authorize, timeout).await?;
         proposal.read(outcome).ok_or_else(|| {
-            let why = "the metadata leader answered with something else; the brokers differ in version";
+            let why = "the metadata leader sent an unexpected response; check that all brokers run the same \
+                 version";
             ProposeError::Indeterminate(why.to_owned())
         })
     }
@@ -179,7 +180,8 @@ impl Metadata {
                         .catches_up(index, deadline.saturating_duration_since(Instant::now()))
                         .await
                     {
-                        let text = "this broker is behind with the metadata, so nothing was changed: try again, or ask another";
+                        let text = "this broker's metadata is out of date, so nothing was changed; try again, or \
+                             use another broker";
                         return Ok(self.refused(Refusal::new(ErrorCode::NotController, text)));
                     }
                 }
@@ -228,7 +230,10 @@ impl Metadata {
             index: self.applied_index(),
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
-                format!("a metadata command of {bytes} bytes; at most {MAX_COMMAND_BYTES} are taken: ask for less at a time"),
+                format!(
+                    "the metadata change has {bytes} bytes, but at most {MAX_COMMAND_BYTES} are allowed; \
+                     split the request"
+                ),
             )),
         })
     }
@@ -253,7 +258,8 @@ impl Metadata {
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {} is part of this cluster on another data directory than {}; one broker has one directory",
+                    "broker {} is registered with a data directory other than {}; each broker can have \
+                     only one data directory",
                     register.broker, register.directory
                 ),
             )),
@@ -269,8 +275,8 @@ impl Metadata {
     /// Returns the refusal for a command that the metadata leader could not decode.
     fn refused_by_old_leader(&self, leader: BrokerId) -> Outcome {
         let text = format!(
-            "broker {leader} leads the metadata and runs an older version, which does not know \
-             what was asked for; upgrade it, and ask again"
+            "the metadata leader, broker {leader}, runs an older version that does not support this \
+             request; upgrade it, then retry"
         );
         self.refused(Refusal::new(ErrorCode::UnsupportedVersion, text))
     }
@@ -304,7 +310,7 @@ impl Metadata {
             return LocalProposal::Applied(refused);
         }
         match tokio::time::timeout_at(deadline, self.raft().client_write(bytes)).await {
-            Err(_) => LocalProposal::Indeterminate(format!("it was not applied within {timeout:?}")),
+            Err(_) => LocalProposal::Indeterminate(format!("timed out after {timeout:?}")),
             Ok(Ok(written)) => match outcome::from_bytes(&written.data.0) {
                 Ok(outcome) => LocalProposal::Applied(outcome),
                 Err(error) => LocalProposal::Indeterminate(error.to_string()),
@@ -324,7 +330,7 @@ impl Metadata {
         let channel = match self.peers().channel(to, Lane::Control) {
             Ok(channel) => channel,
             Err(error) => {
-                tracing::debug!(%error, "a proposal cannot be forwarded");
+                tracing::debug!(%error, "cannot forward a proposal to the metadata leader");
                 return LocalProposal::NotLeader;
             }
         };
@@ -337,7 +343,7 @@ impl Metadata {
         let answer = match tokio::time::timeout(timeout, client.propose(request)).await {
             Err(_) => {
                 return LocalProposal::Indeterminate(format!(
-                    "broker {to} gave no answer within {timeout:?}"
+                    "broker {to} did not respond within {timeout:?}"
                 ));
             }
             // The connection or the request was refused before processing, so nothing was done.
@@ -351,7 +357,10 @@ impl Metadata {
                 return LocalProposal::Applied(self.refused_by_old_leader(to));
             }
             Ok(Err(status)) => {
-                return LocalProposal::Indeterminate(format!("broker {to} answered {}", status.message()));
+                return LocalProposal::Indeterminate(format!(
+                    "broker {to} responded with {}",
+                    status.message()
+                ));
             }
             Ok(Ok(answer)) => answer.into_inner().result,
         };
@@ -363,7 +372,7 @@ impl Metadata {
             Some(Proposed::SecurityChangedAt(index)) => LocalProposal::SecurityChanged(MetadataIndex(index)),
             Some(Proposed::NotLeader(_)) => LocalProposal::NotLeader,
             Some(Proposed::Indeterminate(why)) => LocalProposal::Indeterminate(why.message),
-            None => LocalProposal::Indeterminate(format!("broker {to} gave an empty answer")),
+            None => LocalProposal::Indeterminate(format!("broker {to} sent an empty response")),
         }
     }
 }

@@ -54,14 +54,14 @@ pub(crate) async fn run(
         {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if lacks_quorum(&pre_voter, lease, &mut leader_since) {
-                leadership.resign("no majority of the voters answers it");
+                leadership.resign("a majority of the voters is not responding");
             } else if has_too_few_callers(&inbound, &pre_voter)
                 && pre_voter.poll_until(PreVoteRound::is_unreachable).await
             {
                 leadership.stand_aside();
                 leadership.resign(
-                    "it reaches the other voters, and they cannot connect to it: check the peer listener's advertised address and \
-                     the firewall",
+                    "the other voters cannot connect to it; check the peer listener's advertised address \
+                     and the firewall",
                 );
             }
         }

@@ -156,7 +156,7 @@ impl Elections {
                 if !is_unchanged() {
                     return;
                 }
-                tracing::info!(?follows, "{since}: calling an election");
+                tracing::info!(?follows, "{since}; starting an election");
                 self.call_election(is_new).await;
                 // If this election fails, the next attempt waits for a full timeout.
                 self.contact.note_candidacy();
@@ -221,7 +221,7 @@ impl ElectionDelay {
     const AFTER_START: Self = Self {
         at_least: Duration::ZERO,
         jitter: SPREAD,
-        since: "this broker was started, and nobody leads the metadata",
+        since: "no metadata leader found after startup",
     };
 
     /// Chooses the delay from the outcome of dialling the leader, and from whether the connection
@@ -238,12 +238,12 @@ impl ElectionDelay {
             Dial::Unclear if is_lost => Self {
                 at_least: lease,
                 jitter: SPREAD,
-                since: "the metadata leader closed its connections and cannot be dialled",
+                since: "the metadata leader closed its connections and is unreachable",
             },
             Dial::Connected | Dial::Unclear => Self {
                 at_least: lease + timings.election_min,
                 jitter: timings.election_max.saturating_sub(timings.election_min),
-                since: "the metadata leader is silent",
+                since: "the metadata leader's heartbeats timed out",
             },
         }
     }
@@ -252,7 +252,7 @@ impl ElectionDelay {
         Self {
             at_least: timings.election_min,
             jitter: timings.election_max.saturating_sub(timings.election_min),
-            since: "nobody leads the metadata",
+            since: "there is no metadata leader",
         }
     }
 }

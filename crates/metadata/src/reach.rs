@@ -22,14 +22,14 @@ impl Reach {
             Ok(()) => {
                 let changed = silent.remove(&broker);
                 if changed {
-                    tracing::info!(peer = broker.get(), "a broker answers again");
+                    tracing::info!(peer = broker.get(), "broker {broker} is reachable again");
                 }
                 changed
             }
             Err(error) => {
                 let changed = silent.insert(broker);
                 if changed {
-                    tracing::warn!(peer = broker.get(), %error, "a broker does not answer");
+                    tracing::warn!(peer = broker.get(), %error, "broker {broker} is unreachable");
                 }
                 changed
             }

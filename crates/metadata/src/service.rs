@@ -82,7 +82,7 @@ fn undecodable(error: DecodeError) -> Status {
 }
 
 fn stopped(error: &impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("the metadata of this broker stopped: {error}"))
+    Status::unavailable(format!("this broker's metadata service stopped: {error}"))
 }
 
 /// Refuses a request whose Raft vote names a node of a different broker than the sender.
@@ -92,7 +92,7 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "broker {from} speaks for node {node}, which is another broker's"
+        "broker {from} sent a request as node {node}, which belongs to another broker"
     )))
 }
 
@@ -104,7 +104,7 @@ impl RaftCalls {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "a raft call for node {} reached node {}: the broker's data directory is another one",
+            "a raft request for node {} reached node {}; the broker now runs on a different data directory",
             RaftNodeId(to_node),
             self.node
         )))
@@ -269,7 +269,8 @@ impl raft_server::Raft for RaftCalls {
         if self.metadata.peers().has_certificate() && request.extensions().get::<CertifiedBroker>().is_none()
         {
             return Err(Status::permission_denied(format!(
-                "broker {from} needs a certificate to join this cluster: make one with `tidelog cert`, and start it with --certs"
+                "broker {from} needs a certificate to join this cluster; create one with `tidelog cert`, \
+                 and start the broker with --certs"
             )));
         }
         let join = request.into_inner();
@@ -287,9 +288,7 @@ impl raft_server::Raft for RaftCalls {
         }
         tokio::time::timeout(JOIN_TIMEOUT, admit(&self.metadata, node, &join.address))
             .await
-            .map_err(|_| {
-                Status::deadline_exceeded(format!("node {node} is not caught up yet; ask again"))
-            })??;
+            .map_err(|_| Status::deadline_exceeded(format!("node {node} has not caught up yet; retry")))??;
         Ok(Response::new(pb::JoinResponse {
             accepted: true,
             leader: self.leader(),

@@ -52,7 +52,7 @@ impl Leadership {
     /// Starts to step down as leader.
     pub(crate) fn resign(&self, why: &str) {
         if !self.is_resigning.send_replace(true) {
-            tracing::warn!("this broker gives up leading the metadata: {why}");
+            tracing::warn!("this broker is resigning as metadata leader: {why}");
         }
     }
 

@@ -586,7 +586,7 @@ async fn broker_without_majority_refuses_changes_in_time() -> Result<()> {
         refused(
             &alone.run(words)?,
             3,
-            &["no metadata leader took the command", "nothing was changed"],
+            &["no metadata leader accepted the change", "nothing was changed"],
         )?;
     }
     Ok(())

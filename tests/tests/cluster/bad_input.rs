@@ -454,7 +454,7 @@ async fn misconfigured_broker_refuses_to_start_with_remedy() -> Result<()> {
     }
     .ends()
     .await?;
-    refused(&output, 1, &["another cluster", "--cluster"])?;
+    refused(&output, 1, &["a different cluster", "--cluster"])?;
 
     // None of these attempts harmed the directory.
     ours.broker(3).start()?;

@@ -81,7 +81,11 @@ async fn survives_unreachable_broker(leads_the_metadata: bool) -> Result<()> {
     let began = Instant::now();
     links.block_inbound(unreachable_id);
     let waited = probes.acknowledged_since(&led, began, TIMEOUT).await?;
-    wait_for_unready_reason(&cluster.broker(unreachable_id).http_address(), "cannot dial").await?;
+    wait_for_unready_reason(
+        &cluster.broker(unreachable_id).http_address(),
+        "cannot connect to",
+    )
+    .await?;
     // Wait longer than a session, to show that the others do not merely rely on their old session.
     tokio::time::sleep(FAILOVER_WITHIN.saturating_sub(began.elapsed())).await;
     let disturbed = probes.longest_wait(&others);
@@ -124,7 +128,7 @@ async fn moved_broker_rejoins_and_reports_unreachable_address() -> Result<()> {
         ..Layout::of(4)
     })?;
     let nobody = ports::reserve()?;
-    let wrong = format!("cannot dial 127.0.0.1:{}", nobody.get());
+    let wrong = format!("cannot connect to 127.0.0.1:{}", nobody.get());
     let right = cluster.broker(4).peer_address();
     cluster.broker(4).advertise_peer(nobody.get());
     cluster.start_all()?;

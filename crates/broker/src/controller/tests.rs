@@ -310,7 +310,7 @@ async fn unreachable_broker_loses_session_and_learns_why() {
     let why = soon("it is told why", reported).await;
     let address = &cluster.voters[&id(deaf)];
     assert!(
-        why.contains(&format!("broker {leader} cannot dial {address}")),
+        why.contains(&format!("broker {leader} cannot connect to {address}")),
         "{why}"
     );
     assert_eq!(cluster.leader().await, leader, "the metadata leader stays");

@@ -35,12 +35,12 @@ pub enum DecodeError {
     Damaged(#[from] prost::DecodeError),
     /// The value was written by a newer Tidelog version.
     #[error(
-        "metadata value of format version {0}, but this build reads up to {NEWEST_VERSION}: start \
+        "metadata value has format version {0}, but this build supports only up to {NEWEST_VERSION}; start \
          the newer version"
     )]
     Version(u32),
     /// Valid protobuf, but a field is missing or out of range.
-    #[error("metadata value without a valid {0}")]
+    #[error("metadata value has a missing or invalid {0}")]
     Field(&'static str),
 }
 

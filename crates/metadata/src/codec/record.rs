@@ -87,7 +87,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             } => {
                 let is_taken = deletion.is_none() && !names.insert(name);
                 if partitions.insert(*topic_id, 0).is_some() || purged.contains(topic_id) || is_taken {
-                    return Err(DecodeError::Field("topic: there are two of one id or name"));
+                    return Err(DecodeError::Field("topic (duplicate id or name)"));
                 }
             }
             Change::Partition { partition, .. } => {
@@ -101,11 +101,11 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             }
             Change::TopicPurged { topic_id, .. } => {
                 if partitions.contains_key(topic_id) || !purged.insert(*topic_id) {
-                    return Err(DecodeError::Field("topic: it is purged, and there"));
+                    return Err(DecodeError::Field("topic (both purged and present)"));
                 }
             }
             Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
-                return Err(DecodeError::Field("record: what is gone or forgotten is none"));
+                return Err(DecodeError::Field("record (removals cannot be stored)"));
             }
             Change::ClusterNamed(_)
             | Change::FeatureLevel(_)

@@ -111,11 +111,11 @@ fn m30_wiped_voter_waits_without_known_majority() {
     let cases: [(HelloResults, &str); 2] = [
         (
             [formed(3, &members, 3), (id(2), HelloResult::Nothing)].into(),
-            "broker 2 and it does not answer",
+            "broker 2 is not responding",
         ),
         (
             [formed(3, &emptied, 3), pristine(2)].into(),
-            "broker 2 and its directory is a new one",
+            "broker 2 has a new data directory",
         ),
     ];
     for (answers, expected) in cases {
@@ -123,8 +123,8 @@ fn m30_wiped_voter_waits_without_known_majority() {
             panic!("one of three is no majority")
         };
         assert!(what.contains(expected), "{what}");
-        assert!(what.contains("broker 1 (this one)"), "{what}");
-        assert!(what.contains("put the old directories back"), "{what}");
+        assert!(what.contains("broker 1 (this broker)"), "{what}");
+        assert!(what.contains("restore their old directories"), "{what}");
     }
 }
 
@@ -148,7 +148,10 @@ fn m30_replaced_directory_is_refused() {
     let Step::Refuse(error) = decide_for_member(&config(1), 5, &[knows(2, 9), knows(3, 9)].into()) else {
         panic!("another directory took its place")
     };
-    assert!(error.to_string().contains("another one has taken"), "{error}");
+    assert!(
+        error.to_string().contains("replaced by a newer directory"),
+        "{error}"
+    );
     // A single voter's report is not enough, because its membership change may be uncommitted. A
     // membership older than this node's own proves nothing either.
     assert!(matches!(

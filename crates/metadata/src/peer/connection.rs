@@ -99,10 +99,10 @@ impl Connector {
             }
         };
         tokio::select! {
-            () = invalidated => "the broker's certificate is revoked, has expired or has lost its CA",
+            () = invalidated => "the broker's certificate is revoked, expired or no longer signed by a trusted CA",
             () = self.given_up.cancelled() => {
                 tokio::time::sleep(GRACE).await;
-                "the broker has registered from elsewhere since"
+                "the broker has since registered from another process or address"
             }
         }
     }

@@ -35,7 +35,7 @@ impl Interceptor for Identity {
             let text = id.to_string();
             let value = text
                 .parse()
-                .map_err(|_| Status::internal("a cluster id is not ASCII"))?;
+                .map_err(|_| Status::internal("the cluster id is not ASCII"))?;
             metadata.insert(CLUSTER_ID, value);
         }
         Ok(request)
@@ -54,8 +54,9 @@ impl PeerRequest {
     /// Returns the caller of a request that `IdentityCheck` has accepted.
     pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let known = request.extensions().get::<Self>().copied();
-        known
-            .ok_or_else(|| Status::internal("a service of the peer listener runs without its identity check"))
+        known.ok_or_else(|| {
+            Status::internal("internal error: a peer listener service is running without its identity check")
+        })
     }
 }
 
@@ -98,7 +99,7 @@ impl Interceptor for IdentityCheck {
         let theirs = cluster(metadata)?;
         if let (None, Some(ours), true) = (theirs, self.cluster_id.get(), self.for_members) {
             return Err(Status::failed_precondition(format!(
-                "broker {from} does not say which cluster it belongs to; broker {} belongs to {ours}",
+                "broker {from} sent no cluster id; broker {} belongs to cluster {ours}",
                 self.me
             )));
         }
@@ -106,8 +107,8 @@ impl Interceptor for IdentityCheck {
             && theirs != *ours
         {
             let mut refusal = Status::failed_precondition(format!(
-                "broker {from} belongs to cluster {theirs}, broker {} to cluster {ours}; check the addresses in --cluster, and \
-                 that no data directory comes from another cluster",
+                "broker {from} belongs to cluster {theirs}, but broker {} belongs to cluster {ours}; check \
+                 the addresses in --cluster, and that no data directory comes from another cluster",
                 self.me
             ));
             refusal
@@ -131,7 +132,8 @@ fn broker(metadata: &MetadataMap, key: &'static str) -> Result<BrokerId, Status>
         .and_then(BrokerId::new)
         .ok_or_else(|| {
             Status::failed_precondition(format!(
-                "the call has no valid {key}: this listener is for brokers; clients use a client listener"
+                "the call has no valid {key}: this listener is only for brokers; clients must use a client \
+                 listener"
             ))
         })
 }
@@ -207,7 +209,7 @@ mod tests {
             check.call(sender.call(Request::new(())).unwrap())
         };
         let stranger = call(None, Some(1)).unwrap_err();
-        assert!(stranger.message().contains("which cluster"), "{stranger}");
+        assert!(stranger.message().contains("sent no cluster id"), "{stranger}");
         assert!(!is_of_other_cluster(&stranger), "it may only have to ask again");
         for (theirs, ours) in [(Some(1), Some(1)), (None, None), (Some(1), None)] {
             call(theirs, ours).unwrap();

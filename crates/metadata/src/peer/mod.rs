@@ -175,7 +175,7 @@ impl PeerPool {
     pub fn set_cluster_id(&self, id: ClusterId) {
         let known = self.inner.cluster_id.get_or_init(|| id);
         if *known != id {
-            tracing::error!(%known, other = %id, "this broker belongs to one cluster and was told of another");
+            tracing::error!(%known, other = %id, "cluster id mismatch: this broker already belongs to another cluster");
         }
     }
 
@@ -206,7 +206,7 @@ impl PeerPool {
         }
         let is_name = peer.address.parse::<SocketAddr>().is_err();
         if is_name && before.is_some_and(|known| known < epoch) {
-            tracing::debug!(%broker, %epoch, "a broker registered anew: connecting to it again");
+            tracing::debug!(%broker, %epoch, "broker {broker} registered again; reconnecting");
             peer.give_up();
         }
     }
@@ -245,13 +245,14 @@ impl PeerPool {
     /// cannot reach it. The local broker may still be able to reach it.
     pub fn cannot_be_dialled_by(&self, others: &[BrokerId], broker: BrokerId) -> String {
         let others: Vec<_> = others.iter().map(|id| format!("broker {id}")).collect();
-        self.what_to_check(broker, &others.join(" and "), "as they say")
+        self.what_to_check(broker, &others.join(" and "), "reported to the metadata leader")
     }
 
     fn what_to_check(&self, broker: BrokerId, who: &str, why: &str) -> String {
         let address = self.address(broker).unwrap_or_default();
         format!(
-            "{who} cannot dial {address} ({why}): check listeners.peer.advertise, cluster.voters and the firewall"
+            "{who} cannot connect to {address} ({why}); check listeners.peer.advertise, cluster.voters and \
+             the firewall"
         )
     }
 

@@ -87,7 +87,7 @@ async fn failed_call_and_dial_mark_broker_unreachable() {
     let why = pool.reaches(two()).await.unwrap_err();
     let address = host.local_addr().unwrap();
     assert!(
-        why.contains(&format!("broker 1 cannot dial {address} (timed out)")),
+        why.contains(&format!("broker 1 cannot connect to {address} (timed out)")),
         "{why}"
     );
     drop(host);

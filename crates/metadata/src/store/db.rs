@@ -43,8 +43,8 @@ const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
-const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one: the cluster takes the new \
-                      directory in the old one's place, as long as a majority of the voters is there";
+const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one, which rejoins the cluster \
+     if a majority of the voters is running";
 
 /// Error from the metadata database.
 #[derive(Debug, Error)]
@@ -65,14 +65,15 @@ pub enum DbError {
     },
     /// An earlier write failed.
     #[error(
-        "metadata database: an earlier write failed ({0}); the broker must stop; start it again once the cause is gone"
+        "metadata database: an earlier write failed ({0}); the broker must stop. Fix the cause, then \
+         restart it"
     )]
     Poisoned(String),
     /// The metadata database belongs to a different broker or data directory than the record
     /// database next to it.
     #[error(
-        "metadata database {path}: it {found}, and this is broker {broker} on directory {directory}: one half of the data directory \
-         was exchanged or lost; put back what belongs together, or {REMEDY}"
+        "metadata database {path} {found}, but this is broker {broker} on directory {directory}. Part of \
+         the data directory was swapped or lost; restore the matching folders, or {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.
@@ -86,8 +87,8 @@ pub enum DbError {
     /// The database is empty, although there is evidence that it once held this node's vote and
     /// log.
     #[error(
-        "metadata database {path}: it is empty, but {why}: its votes and its log are lost, and without them this broker could vote \
-         twice; put the folder back, or {REMEDY}"
+        "metadata database {path} is empty, but {why}. The broker cannot start safely without its raft \
+         votes and log; restore the folder, or {REMEDY}"
     )]
     Lost {
         /// The metadata folder.
@@ -97,8 +98,8 @@ pub enum DbError {
     },
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
-        "metadata database {path}: it lost synced writes: it ends at sequence {found}, {marked} was synced; check the disk and \
-         {REMEDY}"
+        "metadata database {path} lost synced writes: it ends at sequence {found}, but {marked} was \
+         synced; check the disk and {REMEDY}"
     )]
     LostWrites {
         /// The metadata folder.
@@ -109,13 +110,13 @@ pub enum DbError {
         marked: u64,
     },
     /// The sync mark file is missing.
-    #[error("metadata database {0}: the file `mark` beside it is gone; restore it, or {REMEDY}")]
+    #[error("metadata database {0}: the file `mark` is missing; restore it, or {REMEDY}")]
     NoMark(PathBuf),
     /// Raft log entries are missing, although later entries exist or the missing entries are
     /// recorded as committed.
     #[error(
-        "metadata database {path}: entries {from} to {to} of its log are missing, though later writes are there: the disk lost them; \
-         check it and {REMEDY}"
+        "metadata database {path}: log entries {from} to {to} are missing, although later writes exist; \
+         check the disk and {REMEDY}"
     )]
     Gap {
         /// The metadata folder.
@@ -127,9 +128,9 @@ pub enum DbError {
     },
     /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
-        "metadata log: the cluster has another entry at index {index} (of term {other}) than this broker applied there (of term \
-         {own}): a majority of the voters was started on older copies of their disks, and went on without what this one knows. Put \
-         back data directories that were copied later than that on the others, or {REMEDY}"
+        "metadata log diverged at index {index}: the cluster has term {other}, but this broker applied \
+         term {own}. A majority of the voters was started from older copies of their data directories. \
+         Restore newer copies on those voters, or {REMEDY}"
     )]
     Contradicted {
         index: u64,
@@ -191,7 +192,7 @@ impl Db {
     pub(crate) fn open(folder: &Path, closed: CancellationToken) -> Result<Self, DbError> {
         let io = |what| move |source| DbError::Io { what, source };
         let path = folder.join(DATABASE);
-        std::fs::create_dir_all(&path).map_err(io("making its folder"))?;
+        std::fs::create_dir_all(&path).map_err(io("creating its folder"))?;
         let mark_path = folder.join(MARK);
         if Self::is_in(folder) && !mark_path.exists() {
             return Err(DbError::NoMark(folder.to_owned()));
@@ -214,7 +215,7 @@ impl Db {
                 };
                 move || writer.run(jobs)
             })
-            .map_err(io("starting its writer"))?;
+            .map_err(io("starting its writer thread"))?;
         Ok(Self {
             rocks,
             queue,
@@ -236,14 +237,14 @@ impl Db {
     pub(crate) fn family(&self, name: &str) -> Arc<BoundColumnFamily<'_>> {
         self.rocks
             .cf_handle(name)
-            .expect("both families are made when the database is opened")
+            .expect("both column families are created when the database is opened")
     }
 
     /// Writes a batch after all earlier queued writes. Returns when the batch is readable or, if
     /// `sync` is set, when it is durable.
     pub(crate) async fn write(&self, batch: WriteBatch, sync: bool) -> Result<(), DbError> {
         let (done, written) = oneshot::channel();
-        let gone = || DbError::Poisoned("its writer is gone".to_owned());
+        let gone = || DbError::Poisoned("the writer thread has exited".to_owned());
         self.queue
             .send(Job { batch, sync, done })
             .await
@@ -350,7 +351,7 @@ impl Writer {
 
 fn poison(poisoned: &mut Option<String>, result: &Result<(), String>) {
     if let (Err(reason), None) = (result, &poisoned) {
-        tracing::error!(%reason, "the metadata database failed and takes no more writes");
+        tracing::error!(%reason, "the metadata database failed and rejects all further writes");
         *poisoned = Some(reason.clone());
     }
 }
@@ -364,7 +365,7 @@ fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
     if !Db::is_in(folder) {
         return Err(DbError::Lost {
             path: folder.to_owned(),
-            why: "its sync mark says that it was written to".to_owned(),
+            why: "its sync mark shows earlier writes".to_owned(),
         });
     }
     let found = open_unchanged(&folder.join(DATABASE), families())?.latest_sequence_number();

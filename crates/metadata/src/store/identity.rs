@@ -38,7 +38,7 @@ impl Owner {
     pub(super) fn refuse_lost(&self, folder: &Path, has_snapshot: bool) -> Result<(), DbError> {
         let why = match self.cluster {
             Some(cluster) => format!("this data directory is part of cluster {cluster}"),
-            None if has_snapshot => "there is a snapshot beside it".to_owned(),
+            None if has_snapshot => "a metadata snapshot exists".to_owned(),
             None => return Ok(()),
         };
         Err(DbError::Lost {
@@ -64,7 +64,7 @@ pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: b
                 "belongs to broker {broker} on directory {directory}"
             )));
         }
-        None if !is_blank(db)? => return Err(foreign("does not say whose it is".to_owned())),
+        None if !is_blank(db)? => return Err(foreign("has no owner record".to_owned())),
         _ => {}
     }
     if is_blank(db)? {

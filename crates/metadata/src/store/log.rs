@@ -66,7 +66,7 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "does not cover the log up to {index}, which is kept: {why}"
+                "does not cover the log up to index {index}, so the log is not purged: {why}"
             ))
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, covers).await {
@@ -74,7 +74,7 @@ impl LogStore {
                 Durable::Upto(_) => Ok(()),
                 Durable::Never(why) => Err(never(why.clone())),
             },
-            Ok(Err(_)) => Err(never("the state machine is gone".to_owned())),
+            Ok(Err(_)) => Err(never("the state machine has stopped".to_owned())),
             Err(elapsed) => Err(never(elapsed.to_string())),
         }
     }
@@ -94,7 +94,7 @@ impl LogStore {
         let from = IteratorMode::From(&start, Direction::Forward);
         for item in self.db.rocks().iterator_cf(&self.db.family(RAFT), from) {
             let (key, _) = item?;
-            let index = RaftKey::log_index(&key).ok_or(DecodeError::Field("key of the log"))?;
+            let index = RaftKey::log_index(&key).ok_or(DecodeError::Field("log key"))?;
             if index != next {
                 return Err(missing(next, index));
             }

@@ -82,25 +82,25 @@ impl SnapshotState {
         let damaged = |what: &str| DbError::Snapshot(format!("is damaged: {what}"));
         let (body, crc) = bytes
             .split_last_chunk::<CRC_BYTES>()
-            .ok_or_else(|| damaged("too short"))?;
+            .ok_or_else(|| damaged("the file is too short"))?;
         if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
-            return Err(damaged("its checksum is wrong"));
+            return Err(damaged("checksum mismatch"));
         }
         let mut rest = body
             .strip_prefix(Self::MAGIC)
             .ok_or_else(|| damaged("not a metadata snapshot"))?;
         let Value::Snapshot(header) = pull(&mut rest)? else {
-            return Err(damaged("it begins with no header"));
+            return Err(damaged("the header is missing"));
         };
         let (last_applied, membership) = applied_from(header.applied.unwrap_or_default());
         let mut changes = Vec::<Change>::new();
         while !rest.is_empty() {
             let Value::Record(message) = pull(&mut rest)? else {
-                return Err(damaged("an alien record"));
+                return Err(damaged("unexpected record type"));
             };
             match record::from_message(message)? {
                 record::StoredRecord::Change(change) => changes.push(change),
-                record::StoredRecord::ImageIndex(_) => return Err(damaged("an alien record")),
+                record::StoredRecord::ImageIndex(_) => return Err(damaged("unexpected record type")),
             }
         }
         if changes.len() as u64 != header.records {
@@ -121,7 +121,7 @@ impl SnapshotState {
 }
 
 fn push(bytes: &mut Vec<u8>, value: &[u8]) {
-    prost::encode_length_delimiter(value.len(), bytes).expect("a Vec grows");
+    prost::encode_length_delimiter(value.len(), bytes).expect("writing to a Vec cannot fail");
     bytes.extend_from_slice(value);
 }
 
@@ -159,7 +159,7 @@ impl SnapshotFile {
 
     pub(crate) fn open(folder: &Path) -> Result<Self, DbError> {
         std::fs::create_dir_all(folder).map_err(|source| DbError::Io {
-            what: "making the snapshot folder",
+            what: "creating the snapshot folder",
             source,
         })?;
         Ok(Self {

@@ -229,7 +229,9 @@ fn put_pointers(db: &Db, batch: &mut WriteBatch, state: &SnapshotState) {
 pub(super) fn load(db: &DB) -> Result<SnapshotState, DbError> {
     let mut applied = (None, StoredMembership::default());
     let (mut changes, mut index) = (Vec::new(), MetadataIndex(0));
-    let family = db.cf_handle(STATE).expect("the database was opened with it");
+    let family = db
+        .cf_handle(STATE)
+        .expect("the column family exists since the database was opened");
     for item in db.iterator_cf(&family, IteratorMode::Start) {
         let (_, value) = item?;
         match codec::decode(&value)? {
@@ -261,7 +263,7 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, DbError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
-        Err(error) => Err(DbError::Snapshot(format!("was not written: {error}"))),
+        Err(error) => Err(DbError::Snapshot(format!("could not be written: {error}"))),
     }
 }
 

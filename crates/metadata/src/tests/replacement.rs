@@ -172,7 +172,7 @@ async fn m30_two_wiped_voters_form_no_cluster() {
     group.waits_for(2, "broker 3").await;
     group.start(3).await;
     for broker in 1..=2 {
-        group.waits_for(broker, "put the old directories back").await;
+        group.waits_for(broker, "restore their old directories").await;
         let metrics = group.node(broker).raft().metrics();
         assert_eq!(metrics.borrow().last_log_index, None, "it is part of nothing");
     }
@@ -231,8 +231,8 @@ async fn m30_duplicate_broker_id_cannot_replace_member() {
     let (mut group, leader) = with_registrations().await;
     let follower = group.follower_of(leader);
     for (victim, why) in [
-        (follower, "answers at"),
-        (leader, "leads, on another data directory"),
+        (follower, "is running at"),
+        (leader, "as leader, with a different data directory"),
     ] {
         let second = second_process(&group, victim).await;
         second.waits_for(victim, why).await;
@@ -242,7 +242,7 @@ async fn m30_duplicate_broker_id_cannot_replace_member() {
     // The first process is gone, but the second is not at the broker's configured address.
     group.stop(follower).await;
     let second = second_process(&group, follower).await;
-    second.waits_for(follower, "does not answer there").await;
+    second.waits_for(follower, "is not responding at").await;
     second.shutdown().await;
     group.start(follower).await;
     formed(&group, follower).await.unwrap();

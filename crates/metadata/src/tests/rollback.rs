@@ -109,6 +109,6 @@ async fn m26_node_with_diverged_log_stops_with_error() {
     group.start(late).await;
     let failed = tokio::time::timeout(DEADLINE, group.node(late).failed()).await;
     let why = failed.expect("it stops");
-    assert!(why.contains("the cluster has another entry at index"), "{why}");
+    assert!(why.contains("metadata log diverged at index"), "{why}");
     group.shutdown().await;
 }
