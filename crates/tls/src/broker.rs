@@ -222,11 +222,7 @@ impl BrokerCerts {
         shown: Option<Certificate>,
         expected: Option<BrokerId>,
     ) -> Result<Certificate, TlsFailure> {
-        let refusal = |text: String| {
-            Err(TlsFailure::Refusal(format!(
-                "the other side's certificate {text}"
-            )))
-        };
+        let refusal = |text: String| Err(TlsFailure::Refusal(format!("the peer's certificate {text}")));
         let Some(certificate) = shown else {
             return refusal("is missing".to_owned());
         };
@@ -238,7 +234,7 @@ impl BrokerCerts {
                 format!("is revoked; renew it with `tidelog cert DIR --broker {id}=HOST`"),
             ),
             (Some(Holder::Broker(_)), _) => Ok(certificate),
-            _ => refusal("is not a broker's; clients use a client listener".to_owned()),
+            _ => refusal("is not a broker certificate; clients must use a client listener".to_owned()),
         }
     }
 
@@ -265,7 +261,8 @@ impl Configs {
     ) -> Result<Self, CertsError> {
         let Some(identity) = folder.identity()? else {
             let problem = format!(
-                "there is no {CERTIFICATE_FILE}; name the broker's own folder, such as certs/broker-{broker}"
+                "{CERTIFICATE_FILE} is missing; specify the broker's own folder, such as \
+                 certs/broker-{broker}"
             );
             return Err(CertsError::new(path, problem));
         };
@@ -313,7 +310,7 @@ impl Configs {
         let Some(chain @ [own, ..]) = stream.peer_chain() else {
             return Ok(None);
         };
-        let malformed = || TlsFailure::Refusal("the other side's certificate is malformed".to_owned());
+        let malformed = || TlsFailure::Refusal("the peer's certificate is malformed".to_owned());
         let mut certificate = Certificate::parse(own).ok_or_else(malformed)?;
         (certificate.chain, certificate.trusted_at) = (chain.into(), self.generation);
         Ok(Some(certificate))

@@ -9,7 +9,8 @@ use rustls::{AlertDescription, CertificateError};
 pub enum TlsFailure {
     /// The other side closed the connection during the handshake.
     #[error(
-        "the connection was closed during the TLS handshake; if the broker runs without --certs, connect without TIDELOG_CERTS, --certs or the builder's `certs`"
+        "the connection was closed during the TLS handshake; if the broker runs without --certs, connect \
+         without TLS (unset TIDELOG_CERTS, --certs or the builder's `certs`)"
     )]
     Hangup,
     /// One side refused the other. The text gives the reason and the remedy.
@@ -22,7 +23,7 @@ pub enum TlsFailure {
 pub(crate) enum WrongRole {
     #[error("is signed by a certificate in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
     SignerIsNoCa,
-    #[error("is a CA's, and a holder's must not have CA:TRUE, even if it is self-signed")]
+    #[error("is a CA certificate; broker and user certificates must not have CA:TRUE, even if self-signed")]
     HolderIsCa,
 }
 
@@ -33,8 +34,8 @@ pub(crate) fn foreign_fault(bad: &CertificateError) -> Option<String> {
         CertificateError::Other(other) => other.0.downcast_ref::<WrongRole>().map(ToString::to_string),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
-            "or one above it has a signature that is not supported, such as ECDSA with SHA-512 or P-521, or SHA-1; \
-             its CA must use P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA with SHA-2"
+            "or one of its issuers uses an unsupported signature, such as ECDSA with SHA-512 or P-521, or \
+             SHA-1; the CA must use P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA with SHA-2"
                 .to_owned(),
         ),
         _ => None,
@@ -62,40 +63,44 @@ fn explain(error: &rustls::Error) -> String {
     if let InvalidCertificate(bad) = error
         && let Some(fault) = foreign_fault(bad)
     {
-        return format!("the other side's certificate {fault}");
+        return format!("the peer's certificate {fault}");
     }
     let text = match error {
         InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
-            "the other side's certificate is not from the CA in ca.crt; use this cluster's ca.crt on both sides, \
-             and append any intermediate certificates to tls.crt"
+            "the peer's certificate is not signed by the CA in ca.crt; use this cluster's ca.crt on both \
+             sides, and append any intermediate certificates to tls.crt"
         }
         InvalidCertificate(Bad::Expired | Bad::ExpiredContext { .. }) => {
-            "the other side's certificate has expired; renew it with `tidelog cert`, or check this machine's clock"
+            "the peer's certificate has expired; renew it with `tidelog cert`, or check this machine's \
+             clock"
         }
         InvalidCertificate(Bad::NotValidYet | Bad::NotValidYetContext { .. }) => {
-            "the other side's certificate is not valid yet; check this machine's clock"
+            "the peer's certificate is not valid yet; check this machine's clock"
         }
         InvalidCertificate(Bad::NotValidForNameContext { expected, .. }) => {
             return format!(
-                "the broker's certificate is not for the host {host}; connect by a name that it has, or renew it with \
-                 `tidelog cert DIR --broker ID={host}`",
+                "the broker's certificate is not valid for the host {host}; connect with a host name that \
+                 the certificate lists, or renew it with `tidelog cert DIR --broker ID={host}`",
                 host = expected.to_str()
             );
         }
-        NoCertificatesPresented => "the other side showed no certificate, and this listener is for brokers",
+        NoCertificatesPresented => {
+            "the peer sent no certificate, but this listener requires a broker certificate"
+        }
         AlertReceived(Alert::CertificateExpired) => {
-            "the other side refused this side's certificate as expired or not valid yet; renew it with `tidelog cert`, \
-             or check both clocks"
+            "the peer rejected the local certificate as expired or not valid yet; renew it with `tidelog \
+             cert`, or check both clocks"
         }
         AlertReceived(
             Alert::UnknownCA | Alert::DecryptError | Alert::BadCertificate | Alert::CertificateUnknown,
         ) => {
-            "the other side does not trust this side's certificate; both sides need this cluster's ca.crt, and certificates from its CA"
+            "the peer does not trust the local certificate; both sides need this cluster's ca.crt, and \
+             certificates signed by its CA"
         }
         AlertReceived(Alert::CertificateRequired) => {
-            "this listener needs a broker's certificate; clients use a client listener"
+            "this listener requires a broker certificate; clients must use a client listener"
         }
-        InvalidMessage(_) => "the other side does not speak TLS; check the address and port",
+        InvalidMessage(_) => "the peer does not speak TLS; check the address and port",
         other => return other.to_string(),
     };
     text.to_owned()

@@ -67,7 +67,7 @@ impl Folder {
         if path.is_file() {
             return Err(CertsError::new(
                 path,
-                format!("this is a file; name the folder that holds {CA_FILE}"),
+                format!("this is a file; specify the folder that contains {CA_FILE}"),
             ));
         }
         let required = |name: &str| {
@@ -109,7 +109,7 @@ impl Folder {
 
 pub(crate) fn unreadable(file: &Path, error: &io::Error) -> CertsError {
     let advice = match error.kind() {
-        io::ErrorKind::NotFound => "name a folder that `tidelog cert` made",
+        io::ErrorKind::NotFound => "specify a folder created by `tidelog cert`",
         _ => "check its owner and permissions",
     };
     CertsError::new(file, format!("{error}; {advice}"))
@@ -119,7 +119,7 @@ pub(crate) fn unreadable(file: &Path, error: &io::Error) -> CertsError {
 /// joined files may have several.
 fn text(file: &Path, bytes: &[u8]) -> Result<Vec<u8>, CertsError> {
     let problem = match bytes {
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => "this is text in UTF-16; save it as UTF-8",
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => "this file is UTF-16; save it as UTF-8",
         // A SEQUENCE with a long or an open length.
         [0x30, 0x80..=0x84, ..] | [0xFE, 0xED, ..] => {
             "this is a binary file (DER, PKCS #12 or JKS); convert it to PEM format with openssl or keytool"

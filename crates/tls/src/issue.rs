@@ -66,7 +66,7 @@ impl Authority {
             (false, false) => create(path)?,
             (true, false) => {
                 let problem = format!(
-                    "there is no {CA_KEY_FILE}; make certificates in the folder where the CA was made"
+                    "{CA_KEY_FILE} is missing; create certificates in the folder where the CA was created"
                 );
                 return Err(CertsError::new(path, problem));
             }
@@ -84,8 +84,8 @@ impl Authority {
         let own =
             own.ok_or_else(|| CertsError::new(&key_file, format!("this key does not belong to {CA_FILE}")))?;
         if !Fields::of(&own).is_some_and(|fields| fields.is_authority()) {
-            let problem = "this is not a CA (it lacks CA:TRUE or keyCertSign), so brokers would refuse what it signs; \
-                           make a new CA in an empty folder";
+            let problem = "this is not a CA certificate (it lacks CA:TRUE or keyCertSign), so brokers would reject \
+                 the certificates that it signs; create a new CA in an empty folder";
             return Err(CertsError::new(&file, problem));
         }
         Ok(Self {
@@ -113,7 +113,7 @@ impl Authority {
         if is_broker || name.starts_with('.') || [CA_FILE, CA_KEY_FILE].contains(&name) {
             return Err(CertsError::new(
                 path,
-                format!("{name:?} cannot be the name of a user's folder; choose another name"),
+                format!("user name {name:?} cannot be used as a folder name; choose another name"),
             ));
         }
         Ok(path.join(name))
@@ -143,7 +143,7 @@ impl Authority {
             if let Ok(older) = std::fs::read_to_string(folder.join(PREVIOUS_FILE)) {
                 let mut files = (1..=u32::MAX).map(|number| folder.join(format!("replaced-{number}.crt")));
                 let free = files.find(|file| !file.exists());
-                write(&free.expect("a folder has fewer files"), &older, 0o644)?;
+                write(&free.expect("an unused file name exists"), &older, 0o644)?;
             }
             write(&folder.join(PREVIOUS_FILE), &previous, 0o644)?;
         }
@@ -230,7 +230,7 @@ fn params(name: &str, hosts: Vec<String>, validity: Validity) -> Result<Certific
 
 fn make_folder(path: &Path) -> Result<(), CertsError> {
     let made = DirBuilder::new().recursive(true).mode(0o755).create(path);
-    made.map_err(|error| CertsError::new(path, format!("cannot make the folder: {error}")))
+    made.map_err(|error| CertsError::new(path, format!("cannot create the folder: {error}")))
 }
 
 /// Replaces a file in one step, so that a running broker never reads half of it.

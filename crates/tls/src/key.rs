@@ -44,8 +44,8 @@ pub(crate) fn certified(
     };
     if let Some(at) = (1..chain.len()).find(|at| pair(&chain[*at..]).is_ok()) {
         return Err(format!(
-            "this key belongs to certificate {} of tls.crt, whose order is wrong; put that one first, and each \
-             issuer after the certificate that it signed",
+            "the certificates in tls.crt are in the wrong order: this key belongs to certificate {}; put \
+             that certificate first, followed by its issuers",
             at + 1
         ));
     }
@@ -53,7 +53,7 @@ pub(crate) fn certified(
     Err(match (error, curve.as_ref().map(|(curve, _)| curve.as_slice())) {
         (Error::InconsistentKeys(_), _) | (Error::General(_), Some(P256 | P384)) => FOREIGN.to_owned(),
         (Error::General(_), Some(P521)) => format!("the curve P-521 is not supported; use {KINDS}"),
-        (Error::General(_), _) => format!("this kind of key is not supported; use {KINDS}"),
+        (Error::General(_), _) => format!("this key type is not supported; use {KINDS}"),
         (error, _) => format!("cannot be used with tls.crt: {error}"),
     })
 }

@@ -143,9 +143,9 @@ async fn bad_certificates_fail_with_a_remedy_on_both_sides() {
     )
     .await;
     let foreign = other.issue(&ada(), Validity::days(1));
-    fails(&foreign, "alpha", "not from the CA", "does not trust").await;
+    fails(&foreign, "alpha", "not signed by the CA", "does not trust").await;
     std::fs::copy(ca.0.path().join(CA_FILE), foreign.join(CA_FILE)).unwrap();
-    fails(&foreign, "alpha", "does not trust", "not from the CA").await;
+    fails(&foreign, "alpha", "does not trust", "not signed by the CA").await;
     fails(ca.0.path(), "beta", "--broker ID=beta", "does not trust").await;
 }
 
@@ -155,9 +155,9 @@ async fn peer_listener_admits_only_brokers() {
     let broker = ca.broker(1);
     let user = ca.issue(&ada(), Validity::days(1));
     let (_, holder) = dial(&broker, ClientAuth::Broker, &user, "alpha").await;
-    assert!(holder.unwrap_err().contains("is not a broker's"));
+    assert!(holder.unwrap_err().contains("is not a broker certificate"));
     let (_, holder) = dial(&broker, ClientAuth::Broker, ca.0.path(), "alpha").await;
-    assert!(holder.unwrap_err().contains("showed no certificate"));
+    assert!(holder.unwrap_err().contains("sent no certificate"));
 }
 
 #[tokio::test]
@@ -216,7 +216,7 @@ fn unusable_folder_is_refused_with_a_remedy() {
     let problem = |folder: &Path, number| load(folder, number).unwrap_err().to_string();
     assert!(
         problem(&ca.issue(&one, expired()), 1)
-            .contains("has expired; make a new one with `tidelog cert DIR --broker 1=alpha`")
+            .contains("has expired; create a new one with `tidelog cert DIR --broker 1=alpha`")
     );
     assert!(problem(&ca.issue(&one, not_begun()), 1).contains("not valid yet"));
     assert!(problem(&ca.issue(&ada(), Validity::days(1)), 1).contains("names user ada"));
@@ -225,7 +225,7 @@ fn unusable_folder_is_refused_with_a_remedy() {
     assert!(problem(&folder, 2).contains("names broker 1, but this is broker 2"));
     assert!(problem(&folder.join(CA_FILE), 1).contains("this is a file"));
     let uncovered = BrokerCerts::load(&folder, id(1), vec!["beta".to_owned()]);
-    assert!(uncovered.unwrap_err().problem.contains("not for beta"));
+    assert!(uncovered.unwrap_err().problem.contains("not valid for beta"));
     std::fs::set_permissions(folder.join(KEY_FILE), Permissions::from_mode(0o644)).unwrap();
     assert!(problem(&folder, 1).contains("chmod 600"));
     let folder = ca.issue(&one, Validity::days(1));
@@ -234,7 +234,7 @@ fn unusable_folder_is_refused_with_a_remedy() {
         folder.join(CA_FILE),
     )
     .unwrap();
-    assert!(problem(&folder, 1).contains("not from the CA"));
+    assert!(problem(&folder, 1).contains("not signed by the CA"));
 }
 
 #[test]

@@ -71,9 +71,9 @@ async fn each_mistake_gets_one_line_and_no_secret_is_logged() -> Result<()> {
         &["TIDELOG_PASSWORD"],
     )?;
     let foreign = plain.clone().with_env("TIDELOG_CERTS", other.join("admin"));
-    fails(&foreign, NOT_ALLOWED, &["not from the CA in ca.crt"])?;
+    fails(&foreign, NOT_ALLOWED, &["not signed by the CA in ca.crt"])?;
     std::fs::copy(certs.join("ca.crt"), other.join("admin/ca.crt"))?;
-    fails(&foreign, NOT_ALLOWED, &["does not trust this side's certificate"])?;
+    fails(&foreign, NOT_ALLOWED, &["does not trust the local certificate"])?;
     fails(
         &plain.clone().with_env("TIDELOG_CERTS", "nowhere"),
         USAGE,

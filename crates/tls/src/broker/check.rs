@@ -47,7 +47,7 @@ pub(super) fn certificate(
     } else {
         hosts.join(",")
     };
-    let renew = format!("make a new one with `tidelog cert DIR --broker {broker}={all_hosts}`");
+    let renew = format!("create a new one with `tidelog cert DIR --broker {broker}={all_hosts}`");
     let me = Holder::Broker(broker);
     match &certificate.holder {
         Some(holder) if *holder == me => {}
@@ -76,7 +76,7 @@ pub(super) fn certificate(
     };
     match hosts.iter().find(|host| !is_covered(host)) {
         Some(host) => Err(format!(
-            "the certificate is not for {host}, which this broker advertises; {renew}"
+            "the certificate is not valid for {host}, which this broker advertises; {renew}"
         )),
         None => Ok(certificate),
     }
@@ -90,10 +90,10 @@ fn describe(error: &Error) -> String {
     match bad {
         Bad::Expired | Bad::ExpiredContext { .. } => "has expired".to_owned(),
         Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
-            "is not valid yet by this machine's clock".to_owned()
+            "is not valid yet according to this machine's clock".to_owned()
         }
         Bad::UnknownIssuer | Bad::BadSignature => {
-            format!("is not from the CA in {CA_FILE}, or an intermediate certificate is missing after it")
+            format!("is not signed by the CA in {CA_FILE}, or an intermediate certificate is missing")
         }
         Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. } => {
             "must allow both server and client authentication".to_owned()

@@ -113,10 +113,10 @@ async fn self_signed_certificate_vouches_for_itself() {
     let admitted = dial(&broker, ClientAuth::Optional, at_user.path(), "alpha").await;
     assert_eq!(admitted, (None, Ok(Some(ada()))));
     let (failure, _) = dial(&broker, ClientAuth::Optional, at_user.path(), "beta").await;
-    assert!(failure.unwrap().contains("not for the host beta"));
+    assert!(failure.unwrap().contains("not valid for the host beta"));
     let namesake = Pair::holder("user/ada", None).folder(&[&own]);
     let (_, holder) = dial(&broker, ClientAuth::Optional, namesake.path(), "alpha").await;
-    assert!(holder.unwrap_err().contains("not from the CA"));
+    assert!(holder.unwrap_err().contains("not signed by the CA"));
 }
 
 #[test]
@@ -217,14 +217,14 @@ fn foreign_files_are_refused_with_their_cause() {
     for (files, cause) in [
         (
             with(&[&middle, &below], &below.key),
-            "certificate 2 of tls.crt, whose order is wrong",
+            "wrong order: this key belongs to certificate 2",
         ),
         (with(&[&below], &below.key), "intermediate certificate is missing"),
         (
             with(&[&late, &ended], &late.key),
             "intermediate certificate in this file has expired",
         ),
-        (alone.folder(&[&alone]), "is a CA's"),
+        (alone.folder(&[&alone]), "is a CA certificate"),
         (
             folder(&root.pem, &own.pem, as_keytool(&below.key)),
             "does not belong",
