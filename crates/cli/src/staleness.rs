@@ -39,7 +39,7 @@ pub(crate) mod tests {
         let cut_off = stale(Some(&standing(true, Some(Duration::from_secs(12))))).unwrap();
         assert_eq!(
             cut_off,
-            "broker 3, which answered, has had no contact with a metadata leader for 12 s"
+            "the responding broker 3 has had no contact with a metadata leader for 12 s"
         );
         let starting = BrokerStanding {
             unready_reasons: vec!["the cluster has not formed: waiting for broker 2".to_owned()],

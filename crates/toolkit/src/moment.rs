@@ -15,7 +15,7 @@ use jiff::{Span, Timestamp};
 
 /// Description of the time syntax, for `--help` and error messages.
 pub const MOMENT_SYNTAX: &str =
-    "@2026-11-30T14:00Z, @2026-11-30, @ and seconds or milliseconds since 1970, or -1h for an hour ago";
+    "@2026-11-30T14:00Z, @2026-11-30, @ followed by Unix seconds or milliseconds, or -1h for one hour ago";
 
 /// Numbers in this range are interpreted as seconds since 1970, which covers September 2001 to the
 /// year 5138. Interpreted as milliseconds, they would only cover January 1970 to March 1973.
@@ -54,7 +54,9 @@ fn at(text: &str, now: Timestamp) -> Result<i64, String> {
         };
         return match (marked, Timestamp::from_millisecond(millis)) {
             (true, Ok(_)) => Ok(millis),
-            (true, Err(_)) => Err(format!("{text:?} is beyond all dates: {MOMENT_SYNTAX}")),
+            (true, Err(_)) => Err(format!(
+                "{text:?} is outside the supported date range; use {MOMENT_SYNTAX}"
+            )),
             (false, _) => Err(not_a_moment(text, number)),
         };
     }
@@ -70,25 +72,25 @@ fn at(text: &str, now: Timestamp) -> Result<i64, String> {
         Ok(_) => {
             let length = rest.trim_start_matches('+');
             Err(format!(
-                "{text:?} is how long, and not when: write -{length} for so long ago"
+                "{text:?} is a duration, not a time; use -{length} for {length} ago"
             ))
         }
-        Err(_) => Err(format!("{text:?} is no moment: write {MOMENT_SYNTAX}")),
+        Err(_) => Err(format!("{text:?} is not a valid time; use {MOMENT_SYNTAX}")),
     }
 }
 
 fn ago(text: &str, span: Span, now: Timestamp) -> Result<i64, String> {
     // In UTC every day has 24 hours, and months have their calendar lengths.
     let then = now.to_zoned(TimeZone::UTC).checked_add(span);
-    let then = then.map_err(|_| format!("{text:?} is longer ago than there are dates"))?;
+    let then = then.map_err(|_| format!("{text:?} is too far in the past"))?;
     Ok(then.timestamp().as_millisecond())
 }
 
 fn not_a_moment(text: &str, number: i64) -> String {
     if number < 0 {
-        format!("{text:?} lacks its unit: write {number}s, {number}m, {number}h or {number}d for so long ago")
+        format!("{text:?} has no unit; use {number}s, {number}m, {number}h or {number}d")
     } else {
-        format!("{text:?} lacks its @: write @{number} for seconds or milliseconds since 1970")
+        format!("{text:?} needs a leading @; use @{number} for seconds or milliseconds since 1970")
     }
 }
 
@@ -143,16 +145,16 @@ mod tests {
     #[test]
     fn invalid_moment_error_suggests_syntax() {
         for (bad, expected) in [
-            ("-5", "write -5s"),
-            ("1h", "write -1h"),
-            ("+1h", "write -1h"),
-            ("1796047200000", "write @1796047200000"),
+            ("-5", "use -5s"),
+            ("1h", "use -1h"),
+            ("+1h", "use -1h"),
+            ("1796047200000", "use @1796047200000"),
             ("yesterday", "@2026-11-30"),
             ("", "@2026-11-30"),
             ("@", "@2026-11-30"),
             ("@x", "@2026-11-30"),
             ("2013-13-01", "@2026-11-30"),
-            ("@9223372036854775807", "beyond all dates"),
+            ("@9223372036854775807", "outside the supported date range"),
             ("-99999999999999h", "-99999999999999h"),
         ] {
             let refusal = parse(bad).unwrap_err();

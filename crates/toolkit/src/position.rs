@@ -24,8 +24,8 @@ impl FromStr for Position {
             _ if looks_like_moment(text) => moment(text).map(Self::Time),
             _ => text.parse().map(Self::Offset).map_err(|_| {
                 format!(
-                    "{text:?} is neither an offset nor a moment: \
-                     write beginning, latest, an offset such as 42, {MOMENT_SYNTAX}"
+                    "{text:?} is not an offset or a time; use beginning, latest, an offset such as 42, \
+                     {MOMENT_SYNTAX}"
                 )
             }),
         }

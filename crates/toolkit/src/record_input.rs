@@ -114,7 +114,7 @@ impl<'de> Deserialize<'de> for Timestamp {
             type Value = Timestamp;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("milliseconds since 1970, or a moment such as \"2026-11-30T14:00Z\"")
+                f.write_str("milliseconds since 1970, or a time such as \"2026-11-30T14:00Z\"")
             }
 
             fn visit_i64<E>(self, ms: i64) -> Result<Timestamp, E> {
@@ -142,7 +142,9 @@ struct Headers(Vec<LineHeader>);
 impl Headers {
     fn push<E: Error>(&mut self, header: LineHeader) -> Result<(), E> {
         if self.0.len() == MAX_HEADERS {
-            return Err(E::custom(format!("it has more than {MAX_HEADERS} headers")));
+            return Err(E::custom(format!(
+                "the record has more than {MAX_HEADERS} headers"
+            )));
         }
         self.0.push(header);
         Ok(())
@@ -213,12 +215,12 @@ impl Line {
         };
         if is_number && is_in_seconds(ms) && self.offset.is_none() {
             return Err(format!(
-                "its timestamp {ms} seems to be in seconds: write milliseconds since 1970, {ms}000"
+                "timestamp {ms} seems to be in seconds; use milliseconds since 1970: {ms}000"
             ));
         }
         if is_number && ms >= MAX_TIMESTAMP_MS && self.offset.is_none() {
             return Err(format!(
-                "its timestamp {ms} seems to be in microseconds or nanoseconds: write milliseconds since 1970"
+                "timestamp {ms} seems to be in microseconds or nanoseconds; use milliseconds since 1970"
             ));
         }
         Ok(Some(ms))
@@ -272,12 +274,14 @@ impl JsonRecord {
 /// Decodes a field that is given as text, as base64, or as null.
 fn bytes(what: &str, text: Option<Text>, base64: Option<String>) -> Result<Option<Bytes>, String> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(format!("{what} is given as text and as base64")),
+        (Some(_), Some(_)) => Err(format!(
+            "{what} is given both as text and as base64; use only one form"
+        )),
         (Some(Text(text)), None) => Ok(Some(text.into())),
         (None, Some(base64)) => {
             let bytes = STANDARD
                 .decode(base64)
-                .map_err(|error| format!("{what} is no base64: {error}"))?;
+                .map_err(|error| format!("{what} is not valid base64: {error}"))?;
             Ok(Some(bytes.into()))
         }
         (None, None) => Ok(None),
@@ -383,12 +387,12 @@ mod tests {
         for (line, why) in [
             (r#"{"valeu":"v"}"#, "valeu"),
             (r#"{"value":"v","value_base64":"dg=="}"#, "text and as base64"),
-            (r#"{"key_base64":"?"}"#, "no base64"),
+            (r#"{"key_base64":"?"}"#, "not valid base64"),
             (r#"{"value":"\ud83d"}"#, "escape"),
             (r#"{"timestamp":1796047200000000}"#, "microseconds"),
             (r#"{"timestamp":1796047200}"#, "1796047200000"),
             (r#"{"timestamp":1796047200.5}"#, "milliseconds"),
-            (r#"{"timestamp":"yesterday"}"#, "no moment"),
+            (r#"{"timestamp":"yesterday"}"#, "not a valid time"),
             (r#"{"headers":"a=1"}"#, r#"{"a":"1"}"#),
             (r#"{"headers":[{"value":"v"}]}"#, "key"),
             ("plain", "expected"),

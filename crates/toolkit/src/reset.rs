@@ -74,7 +74,7 @@ pub fn plan(
         let offset = wanted.clamp(*bounds.start(), *bounds.end());
         let note = (!bounds.contains(&wanted)).then(|| {
             format!(
-                "{partition} has offsets {} to {}: {offset} instead of {wanted}",
+                "offset {wanted} is out of range for {partition} ({} to {}); using {offset}",
                 known.start, known.end
             )
         });
@@ -93,8 +93,8 @@ fn wanted(target: Target, partition: &TopicPartition, known: &PartitionOffsets) 
         Target::Shift(by) => {
             let committed = known.committed.ok_or_else(|| {
                 format!(
-                    "nothing is committed for {partition}, so there is nothing to shift: \
-                     choose another target, or leave the partition out"
+                    "cannot shift {partition}: it has no committed offset; choose another target, or omit \
+                     the partition"
                 )
             })?;
             i128::from(committed) + i128::from(by)
@@ -158,7 +158,11 @@ mod tests {
         ] {
             let new = one(target, KNOWN).unwrap();
             assert_eq!(new.offset, expected, "{target:?}");
-            assert!(new.note.unwrap().contains("flights-3 has offsets 10 to 90"));
+            assert!(
+                new.note
+                    .unwrap()
+                    .contains("out of range for flights-3 (10 to 90)")
+            );
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tidelog_client::{BrokerFigures, BrokerStanding, ClusterDescription};
+use tidelog_types::plural;
 
 /// Each broker's description of itself, by id.
 pub type Figures = BTreeMap<u32, BrokerFigures>;
@@ -82,14 +83,15 @@ impl HealthFinding {
 
 const DAMAGED_DATA: &str = "DamagedData";
 const LISTENER_MISSING: &str = "ListenerMissing";
-const MAJORITY: &str = "Check that a majority of the voters run and reach each other.";
+const MAJORITY: &str = "Check that a majority of the voters are running and can reach each other.";
 
 /// Returns all that needs attention, errors first.
 pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
     if let Some((why, standing)) = stale(cluster.answered_by.as_ref()).zip(cluster.answered_by.as_ref()) {
         // The rest of that broker's response may be out of date, so it is not judged.
         let title = format!("Broker {} has lost contact with its cluster", standing.broker_id);
-        let effect = format!("Topics and brokers cannot change, and partitions stop being served: {why}.");
+        let effect =
+            format!("Topics and brokers cannot be changed, and partitions will become unavailable: {why}.");
         return vec![
             HealthFinding::warning("NoMetadataLeader", title, effect, MAJORITY)
                 .error(why)
@@ -99,12 +101,12 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
     let mut found = Vec::new();
     if cluster.metadata_leader.is_none() {
         let (title, effect) = (
-            "No broker leads the metadata",
-            "Topics cannot change, and no partition gets a new leader.",
+            "There is no metadata leader",
+            "Topics cannot be changed, and partition leaders cannot be elected.",
         );
         found.push(
             HealthFinding::warning("NoMetadataLeader", title.to_owned(), effect, MAJORITY)
-                .error("nobody leads the metadata".to_owned()),
+                .error("there is no metadata leader".to_owned()),
         );
     }
     found.extend(absent_brokers(cluster));
@@ -131,13 +133,13 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
         (
             DAMAGED_DATA,
             format!("Broker {id} has damaged data"),
-            "Check its disk. If the other replicas are whole and in sync, replace its data directory.",
+            "Check its disk. If the other replicas are intact and in sync, replace its data directory.",
         )
     } else {
         (
             "DiskFillsUp",
             format!("Broker {id} refuses requests"),
-            "Free space on its disk: delete or trim a topic, shorten a retention, or enlarge the disk.",
+            "Free space on its disk: delete or trim a topic, reduce retention, or enlarge the disk.",
         )
     };
     HealthFinding::warning(name, title, sentence(trouble), action)
@@ -153,19 +155,19 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
         .map(|broker| {
             let id = broker.broker_id;
             let effect = match cluster.offline {
-                0 => "Other brokers lead its partitions now.",
-                _ => "Some partitions may have no other replica that can lead them.",
+                0 => "Other brokers now lead its partitions.",
+                _ => "Some of its partitions may have no other replica that can become leader.",
             };
-            let action = "Start it again. If it stops at once, the last line of its log says why. \
-                      If it runs, check its network.";
+            let action = "Restart the broker. If it exits immediately, check the last line of its log. If it is \
+                 running, check its network.";
             HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action)
-                .error(format!("broker {id} is dead"))
+                .error(format!("broker {id} is down"))
                 .of_broker(id)
         });
     dead.chain(cluster.missing_voters.iter().map(|id| {
         let (effect, action) = (
-            "It holds no partitions until it does.",
-            "Start it, with the same cluster.voters as the others.",
+            "It hosts no partitions until it joins.",
+            "Start it with the same cluster.voters as the other brokers.",
         );
         HealthFinding::warning(
             "BrokerDown",
@@ -180,9 +182,9 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
 
 fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
     let action = if cluster.brokers.iter().all(|broker| broker.alive) {
-        "Replicas catch up by themselves. If this lasts, check the brokers' disks and network."
+        "Replicas catch up automatically. If this persists, check the brokers' disks and network."
     } else {
-        "This ends when the brokers are back and have caught up."
+        "This resolves when the brokers are running again and have caught up."
     };
     let kinds = [
         (
@@ -190,21 +192,21 @@ fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFindin
             cluster.offline,
             "offline",
             "no leader",
-            "Their records can be neither read nor written.",
+            "These partitions cannot be read or written.",
         ),
         (
             "UnderMinIsr",
             cluster.under_min_isr,
             "under min.insync.replicas",
             "too few replicas in sync",
-            "Producers are refused, so that no acknowledged record can be lost.",
+            "Produce requests are rejected to protect acknowledged records.",
         ),
         (
             "UnderReplicated",
             cluster.under_replicated,
             "under-replicated",
             "a replica that is not in sync",
-            "If another broker fails, writing may stop.",
+            "If another broker fails, writes may be rejected.",
         ),
     ];
     kinds
@@ -216,7 +218,8 @@ fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFindin
                 counted(count.into(), "partition"),
                 if count == 1 { "has" } else { "have" }
             );
-            HealthFinding::warning(name, title, effect, action).error(format!("{count} partition(s) {brief}"))
+            HealthFinding::warning(name, title, effect, action)
+                .error(format!("{} {brief}", plural(count, "partition")))
         })
 }
 
@@ -232,7 +235,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
                     "DiskSick",
                     title,
                     effect,
-                    "Check the disk, and what else uses it.",
+                    "Check the disk, and whether other processes are using it.",
                 )
                 .of_broker(id),
             );
@@ -249,7 +252,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
                     "BrokerDown",
                     format!("Broker {id} is not ready"),
                     effect,
-                    "Wait, or look into its log.",
+                    "Wait, or check its log.",
                 )
                 .of_broker(id),
             );
@@ -262,7 +265,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
 pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> String {
     if let Some(standing) = cluster.answered_by.as_ref().filter(|standing| standing.stale) {
         return format!(
-            "Broker {} is cut off. What it shows may be out of date.",
+            "Broker {} has lost contact with the cluster. Its information may be out of date.",
             standing.broker_id
         );
     }
@@ -270,7 +273,7 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
     match cluster {
         ClusterDescription {
             offline: count @ 1.., ..
-        } => format!("{} can be neither read nor written.", partitions(*count)),
+        } => format!("{} cannot be read or written.", partitions(*count)),
         ClusterDescription {
             under_min_isr: count @ 1..,
             ..
@@ -328,7 +331,7 @@ pub fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
         [] => String::new(),
         reasons => format!(" ({})", reasons.join("; ")),
     };
-    Some(format!("broker {broker}, which answered, {since}{reasons}"))
+    Some(format!("the responding broker {broker} {since}{reasons}"))
 }
 
 fn rounded(since: Duration) -> String {
@@ -393,7 +396,7 @@ mod tests {
         );
         assert_eq!(
             after(|cluster| cluster.offline = 1),
-            "1 partition can be neither read nor written."
+            "1 partition cannot be read or written."
         );
     }
 

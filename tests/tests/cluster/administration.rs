@@ -468,7 +468,7 @@ async fn without_majority_status_is_marked_stale() -> Result<()> {
     refused(
         &output,
         5,
-        &["broker 1, which answered", "contact with a metadata leader"],
+        &["the responding broker 1", "contact with a metadata leader"],
     )?;
     refused(
         &program.run(&["cluster", "health"])?,

@@ -181,7 +181,7 @@ fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     assert_eq!(lag(&[])?, FLIGHTS as u64);
     let beyond = program.run(&[&reset[..], &["--to-offset", "99999999", "--execute"]].concat())?;
     ensure!(
-        beyond.status.success() && stderr(&beyond).contains("instead of 99999999"),
+        beyond.status.success() && stderr(&beyond).contains("offset 99999999 is out of range"),
         "{}",
         stderr(&beyond)
     );
@@ -404,7 +404,7 @@ async fn shows_the_cluster(program: &Program, cluster: &mut Cluster) -> Result<(
     let health = program.run(&["cluster", "health"])?;
     assert_eq!(health.status.code(), Some(5), "{}", stderr(&health));
     assert!(
-        stderr(&health).contains("broker 3 is dead"),
+        stderr(&health).contains("broker 3 is down"),
         "{}",
         stderr(&health)
     );

@@ -160,8 +160,8 @@ mod tests {
     #[test]
     fn negative_number_error_names_its_argument() {
         for (line, expected) in [
-            ("consume orders --from -5", "neither an offset nor a moment"),
-            ("group reset-offsets g --to-datetime -5", "write -5s"),
+            ("consume orders --from -5", "not an offset or a time"),
+            ("group reset-offsets g --to-datetime -5", "use -5s"),
             ("group reset-offsets g --to-offset -5", "'-5'"),
             ("topic create orders -p -1", "'-1'"),
             ("topic list --timeout -1", "'-1'"),

@@ -24,13 +24,10 @@ fn invalid_moment_error_shows_syntax() {
     for (words, expected) in [
         (
             &["consume", "orders", "--from", "-5"][..],
-            "neither an offset nor a moment",
+            "not an offset or a time",
         ),
         (&["consume", "orders", "--from", "@yesterday"], "@2026-11-30"),
-        (
-            &["group", "reset-offsets", "g", "--to-datetime", "1h"],
-            "write -1h",
-        ),
+        (&["group", "reset-offsets", "g", "--to-datetime", "1h"], "use -1h"),
     ] {
         let output = run(words);
         assert_eq!(code(&output), 2, "{words:?}");

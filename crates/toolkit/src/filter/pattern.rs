@@ -29,7 +29,7 @@ pub struct Pattern {
 impl From<Regex> for Pattern {
     fn from(regex: Regex) -> Self {
         let syntax = syntax::parse_with(regex.as_str(), &syntax::Config::new().utf8(false));
-        let syntax = syntax.expect("the regex crate has parsed it");
+        let syntax = syntax.expect("the pattern was already parsed by the regex crate");
         let config = thompson::Config::new()
             .utf8(false)
             .which_captures(WhichCaptures::None)
@@ -39,7 +39,7 @@ impl From<Regex> for Pattern {
             .build_from_hir(&syntax);
         Self {
             regex,
-            nfa: nfa.expect("the regex crate has compiled it"),
+            nfa: nfa.expect("the pattern was already compiled by the regex crate"),
             longest: syntax.properties().maximum_len(),
         }
     }

@@ -69,16 +69,17 @@ fn missing(broker: u32, listener: &str, is_used: bool) -> HealthFinding {
     let (severity, effect) = if is_used {
         (
             Severity::Error,
-            "Clients at that listener can neither read nor write the partitions that it leads.",
+            "Clients of that listener cannot read or write the partitions that this broker leads.",
         )
     } else {
         (
             Severity::Warning,
-            "No client uses that listener now. One that does cannot reach this broker.",
+            "No client uses that listener at the moment. A client that does will not be able to reach this \
+             broker.",
         )
     };
     let title = format!("Broker {broker} lacks {listener}");
-    let action = "Give all brokers the same listener names, and restart those that you change.";
+    let action = "Configure the same listener names on all brokers, and restart the brokers that you change.";
     HealthFinding {
         severity,
         broker: Some(broker),

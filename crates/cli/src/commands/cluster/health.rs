@@ -150,10 +150,10 @@ mod tests {
         assert_eq!(
             troubles(&sick, &figures),
             [
-                "nobody leads the metadata",
-                "broker 2 is dead",
+                "there is no metadata leader",
+                "broker 2 is down",
                 "broker 3 has not registered yet",
-                "3 partition(s) under-replicated",
+                "3 partitions under-replicated",
                 &format!("broker 1: {refusal}")
             ]
         );

@@ -75,10 +75,7 @@ mod tests {
         assert!(matches!(parse("-1h"), Ok(From::Timestamp(_))));
         for bad in ["", "-1", "yesterday", "-n"] {
             let refusal = parse(bad).unwrap_err();
-            assert!(
-                refusal.contains("neither an offset nor a moment"),
-                "{bad}: {refusal}"
-            );
+            assert!(refusal.contains("not an offset or a time"), "{bad}: {refusal}");
         }
         for bad in ["@", "@x", "2013-13-01", "1h"] {
             let refusal = parse(bad).unwrap_err();

@@ -70,7 +70,7 @@ mod tests {
             Target::Time(_)
         ));
         let refusal = target(["--to-datetime", "-5"]).unwrap_err().to_string();
-        assert!(refusal.contains("write -5s"), "{refusal}");
+        assert!(refusal.contains("use -5s"), "{refusal}");
         assert_eq!(target(["--shift-by", "-5"]).unwrap().unwrap(), Target::Shift(-5));
     }
 }
