@@ -21,10 +21,10 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
             }
             Some(other) => {
                 return Err(format!(
-                    "\\{other} is no escape: use \\t \\n \\r \\0 \\\\ or \\xHH"
+                    "\\{other} is not a valid escape; use \\t \\n \\r \\0 \\\\ or \\xHH"
                 ));
             }
-            None => return Err("a single \\ at the end: write \\\\ for a backslash".to_owned()),
+            None => return Err("the text ends with a single \\; use \\\\ for a backslash".to_owned()),
         });
     }
     Ok(bytes)

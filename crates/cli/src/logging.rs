@@ -12,7 +12,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
 use jiff::Timestamp;
-use tidelog_types::Printable;
+use tidelog_types::{Printable, plural};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
@@ -45,7 +45,7 @@ const KNOWN_TARGETS: [&str; 5] = ["axum", "hyper", "openraft", "tonic", "tower"]
 pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     let refused = |why: &dyn fmt::Display| {
         Failure::usage(format!(
-            "log.filter {text:?} is no filter: {why}; write e.g. info,tidelog_broker=debug"
+            "invalid log.filter {text:?}: {why}; a valid example is info,tidelog_broker=debug"
         ))
     };
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
@@ -57,7 +57,7 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     });
     if let Some(word) = misspelt {
         return Err(refused(&format!(
-            "{word:?} is no level: off, error, warn, info, debug or trace"
+            "{word:?} is not a log level (off, error, warn, info, debug or trace)"
         ))
         .into());
     }
@@ -104,7 +104,7 @@ pub(crate) fn start_command() -> Result<()> {
     let filter = std::env::var(VARIABLE).unwrap_or_else(|_| COMMAND_FILTER.to_owned());
     let filter = EnvFilter::try_new(&filter).map_err(|error| {
         Failure::usage(format!(
-            "{VARIABLE}={filter:?} is no filter: {error}; write e.g. warn,tidelog_client=debug"
+            "invalid {VARIABLE}={filter:?}: {error}; a valid example is warn,tidelog_client=debug"
         ))
     })?;
     let started = builder(filter).event_format(Plain).try_init();
@@ -128,12 +128,15 @@ fn builder(
 }
 
 fn lost_lines(lost: u64) -> String {
-    format!("{lost} line(s) of the log are lost here: standard error did not take them")
+    format!(
+        "dropped {} because standard error was blocked",
+        plural(lost, "log line")
+    )
 }
 
 fn suppressed_line(suppressed: &SuppressedLines) -> String {
     let SuppressedLines { lines, message } = suppressed;
-    format!("{lines} more line(s) like this one are left out: {message}")
+    format!("suppressed {}: {message}", plural(lines, "similar log line"))
 }
 
 fn text_notice(lost: u64) -> Vec<u8> {
@@ -242,7 +245,7 @@ mod tests {
         for refused in ["warning", "verbose", "info,err", "tidelog_broker=loud"] {
             let error = filter(refused).unwrap_err().to_string();
             assert!(
-                error.contains("log.filter") && error.contains("write e.g."),
+                error.contains("log.filter") && error.contains("a valid example is"),
                 "{error}"
             );
         }
@@ -317,6 +320,9 @@ mod tests {
         assert_eq!((&line["level"], &line["lines"]), (&"WARN".into(), &7.into()));
         assert!(line["timestamp"].as_str().unwrap().ends_with('Z'));
         let text = String::from_utf8(text_notice(7)).unwrap();
-        assert!(text.contains("WARN") && text.ends_with("take them\n"), "{text}");
+        assert!(
+            text.contains("WARN") && text.ends_with("standard error was blocked\n"),
+            "{text}"
+        );
     }
 }

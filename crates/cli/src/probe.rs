@@ -28,7 +28,10 @@ pub(crate) fn get(address: &str, path: &str, timeout: Duration) -> Result<Respon
     let unreachable = |error: std::io::Error| {
         Failure::new(
             Exit::Unreachable,
-            format!("no broker answers on http://{address}: {error}; check that it runs, and --http"),
+            format!(
+                "cannot reach http://{address}: {error}; check that the broker is running and that --http \
+                 is correct"
+            ),
         )
     };
     let mut stream = connect(address, timeout).map_err(unreachable)?;
@@ -44,9 +47,7 @@ pub(crate) fn get(address: &str, path: &str, timeout: Duration) -> Result<Respon
     parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
         Failure::new(
             Exit::Failed,
-            format!(
-                "what answers on {address} does not speak HTTP; name the broker's HTTP listener with --http"
-            ),
+            format!("the server at {address} does not speak HTTP; set --http to the broker's HTTP listener"),
         )
     })
 }

@@ -14,7 +14,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// or else the command that lists all names.
 pub(crate) fn hint<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>, listed_by: &str) -> String {
     near(wanted, names).map_or_else(
-        || format!("`{listed_by}` lists those that exist"),
+        || format!("see `{listed_by}`"),
         |name| format!("did you mean {name:?}?"),
     )
 }
@@ -38,7 +38,7 @@ pub(crate) async fn no_topic(admin: &Admin, name: &str) -> Failure {
         |listed| listed.topics.into_iter().map(|topic| topic.name).collect(),
     );
     let hint = hint(name, names.iter().map(String::as_str), "tidelog topic list");
-    Failure::new(Exit::NotFound, format!("no topic {name:?}; {hint}"))
+    Failure::new(Exit::NotFound, format!("topic {name:?} does not exist; {hint}"))
 }
 
 /// Converts a config error into a failure. Suggests a similar name if a config does not exist.
@@ -70,7 +70,7 @@ pub(crate) async fn group_error(admin: &Admin, name: &str, error: Error) -> anyh
         Ok(Err(_)) | Err(_) => Vec::new(),
     };
     let hint = hint(name, names.iter().map(String::as_str), "tidelog group list");
-    Failure::new(Exit::NotFound, format!("no group {name:?}; {hint}")).into()
+    Failure::new(Exit::NotFound, format!("group {name:?} does not exist; {hint}")).into()
 }
 
 #[cfg(test)]
@@ -104,6 +104,6 @@ mod tests {
     fn hint_suggests_name_or_list_command() {
         let of = |wanted| hint(wanted, NAMES, "tidelog topic list");
         assert_eq!(of("ordrs"), "did you mean \"orders\"?");
-        assert_eq!(of("inventory"), "`tidelog topic list` lists those that exist");
+        assert_eq!(of("inventory"), "see `tidelog topic list`");
     }
 }

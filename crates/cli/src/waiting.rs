@@ -4,6 +4,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use tidelog_client::{Client, ErrorCode, TopicPartition};
+use tidelog_types::plural;
 
 use crate::exit::{Exit, Failure};
 use crate::report;
@@ -21,7 +22,7 @@ static TARGET: OnceLock<String> = OnceLock::new();
 static SINCE: Mutex<Option<Instant>> = Mutex::new(None);
 
 fn since() -> std::sync::MutexGuard<'static, Option<Instant>> {
-    SINCE.lock().expect("nothing panics while it is held")
+    SINCE.lock().expect("the lock is not poisoned")
 }
 
 /// Records that the connection is up. From now on the command waits for the cluster's response.
@@ -45,7 +46,7 @@ pub(crate) async fn report_when_late() -> ! {
         if let Some(target) = TARGET.get()
             && since().take_if(|since| since.elapsed() >= NOTICE_DELAY).is_some()
         {
-            report!("tidelog: waiting for an answer of {target}");
+            report!("tidelog: waiting for a response from {target}");
         }
     }
 }
@@ -87,7 +88,7 @@ pub(crate) async fn for_topic(
         () = tokio::time::sleep(NOTICE_DELAY.min(within)) => {
             let why = match look_up_topic(client, topic).await {
                 TopicLookup::Missing(why) | TopicLookup::Unsure(why) => why,
-                TopicLookup::Exists => format!("topic {topic:?} is there, its partitions are not yet"),
+                TopicLookup::Exists => format!("topic {topic:?} exists, but its partitions are not available yet"),
             };
             report!("tidelog: waiting up to {} s: {why}", within.as_secs());
             found.await
@@ -101,12 +102,16 @@ pub(crate) async fn for_topic(
 }
 
 async fn not_there(client: &Client, topic: &str, within: Duration) -> Failure {
-    let unanswered = format!("no broker told of topic {topic:?} within {} s", within.as_secs());
+    let unanswered = format!(
+        "fetching metadata for topic {topic:?} timed out after {} s",
+        within.as_secs()
+    );
     match look_up_topic(client, topic).await {
         TopicLookup::Missing(missing) => Failure::new(
             Exit::NotFound,
             format!(
-                "{}: {missing} (`tidelog topic list` lists those that exist, `tidelog topic create {topic}` makes it)",
+                "{}: {missing} (list topics with `tidelog topic list`, or create it with `tidelog topic \
+                 create {topic}`)",
                 ErrorCode::UnknownTopicOrPartition
             ),
         ),
@@ -117,7 +122,10 @@ async fn not_there(client: &Client, topic: &str, within: Duration) -> Failure {
 
 /// Builds the failure for a partition that the topic does not have.
 pub(crate) fn no_partition(topic: &str, partitions: usize, wanted: u32) -> Failure {
-    let text = format!("topic {topic} has {partitions} partition(s), and none of number {wanted}");
+    let text = format!(
+        "topic {topic} has no partition {wanted}; it has {}, numbered from 0",
+        plural(partitions, "partition")
+    );
     Failure::new(Exit::NotFound, text)
 }
 
@@ -142,7 +150,7 @@ pub(crate) async fn look_up_topic(client: &Client, topic: &str) -> TopicLookup {
         Ok(Err(error)) => return TopicLookup::Unsure(error.to_string()),
         Err(_) => {
             return TopicLookup::Unsure(format!(
-                "nobody listed topics within {} s",
+                "listing topics timed out after {} s",
                 LOOKUP_TIMEOUT.as_secs()
             ));
         }
@@ -159,5 +167,5 @@ pub(crate) async fn look_up_topic(client: &Client, topic: &str) -> TopicLookup {
         Some(near) => format!("; did you mean {near:?}?"),
         None => String::new(),
     };
-    TopicLookup::Missing(format!("no topic {topic:?}{suggestion}"))
+    TopicLookup::Missing(format!("topic {topic:?} does not exist{suggestion}"))
 }

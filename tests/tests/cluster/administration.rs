@@ -340,7 +340,7 @@ fn on_a_terminal(program: &Program, words: &[&str], answer: &str) -> Result<(Opt
     let mut screen = std::fs::File::from(terminal);
     let mut seen = String::new();
     let mut piece = [0; 256];
-    while !seen.contains("[y/N]") && !seen.contains("Ctrl-D ends") {
+    while !seen.contains("[y/N]") && !seen.contains("press Ctrl-D to finish") {
         let count = screen
             .read(&mut piece)
             .context("the command ended without a question")?;
@@ -358,7 +358,7 @@ fn prompts_on_terminal(program: &Program) -> Result<()> {
     let (code, prompt) = on_a_terminal(program, &["topic", "delete", "doomed"], "n")?;
     assert_eq!(code, Some(1), "{prompt}");
     assert!(
-        prompt.contains("Delete topic doomed and every record in it?"),
+        prompt.contains("Delete topic doomed and all records?"),
         "{prompt}"
     );
     program.ok(&["topic", "describe", "doomed"])?;
@@ -674,7 +674,7 @@ async fn consumer_reports_waiting_for_first_record() -> Result<()> {
         wait::until("a word", TIMEOUT, async || {
             let messages = std::fs::read_to_string(&messages)?;
             ensure!(
-                messages.contains("waiting for records") || messages.contains("nothing to read yet"),
+                messages.contains("waiting for records") || messages.contains("no partitions assigned yet"),
                 "{messages}"
             );
             Ok(())

@@ -77,7 +77,7 @@ async fn bad_user_input_is_refused_and_rest_continues() -> Result<()> {
     refused(
         &program.run(&["group", "describe", "nobody"])?,
         4,
-        &["no group", "nobody", "tidelog group list"],
+        &["does not exist", "nobody", "tidelog group list"],
     )?;
 
     let output = program.run_with_input(&["produce", "small"], "still\n")?;

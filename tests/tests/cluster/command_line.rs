@@ -56,7 +56,7 @@ async fn week_of_flights_round_trips() -> Result<()> {
         stderr(&produced)
     );
     ensure!(
-        stderr(&produced).contains(&format!("{FLIGHTS} record(s) acknowledged, 0 failed")),
+        stderr(&produced).contains(&format!("{FLIGHTS} records acknowledged, 0 failed")),
         "{}",
         stderr(&produced)
     );
@@ -275,7 +275,7 @@ fn reads_to_the_end(program: &Program) -> Result<()> {
     let nothing = program.run(&nothing)?;
     ensure!(nothing.status.success() && nothing.stdout.is_empty());
     ensure!(
-        stderr(&nothing).contains("none of the 6 record(s)"),
+        stderr(&nothing).contains("no record matches the filter (6 records read)"),
         "{}",
         stderr(&nothing)
     );

@@ -76,10 +76,7 @@ async fn line_without_key_fails_alone() -> Result<()> {
     let lines: String = (0..5_000).map(line).collect();
     let produced = Program::of(&cluster).run_with_input(&["produce", TOPIC, "-K", ":"], &lines)?;
     let errors = String::from_utf8(produced.stderr)?;
-    ensure!(
-        errors.contains("4999 record(s) acknowledged, 1 failed"),
-        "{errors}"
-    );
+    ensure!(errors.contains("4999 records acknowledged, 1 failed"), "{errors}");
     ensure!(errors.contains("has no key"), "{errors}");
     let end = described(&client).await?.high_watermark;
     ensure!(end == Some(4_999), "{end:?}");

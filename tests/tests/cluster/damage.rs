@@ -337,7 +337,10 @@ async fn exit_code_signals_damaged_directory() -> Result<()> {
     broker.start()?;
     wait::until("the broker to say why it waits", READY, async || {
         let said = broker.log_tail();
-        ensure!(said.contains("serves nothing until that is mended"), "{said}");
+        ensure!(
+            said.contains("will not serve requests until you fix the problem"),
+            "{said}"
+        );
         Ok(())
     })
     .await?;

@@ -120,7 +120,7 @@ async fn broker_reports_number_of_dropped_log_lines() -> Result<()> {
         }
     });
     wait::until("lost lines to be told of", READY, async || {
-        let told = String::from_utf8_lossy(&log.lock()).contains("are lost here");
+        let told = String::from_utf8_lossy(&log.lock()).contains("because standard error was blocked");
         ensure!(told, "nothing tells of them");
         Ok(())
     })
@@ -141,7 +141,7 @@ async fn broker_reports_number_of_dropped_log_lines() -> Result<()> {
         .filter(|line| {
             line["message"]
                 .as_str()
-                .is_some_and(|message| message.contains("lost here"))
+                .is_some_and(|message| message.contains("because standard error was blocked"))
         })
         .filter_map(|line| line["lines"].as_u64())
         .collect();
@@ -151,7 +151,7 @@ async fn broker_reports_number_of_dropped_log_lines() -> Result<()> {
         lines.len()
     );
     ensure!(
-        log.contains("stopping in order"),
+        log.contains("shutting down gracefully"),
         "what is said once lines are taken again is not there"
     );
     Ok(())

@@ -163,7 +163,7 @@ fn a_file_is_a_record(program: &Program) -> Result<()> {
     ensure!(errors.contains("raise --max-request-size"), "{errors}");
     // Failed records do not count as throughput.
     ensure!(
-        errors.contains("1 record(s) acknowledged, 1 failed, 2 bytes"),
+        errors.contains("1 record acknowledged, 1 failed, 2 bytes"),
         "{errors}"
     );
     Ok(())
@@ -210,12 +210,9 @@ async fn similar_failures_are_reported_once() -> Result<()> {
     let errors = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{errors}");
     ensure!(errors.lines().count() <= 4, "{errors}");
+    ensure!(errors.contains("300 of 300 records not acknowledged"), "{errors}");
     ensure!(
-        errors.contains("300 of 300 record(s) were not acknowledged"),
-        "{errors}"
-    );
-    ensure!(
-        errors.contains("0 record(s) acknowledged, 300 failed, 0 bytes"),
+        errors.contains("0 records acknowledged, 300 failed, 0 bytes"),
         "{errors}"
     );
     Ok(())
@@ -255,7 +252,7 @@ fn from_beyond_the_end(program: &Program) -> Result<()> {
     ] {
         refused_at_last(
             &program.run(words)?,
-            &["topic few has 1 partition(s), and none of number 9"],
+            &["topic few has no partition 9; it has 1 partition,"],
         )?;
     }
     let inside = program.run(&["consume", "few", "--from", "1", "--until-end"])?;
@@ -369,7 +366,7 @@ fn topics_by_expression(program: &Program) -> Result<()> {
     let none_yet = program.run(&[&none[..], &["-g", "later", "--until-end"]].concat())?;
     ensure!(none_yet.status.success(), "{}", stderr(&none_yet));
     ensure!(
-        stderr(&none_yet).contains("no topic matches nothing.* now"),
+        stderr(&none_yet).contains("no topic matches nothing.* yet"),
         "{}",
         stderr(&none_yet)
     );
@@ -464,7 +461,10 @@ async fn missing_topic_is_reported_and_awaited_until_timeout() -> Result<()> {
             errors.contains("waiting up to 3 s") && errors.contains("did you mean \"orders\"?"),
             "{words:?}: {errors}"
         );
-        refused_at_last(&output, &["no topic \"ordrs\"", "tidelog topic create ordrs"])?;
+        refused_at_last(
+            &output,
+            &["topic \"ordrs\" does not exist", "tidelog topic create ordrs"],
+        )?;
     }
     // The topic is created while the command waits for it.
     let mut waiting = program
@@ -475,7 +475,7 @@ async fn missing_topic_is_reported_and_awaited_until_timeout() -> Result<()> {
     waiting.stdin.take().context("no input")?.write_all(b"a\n")?;
     let mut errors = BufReader::new(waiting.stderr.take().context("no standard error")?).lines();
     let first = errors.next().context("it says nothing")??;
-    ensure!(first.contains("no topic \"later\""), "{first}");
+    ensure!(first.contains("topic \"later\" does not exist"), "{first}");
     topic(&program, "later", "1")?;
     ensure!(waiting.wait()?.success(), "{:?}", errors.collect::<Vec<_>>());
     assert_eq!(all(&program, "later")?.len(), 1);
@@ -519,10 +519,7 @@ async fn timeout_also_applies_to_records() -> Result<()> {
         began.elapsed()
     );
     assert_eq!(output.status.code(), Some(1), "{errors}");
-    ensure!(
-        errors.contains("2 of 3 record(s) were not acknowledged"),
-        "{errors}"
-    );
+    ensure!(errors.contains("2 of 3 records not acknowledged"), "{errors}");
     Ok(())
 }
 
@@ -536,12 +533,12 @@ async fn bench_reports_whether_topic_is_kept() -> Result<()> {
         Ok(stderr(&output))
     };
     let exists = || -> Result<bool> { Ok(program.run(&["topic", "describe", "load"])?.status.success()) };
-    ensure!(run(&[])?.contains("is deleted") && !exists()?);
+    ensure!(run(&[])?.contains("deleted the benchmark topic") && !exists()?);
     let kept = run(&["--keep"])?;
-    ensure!(kept.contains("are left in topic load") && exists()?, "{kept}");
+    ensure!(kept.contains("topic load still holds") && exists()?, "{kept}");
     let there_before = run(&[])?;
     ensure!(
-        there_before.contains("are left in topic load") && exists()?,
+        there_before.contains("topic load still holds") && exists()?,
         "{there_before}"
     );
     Ok(())
@@ -567,7 +564,7 @@ async fn bench_shows_progress_on_terminal() -> Result<()> {
     let shown = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "{shown}");
     ensure!(
-        shown.contains(" records acknowledged, ") && shown.contains("is deleted"),
+        shown.contains(" records acknowledged, ") && shown.contains("deleted the benchmark topic"),
         "{shown}"
     );
     let hidden = program.run(&["bench", "produce", "load", "-n", "10"])?;
@@ -610,8 +607,8 @@ async fn waits_for_the_first(second: &mut Child, first: &mut Consumer) -> Result
     let waits = tokio::task::spawn_blocking(waits).await?;
     let waits = waits.context("it did not say what it waits for")?;
     for part in [
-        "group slow, which own 1 partition(s)",
-        "t-0 is committed up to 1 of 3",
+        "group slow to finish 1 partition:",
+        "t-0 is committed up to offset 1 and ends at 3",
     ] {
         ensure!(waits.contains(part), "{waits}");
     }
@@ -634,13 +631,10 @@ async fn produce_exits_when_topic_is_deleted() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     let errors = ends_without_topic(&program, &[]).await?;
-    ensure!(errors.contains("1 record(s) acknowledged"), "{errors}");
+    ensure!(errors.contains("1 record acknowledged"), "{errors}");
     // With a rate limit, the command has read all lines by the time it has tried a few.
     let errors = ends_without_topic(&program, &["--rate", "2"]).await?;
-    ensure!(
-        errors.contains("record(s) that were read were not sent"),
-        "{errors}"
-    );
+    ensure!(errors.contains("read but not sent"), "{errors}");
     Ok(())
 }
 
@@ -654,7 +648,7 @@ async fn ends_without_topic(program: &Program, flags: &[&str]) -> Result<String>
     let _ = running.kill();
     let output = running.wait_with_output()?;
     ended?;
-    refused(&output, 4, &["no topic \"gone\""])?;
+    refused(&output, 4, &["topic \"gone\" does not exist"])?;
     Ok(stderr(&output))
 }
 

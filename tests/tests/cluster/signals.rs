@@ -111,7 +111,7 @@ async fn interrupted_produce_reports_unacknowledged_records() -> Result<()> {
         }
         let (status, errors) = running.ends_after(signal).await?;
         assert_eq!(status.code(), Some(130), "{errors}");
-        ensure!(errors.contains("2 record(s) acknowledged"), "{errors}");
+        ensure!(errors.contains("2 records acknowledged"), "{errors}");
         // It is a matter of timing which records were in flight when the broker died.
         let left = errors.lines().find(|line| line.contains("interrupted"));
         let left = left.context("it does not say what is left")?;
@@ -139,7 +139,10 @@ async fn produce_waiting_for_input_exits_at_once() -> Result<()> {
     let mut first = String::new();
     BufReader::new(running.0.stdout.take().context("no output")?).read_line(&mut first)?;
     running
-        .is_interrupted(Signal::INT, &["1 record(s) acknowledged", "sent and answered"])
+        .is_interrupted(
+            Signal::INT,
+            &["1 record acknowledged", "no response is outstanding"],
+        )
         .await
 }
 
@@ -153,7 +156,7 @@ async fn blocked_consume_leaves_group_without_committing_unwritten() -> Result<(
     for (words, fragment) in [
         (
             &["consume", "t", "--from", "beginning"][..],
-            "perhaps not written",
+            "may not have been written",
         ),
         (
             &["consume", "t", "-g", "g", "--from", "beginning"],
@@ -181,7 +184,7 @@ async fn blocked_consume_leaves_group_without_committing_unwritten() -> Result<(
         })
         .await?;
         running
-            .is_interrupted(Signal::TERM, &["3 record(s)", fragment])
+            .is_interrupted(Signal::TERM, &["3 fetched records", fragment])
             .await?;
         let mut written = Vec::new();
         unread.read_to_end(&mut written)?;

@@ -40,7 +40,7 @@ async fn broker_with_unusable_directory_stays_up_if_configured() -> Result<()> {
     broker.start()?;
     wait::until("the reason", TIMEOUT, async || {
         let log = broker.log_tail();
-        ensure!(log.contains("serves nothing until"), "{log}");
+        ensure!(log.contains("will not serve requests until"), "{log}");
         Ok(())
     })
     .await?;

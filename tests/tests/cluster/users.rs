@@ -90,7 +90,7 @@ async fn rules_and_quotas_are_listed_as_they_were_written() -> Result<()> {
     };
     let added = program.run(&words("acl add ada read,describe topic:eu-* cluster"))?;
     ensure!(
-        added.status.success() && stderr(&added).contains("there is no user ada"),
+        added.status.success() && stderr(&added).contains("user ada does not exist"),
         "{added:?}"
     );
     program.ok(&words("acl add * all group:* --deny --host 192.0.2.1"))?;
@@ -100,7 +100,7 @@ async fn rules_and_quotas_are_listed_as_they_were_written() -> Result<()> {
     refused(
         &program.run(&words("acl add ada read topic:*-eu"))?,
         2,
-        &["matches no topic"],
+        &["is not a valid topic pattern"],
     )?;
     let rules = [
         "* deny all group:* 192.0.2.1",

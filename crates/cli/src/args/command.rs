@@ -192,7 +192,7 @@ mod tests {
         walk(&command(), "");
         let help = refusal("topic list --help");
         assert!(help.lines().count() <= 24, "{help}");
-        assert!(help.contains("table (columns for people)"), "{help}");
+        assert!(help.contains("table (a human-readable table)"), "{help}");
         assert!(help.contains("json (JSON for programs)"), "{help}");
     }
 }

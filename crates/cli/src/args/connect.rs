@@ -55,12 +55,12 @@ impl ConnectFlags {
             biased;
             client = self.connect() => client?,
             () = interrupt::first().cancelled_owned() => {
-                let text = format!("interrupted while connecting to {}: nothing was done", self.bootstrap);
+                let text = format!("interrupted while connecting to {}; nothing was changed", self.bootstrap);
                 return Err(Failure::new(Exit::Interrupted, text).into());
             }
         };
         waiting::connected(format!(
-            "the cluster at {}, for up to {} s",
+            "the cluster at {} (timeout {} s)",
             self.bootstrap,
             self.timeout().as_secs()
         ));
@@ -86,7 +86,7 @@ impl ConnectFlags {
         let what = || {
             let seconds = self.timeout().as_secs();
             format!(
-                "waiting up to {seconds} s for a broker of {} to answer",
+                "waiting up to {seconds} s for a broker at {} to respond",
                 self.bootstrap
             )
         };

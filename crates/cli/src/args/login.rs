@@ -27,7 +27,8 @@ pub(super) fn with_login(builder: ClientBuilder, certs: Option<&Path>) -> Result
         [None, Some(user), Some(password)] => {
             if password.starts_with(BYTE_ORDER_MARK) {
                 crate::report!(
-                    "tidelog: warning: TIDELOG_PASSWORD begins with a byte order mark, which counts as part of it"
+                    "tidelog: warning: TIDELOG_PASSWORD begins with a byte order mark, which is treated as \
+                     part of the password"
                 );
             }
             Ok(builder.password(user.trim(), password))
@@ -36,7 +37,7 @@ pub(super) fn with_login(builder: ClientBuilder, certs: Option<&Path>) -> Result
             Err(Failure::usage("TIDELOG_TOKEN and TIDELOG_PASSWORD are both set; unset one").into())
         }
         [None, ..] => {
-            Err(Failure::usage("a login by password needs both TIDELOG_USER and TIDELOG_PASSWORD").into())
+            Err(Failure::usage("password login requires both TIDELOG_USER and TIDELOG_PASSWORD").into())
         }
     }
 }

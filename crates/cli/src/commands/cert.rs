@@ -11,7 +11,7 @@ use serde::Serialize;
 use tidelog_tls::{
     Authority, CA_FILE, CA_KEY_FILE, CERTIFICATE_FILE, Certificate, CertsError, Holder, Validity,
 };
-use tidelog_types::{BrokerId, UserName};
+use tidelog_types::{BrokerId, UserName, plural};
 
 use super::confirm::ConfirmFlag;
 use super::{Effect, run_interruptible};
@@ -73,7 +73,7 @@ struct ShownCertificate {
 }
 
 fn broker(text: &str) -> Result<(BrokerId, Vec<String>), String> {
-    let usage = || "write the broker's id and its hosts, such as 1=alpha or 1=alpha,10.0.0.1".to_owned();
+    let usage = || "expected a broker id and its hosts, such as 1=alpha or 1=alpha,10.0.0.1".to_owned();
     let (id, hosts) = text.split_once('=').ok_or_else(usage)?;
     let id = id.parse().ok().and_then(BrokerId::new).ok_or_else(usage)?;
     let hosts: Vec<String> = hosts
@@ -97,7 +97,10 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     if flags.revoked {
         return run_interruptible(Effect::Reads, revocation::list(flags));
     }
-    let folder = flags.folder.as_deref().context("no folder is named")?;
+    let folder = flags
+        .folder
+        .as_deref()
+        .context("the CA's folder is missing from the command line")?;
     refuse_verb(folder)?;
     let brokers = flags
         .broker
@@ -125,8 +128,8 @@ fn refuse_verb(folder: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "`tidelog cert` has no subcommand {verb}: name the CA's folder, as in `tidelog cert certs --user NAME`, and see \
-         --help; for a new CA in a folder of that name, write ./{verb}"
+        "`tidelog cert` has no subcommand {verb}; its argument is the CA's folder, as in `tidelog cert \
+         certs --user NAME` (see --help). To create a CA in a folder of that name, use ./{verb}"
     )))
 }
 
@@ -144,15 +147,16 @@ fn issue(
     if is_new {
         let key = folder.join(CA_KEY_FILE);
         report!(
-            "made a new CA; keep {} off the brokers, since it can make any certificate",
+            "created a new CA; do not copy {} to the brokers, because this key can sign any certificate",
             key.display()
         );
     }
     let ca_days = (authority.expires_ms() - Timestamp::now().as_millisecond()) / DAY_MS;
     if !is_new && ca_days < flags.days.into() {
         report!(
-            "warning: the CA has {} day(s) left, and many clients then refuse all that it signed; replace the CA",
-            ca_days.max(0)
+            "warning: the CA expires in {}, after which many clients reject all certificates that it \
+             signed; replace the CA",
+            plural(ca_days.max(0), "day")
         );
     }
     let mut shown = Vec::new();
@@ -173,7 +177,8 @@ fn list(folder: &Path) -> Result<Vec<ShownCertificate>> {
     if !folder.join(CA_FILE).exists() {
         let folder = folder.display();
         let text = format!(
-            "{folder} has no {CA_FILE}; make certificates with `tidelog cert {folder} --broker 1=HOST --user admin`"
+            "{folder} has no {CA_FILE}; create certificates with `tidelog cert {folder} --broker 1=HOST \
+             --user admin`"
         );
         return Err(Failure::usage(text).into());
     }

@@ -28,7 +28,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     let shells = Shells::builtins();
     let shell = shells
         .completer(&flags.shell.to_string())
-        .context("this shell has no completions")?;
+        .context("completions are not available for this shell")?;
     let mut script = Vec::new();
     shell.write_registration(VARIABLE, "tidelog", "tidelog", &program(), &mut script)?;
     output::print(&script)

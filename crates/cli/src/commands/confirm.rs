@@ -32,7 +32,7 @@ fn ask_on(question: &str, terminal: &mut impl Write, answers: &mut impl BufRead)
     answers.read_line(&mut answer)?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::Failed, "nothing was done: the answer was not yes").into()),
+        _ => Err(Failure::new(Exit::Failed, "canceled; nothing was changed").into()),
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         drop(flags.connect.client().await?);
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, flags.port)).await;
         let socket = socket
-            .with_context(|| format!("listening on port {}; choose another with --port", flags.port))?;
+            .with_context(|| format!("cannot listen on port {}; choose another with --port", flags.port))?;
         let routes = tidelog_console::routes(Settings {
             client: flags.connect.builder().await?,
             logins: Logins::Fixed,
@@ -44,7 +44,8 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
             allowed_hosts: Vec::new(),
         });
         crate::report!(
-            "open this address in a browser; every user of this host has your rights there, until Ctrl-C"
+            "open this address in a browser; until you press Ctrl-C, every user of this host can use it \
+             with your permissions"
         );
         output::line(&format!("http://{}/ui/", socket.local_addr()?))?;
         let served = signalled

@@ -9,6 +9,7 @@ use futures::future::{join_all, select_all};
 use tidelog_broker_server::config::Config;
 use tidelog_broker_server::open_files::raise_limit;
 use tidelog_broker_server::server::{Addresses, Server, StartError};
+use tidelog_types::plural;
 
 use super::runtime;
 use crate::args::VERSION;
@@ -56,7 +57,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
             tempfile::Builder::new()
                 .prefix("tidelog-dev-")
                 .tempdir()
-                .context("making a temporary folder")?,
+                .context("creating a temporary folder")?,
         ),
     };
     let dir = match (&flags.data_dir, &temporary) {
@@ -132,8 +133,8 @@ async fn start(config: Config) -> Result<Server> {
     match Server::start_with(config, console).await {
         Err(StartError::Bind { address, source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
             Err(anyhow::anyhow!(
-                "starting broker {id}: cannot listen on {address}: {source}; if `tidelog dev` runs already, use \
-                 that cluster, else choose other ports with --port"
+                "starting broker {id}: cannot listen on {address}: {source}; if `tidelog dev` is already \
+                 running, use that cluster, or choose other ports with --port"
             ))
         }
         started => started.with_context(|| format!("starting broker {id}")),
@@ -157,12 +158,12 @@ struct Banner<'a> {
 impl Banner<'_> {
     fn text(&self, addresses: &[&Addresses], process: u32) -> String {
         let mut lines = vec![format!(
-            "tidelog dev: a cluster of {} broker(s) in this process, for trying things out",
-            addresses.len()
+            "tidelog dev: a development cluster of {} in this process",
+            plural(addresses.len(), "broker")
         )];
         for (addresses, number) in addresses.iter().zip(1..) {
             lines.push(format!(
-                "  broker {number}  clients {}  Kafka's clients {}  peers {}  HTTP (health, metrics) {}",
+                "  broker {number}  clients {}  Kafka clients {}  peers {}  HTTP (health, metrics) {}",
                 bootstrap(&[*addresses]),
                 addresses
                     .kafka
@@ -181,19 +182,21 @@ impl Banner<'_> {
         );
         let dir = self.dir.display();
         lines.push(if self.is_temporary {
-            format!("  data      in {dir}, which goes away when it stops; --data-dir keeps it")
+            format!("  data      in {dir}, deleted on exit; use --data-dir to keep data")
         } else {
-            format!("  data      in {dir}, which is kept: it goes on from there; rm -r {dir} cleans up")
+            format!("  data      in {dir}, kept for the next start; delete it with rm -r {dir}")
         });
         lines.push(if self.default_port {
-            "  commands  find it by themselves: tidelog topic list".to_owned()
+            "  commands  connect to this cluster by default: tidelog topic list".to_owned()
         } else {
             format!(
-                "  commands  find it after: export TIDELOG_BOOTSTRAP={}",
+                "  commands  connect to this cluster after: export TIDELOG_BOOTSTRAP={}",
                 bootstrap(addresses)
             )
         });
-        lines.push(format!("  to stop   Ctrl-C, or from elsewhere: kill {process}"));
+        lines.push(format!(
+            "  to stop   Ctrl-C, or from another terminal: kill {process}"
+        ));
         lines.join("\n")
     }
 }
@@ -223,10 +226,10 @@ mod tests {
     fn banner_lists_addresses_and_how_to_stop() {
         let kept = text(true, false);
         for expected in [
-            "broker 2  clients 127.0.0.1:7271  Kafka's clients 127.0.0.1:9192  peers 127.0.0.1:7272  HTTP (health, metrics) 127.0.0.1:7273",
+            "broker 2  clients 127.0.0.1:7271  Kafka clients 127.0.0.1:9192  peers 127.0.0.1:7272  HTTP (health, metrics) 127.0.0.1:7273",
             "console   http://127.0.0.1:7173",
             "rm -r /data",
-            "find it by themselves",
+            "connect to this cluster by default",
             "kill 42",
         ] {
             assert!(kept.contains(expected), "{expected}: {kept}");
@@ -237,7 +240,7 @@ mod tests {
             "{elsewhere}"
         );
         assert!(
-            elsewhere.contains("goes away") && !elsewhere.contains("rm -r"),
+            elsewhere.contains("deleted on exit") && !elsewhere.contains("rm -r"),
             "{elsewhere}"
         );
     }

@@ -113,7 +113,7 @@ impl Each {
         match (&result.error, &result.restorable_until, &result.restored_by) {
             (Some(why), ..) => crate::report!("{kind} {name} not {done}: {why}"),
             (None, Some(until), Some(command)) => {
-                crate::report!("{kind} {name} {done}; until {until} `{command}` brings it back");
+                crate::report!("{kind} {name} {done}; it can be restored until {until} with `{command}`");
             }
             (None, ..) => crate::report!("{kind} {name} {done}"),
         }

@@ -14,7 +14,7 @@ use tidelog_broker_server::read_topic_names;
 use tidelog_log::StoredPartition;
 use tidelog_record::{Batch, MAX_OPENED_BYTES};
 use tidelog_storage::{ReadOnlyStore, RocksStore};
-use tidelog_types::{BatchInfo, Offset};
+use tidelog_types::{BatchInfo, Offset, plural};
 use uuid::Uuid;
 
 use crate::exit::{Exit, Failure};
@@ -130,7 +130,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 fn open(dir: &Path) -> Result<ReadOnlyStore> {
     if !dir.is_dir() {
         let text = format!(
-            "{} is not a folder; name a broker's data directory",
+            "{} is not a directory; specify a broker's data directory",
             dir.display()
         );
         return Err(Failure::new(Exit::NotFound, text).into());
@@ -161,7 +161,7 @@ fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartit
         .collect();
     if wanted.is_empty() && (place.topic.is_some() || place.topic_id.is_some() || place.partition.is_some()) {
         let text = format!(
-            "{} has no such partition or topic; tidelog log stats lists those it has",
+            "{} has no such partition or topic; `tidelog log stats` lists its partitions",
             place.dir.display()
         );
         return Err(Failure::new(Exit::NotFound, text).into());
@@ -290,13 +290,13 @@ fn dump_records(
 /// Fails if the store is damaged, because the output may then be incomplete.
 fn check_complete(store: &ReadOnlyStore) -> Result<()> {
     match store.damage() {
-        Some(damage) => Err(damaged(format!("records may be missing above: {damage}")).into()),
+        Some(damage) => Err(damaged(format!("the output may be incomplete: {damage}")).into()),
         None => Ok(()),
     }
 }
 
 fn damaged(error: impl std::fmt::Display) -> Failure {
-    let text = format!("{error}; tidelog log verify looks through the whole directory");
+    let text = format!("{error}; run `tidelog log verify` to check the whole directory");
     Failure::new(Exit::Unhealthy, text)
 }
 
@@ -318,12 +318,17 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     }
     if problems > 0 {
         let text = format!(
-            "{problems} problem(s) in {batches} batches of {partitions} partitions; keep this directory as evidence, and let the \
-             broker come back with an empty one, which its replicas fill"
+            "found {} in {batches} batches of {}; keep this directory for analysis, and restart the broker \
+             on an empty directory to copy its data from the other replicas",
+            plural(problems, "problem"),
+            plural(partitions, "partition")
         );
         return Err(Failure::new(Exit::Unhealthy, text).into());
     }
-    output::line(&format!("{batches} batches of {partitions} partitions are whole"))
+    output::line(&format!(
+        "no problems found in {batches} batches of {}",
+        plural(partitions, "partition")
+    ))
 }
 
 /// Returns the problems of one partition: damaged batches, and gaps between the log start and the
@@ -343,7 +348,7 @@ fn problems_of(store: &ReadOnlyStore, partition: StoredPartition, batches: &mut 
                 let fits = |due| info.base_offset == due || (due == log.log_start && info.base_offset < due);
                 if let Some(due) = due.filter(|due| !fits(*due)) {
                     problems.push(format!(
-                        "a batch begins at {} where {due} was due",
+                        "a batch begins at offset {}, expected {due}",
                         info.base_offset
                     ));
                 }
@@ -357,7 +362,7 @@ fn problems_of(store: &ReadOnlyStore, partition: StoredPartition, batches: &mut 
     }
     if let Some(end) = due.filter(|end| *end != log.log_end) {
         problems.push(format!(
-            "the last batch ends at {end}, the log at {}",
+            "the last batch ends at offset {end}, but the log end offset is {}",
             log.log_end
         ));
     }

@@ -120,17 +120,15 @@ pub(crate) enum Effect {
 /// Runs a request-response command until it completes or a signal arrives.
 pub(crate) fn run_interruptible(effect: Effect, work: impl Future<Output = Result<()>>) -> Result<()> {
     let interrupted = match effect {
-        Effect::Reads => "interrupted before the cluster answered",
-        Effect::Changes => {
-            "interrupted before the cluster answered: what was asked for may have been done all the same"
-        }
+        Effect::Reads => "interrupted before the cluster responded",
+        Effect::Changes => "interrupted before the cluster responded; the change may still have been applied",
     };
     with_cluster(|signalled| async move {
         tokio::select! {
             biased;
             done = work => done,
             () = signalled.cancelled_owned() => Err(Failure::new(Exit::Interrupted, interrupted).into()),
-            _ = waiting::report_when_late() => unreachable!("it never ends"),
+            _ = waiting::report_when_late() => unreachable!("report_when_late never returns"),
         }
     })
 }

@@ -161,14 +161,14 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
     }
     match failure {
         None => {
-            tracing::info!("stopping in order; a second signal stops at once");
+            tracing::info!("shutting down gracefully; send a second signal to stop immediately");
             server.shutdown().await;
             Ok(())
         }
         Some(reason) => {
             // A hanging disk must not keep the process from exiting.
             if tokio::time::timeout(ABANDON, server.abandon()).await.is_err() {
-                tracing::warn!("the databases do not close; ending without");
+                tracing::warn!("closing the databases timed out; exiting anyway");
             }
             anyhow::bail!("broker {id} stopped: {reason}")
         }
@@ -184,7 +184,9 @@ async fn stay_if_unusable(error: &anyhow::Error, signalled: &CancellationToken) 
     }
     let mut ticks = tokio::time::interval(REMINDER);
     while signalled.run_until_cancelled(ticks.tick()).await.is_some() {
-        tracing::error!("{message}. This broker serves nothing until that is mended and it is started again");
+        tracing::error!(
+            "{message}. This broker will not serve requests until you fix the problem and restart it"
+        );
     }
 }
 

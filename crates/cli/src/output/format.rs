@@ -7,10 +7,10 @@ use super::ShownRecord;
 use crate::escape::unescape;
 
 /// Description of the placeholders, for `--help`.
-pub(crate) const HELP: &str = "\
-Show each record by this: %t topic, %p partition, %o offset, %e leader epoch, %k key, %v or %s value, %T or %d \
-timestamp in milliseconds since 1970, %h headers as k=v with commas, %K %V or %S lengths of key and value in bytes \
-(-1 for null), %%; \\n \\t \\r \\0 \\\\ \\xHH are escapes. No line end is added";
+pub(crate) const HELP: &str = "Print each record in this format: %t topic, %p partition, %o offset, %e leader epoch, %k key, %v or \
+     %s value, %T or %d timestamp in milliseconds since 1970, %h headers as comma-separated k=v, %K key \
+     length and %V or %S value length in bytes (-1 for null), %% percent sign. Escapes: \\n \\t \\r \\0 \
+     \\\\ \\xHH. No newline is added";
 
 /// A parsed format.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,9 +110,9 @@ impl FromStr for Format {
             }
             let letter = rest
                 .next()
-                .ok_or("a single % at the end: write %% for a percent sign")?;
-            let piece =
-                Piece::of_letter(letter).ok_or_else(|| format!("%{letter} means nothing: see --help"))?;
+                .ok_or("the format ends with a single %; use %% for a percent sign")?;
+            let piece = Piece::of_letter(letter)
+                .ok_or_else(|| format!("%{letter} is not a format specifier; see --help"))?;
             if !literal.is_empty() {
                 pieces.push(Piece::Literal(unescape(&std::mem::take(&mut literal))?));
             }

@@ -14,7 +14,7 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use tidelog_types::Printable;
+use tidelog_types::{Printable, plural};
 
 use queue::Queue;
 
@@ -78,7 +78,11 @@ pub(crate) fn set_notice(notice: fn(u64) -> Vec<u8>) {
 }
 
 fn plain_notice(lost: u64) -> Vec<u8> {
-    format!("tidelog: {lost} line(s) are lost here: standard error did not take them\n").into_bytes()
+    format!(
+        "tidelog: dropped {} because standard error was blocked\n",
+        plural(lost, "line")
+    )
+    .into_bytes()
 }
 
 /// A writer for code that formats a whole line and writes it at once. It never fails.

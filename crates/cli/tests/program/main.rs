@@ -236,12 +236,12 @@ fn verify_passes_intact_data_and_damage_exits_5() {
     let whole = Fixture::new(1, b"value");
     let output = log("verify", whole.path(), &[]);
     assert_eq!(code(&output), 0, "{}", err(&output));
-    assert_eq!(out(&output), "3 batches of 2 partitions are whole\n");
+    assert_eq!(out(&output), "no problems found in 3 batches of 2 partitions\n");
     let damaged = Fixture::damaged(1);
     let output = log("verify", damaged.path(), &[]);
     assert_eq!(code(&output), 5, "{}", err(&output));
     assert!(
-        err(&output).contains("1 problem(s)") && out(&output).lines().count() == 1,
+        err(&output).contains("found 1 problem in") && out(&output).lines().count() == 1,
         "{}",
         out(&output)
     );

@@ -103,7 +103,7 @@ fn check_config_finds_startup_errors() {
     assert_eq!(code(&named_by_a_number), 0, "{}", err(&named_by_a_number));
     assert!(out(&named_by_a_number).contains("\"2026\""));
     for (flags, expected) in [
-        (["--log", "warning"], "no level"),
+        (["--log", "warning"], "not a log level"),
         (["--kafka-listen", "127.0.0.1:7171"], "listeners.client"),
     ] {
         let refused = check(&flags, "d");

@@ -55,7 +55,7 @@ async fn offset_beyond_the_end_is_shown_and_replaced() -> Result<()> {
     admin.commit_group_offsets("g", beyond.clone()).await?;
     shown_everywhere(&cluster, 3).await?;
     let notice = stderr(&program.run(&["group", "lag"])?);
-    assert!(notice.contains("beyond the end of 2 partition(s)"), "{notice}");
+    assert!(notice.contains("beyond the end of 2 partitions"), "{notice}");
     let overview = api(&cluster, "overview")?.to_string();
     assert!(overview.contains("GroupBeyondEnd"), "{overview}");
     let readers = api(&cluster, "topics/t/records/0/1/groups")?;

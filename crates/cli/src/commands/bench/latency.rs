@@ -141,7 +141,7 @@ impl Schedule {
                 }
                 Err(error) => {
                     if refused == 0 {
-                        crate::report!("tidelog: a record found no room: {error}");
+                        crate::report!("tidelog: a record could not be queued for sending: {error}");
                     }
                     refused += 1;
                 }

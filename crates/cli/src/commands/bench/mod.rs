@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
 
 use super::with_cluster;
@@ -84,10 +85,12 @@ async fn settled(signalled: &CancellationToken, work: impl Future<Output = ()>) 
 /// Returns the command's result, after the measurements were printed.
 fn ended(signalled: &CancellationToken, failed: u64) -> Result<()> {
     if signalled.is_cancelled() {
-        return Err(interrupt::ended("the figures are of what was done before"));
+        return Err(interrupt::ended(
+            "the results cover only the time before the interruption",
+        ));
     }
     if failed > 0 {
-        return Err(Failure::new(Exit::Failed, format!("{failed} records failed")).into());
+        return Err(Failure::new(Exit::Failed, format!("{} failed", plural(failed, "record"))).into());
     }
     Ok(())
 }

@@ -76,7 +76,8 @@ impl BenchTopic {
         let left = bytesize::ByteSize::b(bytes);
         if !self.created || self.keep {
             report!(
-                "tidelog: {left} are left in topic {name}, in each replica; `tidelog topic delete {name}` removes it"
+                "tidelog: topic {name} still holds {left} per replica; delete it with `tidelog topic \
+                 delete {name}`"
             );
             return;
         }
@@ -87,11 +88,10 @@ impl BenchTopic {
         };
         let admin = self.client.admin().timeout(within);
         match admin.delete_topic_at_once(name.as_str()).await {
-            Ok(_) => report!(
-                "tidelog: topic {name}, which was made for this, is deleted with its {left}; --keep keeps it"
-            ),
+            Ok(_) => report!("tidelog: deleted the benchmark topic {name} ({left}); use --keep to keep it"),
             Err(error) => report!(
-                "tidelog: topic {name} is left behind, with {left} in each replica: {error}; `tidelog topic delete {name}` removes it"
+                "tidelog: cannot delete the benchmark topic {name} ({left} per replica): {error}; delete \
+                 it with `tidelog topic delete {name}`"
             ),
         }
     }

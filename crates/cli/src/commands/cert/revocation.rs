@@ -26,13 +26,13 @@ pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
     let certificate = Certificate::read(file).map_err(usage)?;
     let Some(holder) = &certificate.holder else {
         let text = format!(
-            "{} names no broker or user; name a holder's {CERTIFICATE_FILE}",
+            "{} is not a broker or user certificate; specify the {CERTIFICATE_FILE} of a broker or user",
             file.display()
         );
         return Err(Failure::usage(text).into());
     };
     if certificate.remaining_ms() <= 0 {
-        report!("this certificate of {holder} has expired, and is refused already");
+        report!("the certificate of {holder} has expired, so it does not need to be revoked");
         return Ok(());
     }
     let own = flags
@@ -41,19 +41,19 @@ pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
         .and_then(|folder| Certificate::read(&folder.join(CERTIFICATE_FILE)).ok());
     if own.is_some_and(|own| own.digest == certificate.digest) {
         let text = format!(
-            "this command logs in with that certificate of {holder}; renew it first with `tidelog cert`, then \
-             revoke {PREVIOUS_FILE}"
+            "cannot revoke the certificate of {holder}, because this command uses it to log in; renew it \
+             first with `tidelog cert`, then revoke {PREVIOUS_FILE}"
         );
         return Err(Failure::usage(text).into());
     }
     let admin = flags.connect.admin().await?;
     let question =
-        format!("Revoke this certificate of {holder} for good? If it is in use, its holder is shut out.");
+        format!("Permanently revoke this certificate of {holder}? Connections that use it will be closed.");
     confirm::ask(flags.confirm, &question)?;
     admin
         .revoke_certificate(certificate.digest, certificate.expires_ms)
         .await?;
-    report!("this certificate of {holder} is revoked");
+    report!("the certificate of {holder} was revoked");
     Ok(())
 }
 

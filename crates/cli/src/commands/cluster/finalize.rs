@@ -15,6 +15,6 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let level = flags.connect.admin().await?.update_features().await?;
-    crate::report!("the cluster is at feature level {level}: older versions cannot join it");
+    crate::report!("the cluster is at feature level {level}; brokers of older versions cannot join it");
     Ok(())
 }

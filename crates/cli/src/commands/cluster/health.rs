@@ -109,13 +109,13 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
     }
     let text = if ready {
         format!(
-            "the broker at {} is in trouble: {}",
+            "the broker at {} is unhealthy: {}",
             flags.http,
             troubles.join("; ")
         )
     } else {
         format!(
-            "the broker at {} is not ready (HTTP {}); wait, or look into its log",
+            "the broker at {} is not ready (HTTP {}); wait, or check its log",
             flags.http, response.status
         )
     };

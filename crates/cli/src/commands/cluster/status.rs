@@ -88,10 +88,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
     let figures = figures(&admin, &cluster).await.unwrap_or_else(|denied| {
-        report!(
-            "tidelog: the brokers' own figures are left out: {}",
-            denied.message()
-        );
+        report!("tidelog: broker statistics are omitted: {}", denied.message());
         Figures::default()
     });
     let answered_by = cluster.answered_by.clone();
@@ -201,8 +198,8 @@ impl ShownCluster {
         let at = self.feature_level;
         match supported.max() {
             Some(newest) if newest > at => format!(
-                "; being upgraded from feature level {at} to {newest}: `tidelog cluster finalize` \
-                 ends that"
+                "; upgrade from feature level {at} to {newest} in progress: finish it with `tidelog \
+                 cluster finalize`"
             ),
             _ => String::new(),
         }

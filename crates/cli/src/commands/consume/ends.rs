@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use tidelog_client::{Client, ConsumedRecord, Consumer, ErrorCode, OffsetAt, TopicPartition};
+use tidelog_types::plural;
 
 use crate::report;
 
@@ -149,12 +150,12 @@ impl Ends {
             return;
         };
         let at = match committed.get(partition) {
-            Some(offset) => format!("is committed up to {offset} of {end}"),
-            None => format!("has nothing committed of {end}"),
+            Some(offset) => format!("is committed up to offset {offset} and ends at {end}"),
+            None => format!("has no committed offset and ends at {end}"),
         };
         report!(
-            "tidelog: waiting for other members of group {group}, which own {} partition(s) that are not at their ends: {partition} {at}",
-            others().count()
+            "tidelog: waiting for other members of group {group} to finish {}: {partition} {at}",
+            plural(others().count(), "partition")
         );
         self.reported = true;
     }

@@ -51,7 +51,8 @@ impl From {
             Self::Beginning => Ok(OffsetReset::Earliest),
             Self::Latest => Ok(OffsetReset::Latest),
             Self::Offset(_) | Self::Tail(_) | Self::Timestamp(_) => Err(Failure::usage(
-                "a group goes on where it committed: with --group, --from is beginning or latest",
+                "with --group, --from must be beginning or latest, because a group resumes at its \
+                 committed offsets",
             )),
         }
     }

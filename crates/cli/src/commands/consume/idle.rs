@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tidelog_client::{Client, Consumer, GroupDescription};
+use tidelog_types::plural;
 
 use crate::report;
 use crate::waiting::NOTICE_DELAY;
@@ -32,7 +33,7 @@ impl Idle {
         }
         self.reported = true;
         if self.counts && has_read {
-            report!("tidelog: waiting for {left} more record(s)");
+            report!("tidelog: waiting for {}", plural(left, "more record"));
             return;
         }
         let Some(group) = &self.group else {
@@ -44,7 +45,8 @@ impl Idle {
         if !consumer.assignment().is_empty() {
             if !has_read {
                 report!(
-                    "tidelog: waiting for records; group {group} goes on where it committed, whatever --from says"
+                    "tidelog: waiting for records; group {group} resumes at its committed offsets, \
+                     regardless of --from"
                 );
             }
             return;
@@ -69,15 +71,16 @@ fn explain(group: &GroupDescription) -> String {
         })
         .collect();
     if owners.is_empty() {
-        return format!("nothing to read yet: group {name} is giving its partitions out");
+        return format!("no partitions assigned yet: group {name} is rebalancing");
     }
     let more = match owners.len().saturating_sub(MAX_NAMED) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
     format!(
-        "nothing to read yet: the partitions of group {name} belong to {}{more}; who is gone loses them 3 s after its \
-         connection broke, or as a Kafka client or with an instance id when its session ends, after 45 s by default",
+        "no partitions assigned yet: the partitions of group {name} belong to {}{more}. A disconnected \
+         member loses its partitions after 3 s; a Kafka client or static member loses them after its \
+         session timeout (45 s by default)",
         owners[..owners.len().min(MAX_NAMED)].join(", ")
     )
 }
@@ -123,6 +126,6 @@ mod tests {
             "{reported}"
         );
         assert!(explain(&group(&[1; 5])).contains("and 2 more"));
-        assert!(explain(&group(&[0])).contains("giving its partitions out"));
+        assert!(explain(&group(&[0])).contains("is rebalancing"));
     }
 }

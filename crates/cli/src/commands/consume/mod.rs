@@ -180,7 +180,7 @@ async fn prepare(flags: &Flags) -> Result<Setup> {
             };
             Some(
                 waiting::on(
-                    || "waiting for the ends of partitions".to_owned(),
+                    || "waiting for the partitions' end offsets".to_owned(),
                     Ends::of(&query),
                 )
                 .await?,
@@ -250,21 +250,13 @@ async fn join(
     let within = flags.connect.given_timeout().unwrap_or(JOIN_TIMEOUT);
     let joined = tokio::time::timeout(within, member.build());
     let joined = waiting::on(
-        || {
-            format!(
-                "waiting up to {} s for group {group} to take this member in",
-                within.as_secs()
-            )
-        },
+        || format!("waiting up to {} s to join group {group}", within.as_secs()),
         joined,
     );
     match joined.await {
         Ok(joined) => Ok(joined?),
         Err(_) => {
-            let text = format!(
-                "group {group} did not take this member in within {} s",
-                within.as_secs()
-            );
+            let text = format!("joining group {group} timed out after {} s", within.as_secs());
             Err(Failure::new(Exit::Unreachable, text).into())
         }
     }

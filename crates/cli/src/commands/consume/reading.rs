@@ -7,6 +7,7 @@ use anyhow::Result;
 use futures::FutureExt;
 use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, TopicPartition};
 use tidelog_toolkit::filter::Filter;
+use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
 
 use super::ends::{Ends, EndsQuery};
@@ -199,7 +200,7 @@ impl ConsumeLoop<'_> {
     }
 
     async fn finish(self, read: Result<()>, signalled: &CancellationToken) -> Result<()> {
-        let leaving = || "waiting for the cluster to take the last commit".to_owned();
+        let leaving = || "waiting for the final offset commit".to_owned();
         let closing = crate::waiting::on(leaving, self.consumer.close(CLOSE));
         let too_late = async {
             signalled.cancelled().await;
@@ -209,13 +210,13 @@ impl ConsumeLoop<'_> {
             biased;
             closed = closing => closed.map_err(anyhow::Error::from),
             () = too_late => Err(anyhow::anyhow!(
-                "the group was not left in time: its partitions stay with this member until its session ends"
+                "leaving the group timed out; this member keeps its partitions until its session expires"
             )),
         };
         if !self.is_shown && !self.filter.is_empty() {
             report!(
-                "tidelog: none of the {} record(s) that were read matches the filter",
-                self.read
+                "tidelog: no record matches the filter ({} read)",
+                plural(self.read, "record")
             );
         }
         match read {
@@ -230,14 +231,15 @@ impl ConsumeLoop<'_> {
             report!("tidelog: {error}");
         }
         let committed = if self.group.is_some() {
-            ", and are not committed"
+            "; their offsets were not committed"
         } else {
             ""
         };
         let text = match self.unwritten {
             0 => String::new(),
             unwritten => format!(
-                "interrupted: {unwritten} record(s) were read and perhaps not written to standard output{committed}"
+                "interrupted: {} may not have been written to standard output{committed}",
+                plural(unwritten, "fetched record")
             ),
         };
         Err(Failure::new(Exit::Interrupted, text).into())

@@ -33,8 +33,8 @@ pub(super) async fn of_group(
         None => Ok(OffsetReset::Earliest),
         Some((partition, _)) => {
             let text = format!(
-                "group {group} has committed nothing for {partition}, which holds records: say where to begin there, \
-                 --from beginning or --from latest"
+                "group {group} has no committed offset for {partition}, which is not empty; choose where \
+                 to start with --from beginning or --from latest"
             );
             Err(Failure::usage(text).into())
         }
@@ -62,11 +62,13 @@ pub(super) async fn of_partitions(
     let start = |(partition, (start, end)): (TopicPartition, (u64, u64))| {
         if wanted > end {
             report!(
-                "tidelog: {partition} ends at offset {end}, so nothing is at {wanted}: it is read from {end} on"
+                "tidelog: offset {wanted} is out of range: {partition} ends at offset {end}; reading from \
+                 {end}"
             );
         } else if wanted < start {
             report!(
-                "tidelog: {partition} begins at offset {start}, so nothing is at {wanted}: it is read from {start} on"
+                "tidelog: offset {wanted} is out of range: {partition} begins at offset {start}; reading \
+                 from {start}"
             );
         }
         (partition, StartAt::Offset(wanted.clamp(start, end)))

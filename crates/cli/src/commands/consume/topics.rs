@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use tidelog_client::{Client, TopicPartition};
 use tidelog_group::{AssignorName, Subscription};
-use tidelog_types::{PartitionIndex, TopicName};
+use tidelog_types::{PartitionIndex, TopicName, plural};
 
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
@@ -42,7 +42,7 @@ impl TopicFlags {
                 report_matches(subscribed, &matching)?;
             } else if matching.is_empty() {
                 let regex = subscribed.regex().unwrap_or_default();
-                report!("tidelog: no topic matches {regex} now; `tidelog topic list` shows all");
+                report!("tidelog: no topic matches {regex} yet; `tidelog topic list` shows all topics");
             }
             topics.extend(matching);
         }
@@ -94,12 +94,12 @@ async fn matching(client: &Client, connect: &ConnectFlags, subscribed: &Subscrip
 fn report_matches(subscribed: &Subscription, topics: &[String]) -> Result<()> {
     if topics.is_empty() {
         let regex = subscribed.regex().unwrap_or_default();
-        let text = format!("no topic matches {regex}; `tidelog topic list` shows all");
+        let text = format!("no topic matches {regex}; `tidelog topic list` shows all topics");
         return Err(Failure::new(Exit::NotFound, text).into());
     }
     report!(
-        "tidelog: {} topic(s) match now and are read: {}; for those that come later read as a member of a group (-g)",
-        topics.len(),
+        "tidelog: reading {}: {}; to include topics that are created later, join a group (-g)",
+        plural(topics.len(), "matching topic"),
         topics.join(", ")
     );
     Ok(())

@@ -8,6 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{GroupCoordinator, GroupDescription, TopicPartition};
 use tidelog_toolkit::lag::{self, partitions_of, readable};
+use tidelog_types::plural;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
@@ -160,9 +161,9 @@ pub(super) fn report_beyond_end(group: &str, offsets: &[ShownOffset]) {
     let mut beyond = offsets.iter().filter(|offset| offset.beyond_end);
     if let Some(first) = beyond.next() {
         crate::report!(
-            "tidelog: group {group} has committed beyond the end of {} partition(s), such as {}-{}, so all their records \
-             count as lag and new ones may be skipped; see `tidelog group reset-offsets`",
-            1 + beyond.count(),
+            "tidelog: group {group} has committed offsets beyond the end of {}, such as {}-{}. All records \
+             there count as lag, and new records may be skipped; see `tidelog group reset-offsets`",
+            plural(1 + beyond.count(), "partition"),
             first.topic,
             first.partition
         );

@@ -76,7 +76,7 @@ async fn described(admin: &Admin, names: &[String]) -> Result<Vec<GroupDescripti
             Err(error) if all && error.code() == Some(ErrorCode::GroupIdNotFound) => {}
             // Describe on the cluster lists groups whose offsets the caller may not see.
             Err(error) if all && error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
-                crate::report!("left out: {}", error.message());
+                crate::report!("skipped a group: {}", error.message());
             }
             Err(error) => return Err(suggest::group_error(admin, &name, error).await),
         }

@@ -36,7 +36,7 @@ pub(super) fn decoded(mut input: impl BufRead + Send + 'static) -> io::Result<Bo
             number: *number,
             text: Cursor::default(),
         })),
-        Encoding::Utf32 => Err(invalid("it is text in UTF-32: save it as UTF-8")),
+        Encoding::Utf32 => Err(invalid("the input is UTF-32; convert it to UTF-8")),
     }
 }
 
@@ -75,7 +75,7 @@ impl<R: Read> Utf16<R> {
         if self.input.fill_buf()?.is_empty() {
             return Ok(None);
         }
-        let cut = |_| invalid("it is text in UTF-16 that ends within a character");
+        let cut = |_| invalid("the UTF-16 input ends in the middle of a character");
         self.input.read_exact(&mut unit).map_err(cut)?;
         Ok(Some((self.number)(unit)))
     }
@@ -88,7 +88,9 @@ impl<R: Read> Utf16<R> {
             let is_pair = (0xd800..0xdc00).contains(&first);
             let second = if is_pair { self.unit()? } else { None };
             for decoded in char::decode_utf16([Some(first), second].into_iter().flatten()) {
-                text.push(decoded.map_err(|_| invalid("it begins like text in UTF-16, and is none"))?);
+                text.push(
+                    decoded.map_err(|_| invalid("the input starts like UTF-16 but is not valid UTF-16"))?,
+                );
             }
             if self.input.buffer().len() < 2 {
                 break;

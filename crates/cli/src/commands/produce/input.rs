@@ -94,8 +94,8 @@ impl InputFlags {
         let mut rest = line;
         if let Some(delimiter) = &self.header_delimiter {
             let (headers, after) = split(rest, delimiter);
-            let headers =
-                headers.ok_or("it has no header delimiter; an empty list of headers needs one, too")?;
+            let headers = headers
+                .ok_or("the header delimiter is missing; it is required even if there are no headers")?;
             record.headers = list_of_headers(&headers)?;
             rest = after;
         }
@@ -116,7 +116,9 @@ fn of_json(topic: &str, line: &[u8]) -> Result<Record, InvalidRecord> {
     let record = JsonRecord::parse(line)?;
     if record.has_altered_header {
         NOTICE.call_once(|| {
-            crate::report!("tidelog: a header's name is not UTF-8; its invalid bytes are sent as U+FFFD");
+            crate::report!(
+                "tidelog: a header name is not valid UTF-8; its invalid bytes are replaced with U+FFFD"
+            );
         });
     }
     Ok(record.to(topic))
@@ -134,7 +136,7 @@ fn split(line: Bytes, delimiter: &[u8]) -> (Option<Bytes>, Bytes) {
 }
 
 fn list_of_headers(text: &Bytes) -> Result<Vec<Header>, String> {
-    let text = std::str::from_utf8(text).map_err(|_| "its headers are not UTF-8")?;
+    let text = std::str::from_utf8(text).map_err(|_| "the headers are not valid UTF-8")?;
     text.split(',')
         .filter(|one| !one.is_empty())
         .map(header)
@@ -144,7 +146,7 @@ fn list_of_headers(text: &Bytes) -> Result<Vec<Header>, String> {
 fn delimiter(text: &str) -> Result<Bytes, String> {
     let bytes = unescape(text)?;
     if bytes.is_empty() {
-        return Err("an empty text marks nothing".to_owned());
+        return Err("the value must not be empty".to_owned());
     }
     Ok(bytes.into())
 }
@@ -154,7 +156,7 @@ fn delimiter(text: &str) -> Result<Bytes, String> {
 fn timestamp(text: &str) -> Result<i64, String> {
     match text.parse() {
         Ok(number) if is_in_seconds(number) => Err(format!(
-            "{number} milliseconds are a moment of 1970: write @{number} for seconds"
+            "{number} is read as milliseconds, which gives a time in 1970; use @{number} for seconds"
         )),
         Ok(number) => Ok(number),
         Err(_) => moment(text),

@@ -50,7 +50,7 @@ pub(super) struct Source {
 pub(super) fn sources(files: &[PathBuf], framing: Framing) -> Result<VecDeque<Source>> {
     if files.is_empty() {
         if io::stdin().is_terminal() {
-            crate::report!("tidelog: type the records; Ctrl-D ends");
+            crate::report!("tidelog: enter one record per line; press Ctrl-D to finish");
         }
         let input = BufReader::new(io::stdin());
         return Ok(VecDeque::from([spawn("the input".to_owned(), input, framing)]));
@@ -119,7 +119,8 @@ fn pump(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> Result<
     let has_only_returns = !first.ends_with(b"\n") && first.contains(&b'\r');
     if has_only_returns {
         crate::report!(
-            "tidelog: carriage returns end the lines, since there is no line feed; --whole-file sends one record"
+            "tidelog: the input has no line feeds, so it is split at carriage returns; use --whole-file to \
+             send it as one record"
         );
     }
     // A terminal would wait for a second Ctrl-D.
@@ -184,7 +185,7 @@ fn pump_values(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> 
 }
 
 fn too_long(what: &str) -> anyhow::Error {
-    let text = format!("{what} is longer than {MAX_LINE_BYTES} bytes, which no topic takes; split it");
+    let text = format!("{what} exceeds the maximum record size of {MAX_LINE_BYTES} bytes; split it");
     Failure::new(Exit::Failed, text).into()
 }
 
@@ -245,7 +246,10 @@ mod tests {
     fn whole_file_is_read_verbatim_up_to_limit() {
         assert_eq!(read_all(&b"one\ntwo\r\n"[..], "f").unwrap(), "one\ntwo\r\n");
         let error = read_all(io::repeat(b'x'), "f").unwrap_err().to_string();
-        assert!(error.starts_with("f is longer than 16777216 bytes"), "{error}");
+        assert!(
+            error.starts_with("f exceeds the maximum record size of 16777216 bytes"),
+            "{error}"
+        );
     }
 
     #[test]

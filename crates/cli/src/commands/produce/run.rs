@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tidelog_client::{Client, DeliveryFuture, Error, ErrorCode, ErrorKind, Producer, Record, RecordMetadata};
+use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
 
 use super::acks::Acks;
@@ -84,15 +85,16 @@ impl Leftovers {
             failed,
         } = self;
         let mut text = if unacknowledged + unsent == 0 {
-            "interrupted: what was read before is sent and answered".to_owned()
+            "interrupted: all input read so far was sent, and no response is outstanding".to_owned()
         } else {
             format!(
-                "interrupted: {unacknowledged} record(s) were sent and not acknowledged, so that they may be stored; \
-                 {unsent} record(s) that were read were not sent"
+                "interrupted: {} sent but not acknowledged (possibly stored); {} read but not sent",
+                plural(unacknowledged, "record"),
+                plural(unsent, "record")
             )
         };
         if *failed > 0 {
-            text = format!("{text}; {failed} record(s) failed");
+            text = format!("{text}; {} failed", plural(failed, "record"));
         }
         Failure::new(Exit::Interrupted, text).into()
     }
@@ -146,14 +148,15 @@ impl<'a> Run<'a> {
         }
         let unsent = self.left().unsent;
         if input.is_err() && unsent > 0 {
-            report!("tidelog: {unsent} record(s) that were read were not sent");
+            report!("tidelog: {} read but not sent", plural(unsent, "record"));
         }
         let gone = self.check_topic_exists().await;
         input.and(settled).and(gone)?;
         if self.tally.failed > 0 {
             let text = format!(
-                "{} of {} record(s) were not acknowledged",
-                self.tally.failed, self.sent
+                "{} of {} not acknowledged",
+                self.tally.failed,
+                plural(self.sent, "record")
             );
             return Err(Failure::new(Exit::Failed, text).into());
         }
@@ -170,7 +173,7 @@ impl<'a> Run<'a> {
                     let number = line.number;
                     let record = self.settings.input.record(self.settings.topic, line.bytes);
                     let record = record.map_err(|InvalidRecord { why, after }| {
-                        let text = format!("line {} of {name} is no record: {why}", number + after);
+                        let text = format!("line {} of {name} is not a valid record: {why}", number + after);
                         Failure::new(Exit::Failed, text)
                     })?;
                     match record {
@@ -351,7 +354,7 @@ impl<'a> Run<'a> {
         }
         if let Some(message) = message {
             report!(
-                "tidelog: a record was not acknowledged (others like it are counted): {}",
+                "tidelog: a record was not acknowledged (further errors of this kind are only counted): {}",
                 crate::exit::in_flags(&message)
             );
         }

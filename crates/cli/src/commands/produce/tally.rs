@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidelog_client::Error;
+use tidelog_types::plural;
 
 /// Maximum number of failure kinds that are counted separately.
 const MAX_KINDS: usize = 16;
@@ -64,10 +65,13 @@ impl Tally {
         let mut lines: Vec<String> = self
             .kinds
             .iter()
-            .map(|kind| format!("{} record(s) failed like this: {}", kind.count, kind.first))
+            .map(|kind| format!("{} failed with: {}", plural(kind.count, "record"), kind.first))
             .collect();
         if self.others > 0 {
-            lines.push(format!("{} record(s) failed in other ways", self.others));
+            lines.push(format!(
+                "{} failed with other errors",
+                plural(self.others, "record")
+            ));
         }
         lines
     }
@@ -76,12 +80,12 @@ impl Tally {
     pub(super) fn figures(&self, elapsed: Duration) -> String {
         let seconds = elapsed.as_secs_f64();
         format!(
-            "{} record(s) acknowledged, {} failed, {} bytes in {seconds:.2} s ({:.0} records/s, {:.1} MB/s)",
-            self.acknowledged,
+            "{} acknowledged, {} failed, {} bytes in {seconds:.2} s ({:.0} records/s, {:.1} MB/s)",
+            plural(self.acknowledged, "record"),
             self.failed,
             self.bytes,
             self.acknowledged as f64 / seconds,
-            self.bytes as f64 / seconds / 1e6,
+            self.bytes as f64 / seconds / 1e6
         )
     }
 }
@@ -120,8 +124,8 @@ mod tests {
         assert_eq!(
             tally.kinds(),
             [
-                "500 record(s) failed like this: orders-0 does not answer",
-                "1 record(s) failed like this: another"
+                "500 records failed with: orders-0 does not answer",
+                "1 record failed with: another"
             ]
         );
         assert_eq!(tally.failed, 501);
@@ -135,7 +139,7 @@ mod tests {
         assert_eq!(reported, MAX_KINDS);
         assert_eq!(
             tally.kinds().last().unwrap(),
-            &format!("{} record(s) failed in other ways", 100 - MAX_KINDS)
+            &format!("{} records failed with other errors", 100 - MAX_KINDS)
         );
     }
 
@@ -147,7 +151,7 @@ mod tests {
         let figures = tally.figures(Duration::from_secs(2));
         assert_eq!(
             figures,
-            "1 record(s) acknowledged, 1 failed, 2000000 bytes in 2.00 s (0 records/s, 1.0 MB/s)"
+            "1 record acknowledged, 1 failed, 2000000 bytes in 2.00 s (0 records/s, 1.0 MB/s)"
         );
     }
 }

@@ -114,7 +114,8 @@ fn check_topics(resources: &[AclResource]) -> Result<(), Failure> {
             && name.replace('.', "_").parse::<TopicName>().is_err()
         {
             return Err(Failure::usage(format!(
-                "{resource} matches no topic: use a-z, A-Z, 0-9, '.', '_' and '-', and a * only at the end"
+                "{resource} is not a valid topic pattern; use a-z, A-Z, 0-9, '.', '_' and '-', and a * \
+                 only at the end"
             )));
         }
     }
@@ -135,7 +136,7 @@ fn check_operations(operations: &[AclOperation], resources: &[AclResource]) -> R
         if !operations.iter().any(|operation| known.contains(operation)) {
             let names: Vec<_> = known.iter().map(ToString::to_string).collect();
             let text = format!(
-                "this rule would have no effect on {resource}, whose operations are {}",
+                "this rule would have no effect on {resource}, which supports only these operations: {}",
                 names.join(", ")
             );
             return Err(Failure::usage(text));

@@ -59,11 +59,14 @@ impl CommonFlags {
 pub(super) fn warn(receipt: &SecurityReceipt) {
     for broker in &receipt.lagging_brokers {
         crate::report!(
-            "warning: broker {broker} has not confirmed the change; it applies it when it catches up"
+            "warning: broker {broker} has not confirmed the change; it will apply the change when it \
+             catches up"
         );
     }
     for user in &receipt.unknown_users {
-        crate::report!("warning: there is no user {user} yet; `tidelog user create {user}` creates it");
+        crate::report!(
+            "warning: user {user} does not exist yet; create it with `tidelog user create {user}`"
+        );
     }
 }
 

@@ -51,7 +51,9 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
         match response {
             Ok(found) => rights.extend(found.into_iter().map(|right| (broker, right))),
             Err(error) => {
-                failure = Some(error.context(format!("the refusals of broker {broker} are missing")));
+                failure = Some(error.context(format!(
+                    "cannot get the list of refused requests from broker {broker}"
+                )));
             }
         }
     }
@@ -59,7 +61,7 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
     output::show(flags.format(), &shown, |wide| columns(&shown, wide))?;
     for broker in cluster.brokers.iter().filter(|broker| !broker.alive) {
         crate::report!(
-            "warning: broker {} is down, so its refusals are missing",
+            "warning: broker {} is down, so the requests that it refused are not listed",
             broker.broker_id
         );
     }
@@ -127,7 +129,10 @@ fn command(user: &str, user_exists: bool, operation: &str, resource: &str) -> St
     // A secure broker refuses a client's first call, which only looks its group or topic up.
     match (operation, resource.split_once(':')) {
         ("describe", Some(("group", _))) => {
-            format!("tidelog acl add {user} read {argument}  # describe suffices if it is no member")
+            format!(
+                "tidelog acl add {user} read {argument}  # describe is enough if the client does not join \
+                 the group"
+            )
         }
         ("describe", Some(("topic", _))) => {
             format!("tidelog acl add {user} describe {argument}  # read to consume, write to produce")

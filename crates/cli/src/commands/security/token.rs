@@ -90,7 +90,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             // The argument is not repeated, because it may be a token.
             let is_id = |id: &String| id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
             if !flags.ids.iter().all(is_id) {
-                let text = "a token's id has 16 hex digits; `tidelog token list` shows the ids";
+                let text = "a token id has 16 hex digits; `tidelog token list` shows the ids";
                 return Err(Failure::usage(text).into());
             }
             let question = format!("Revoke {}?", confirm::several("token", &flags.ids));
@@ -107,7 +107,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
         .filter(jiff::SignedDuration::is_positive)
         .map(jiff::SignedDuration::unsigned_abs);
     lifetime.ok_or_else(|| {
-        "write a positive time of weeks, days, hours, minutes or seconds, such as 30d".to_owned()
+        "expected a positive duration in weeks, days, hours, minutes or seconds, such as 30d".to_owned()
     })
 }
 
@@ -122,7 +122,7 @@ async fn create(flags: &CreateFlags) -> Result<()> {
         ..ShownToken::from(&created.listing)
     };
     let sentence = format!(
-        "token {} of user {user} lasts until {}; it is shown only this once",
+        "token {} of user {user} is valid until {}; save it now, because it is shown only once",
         shown.id, shown.expires
     );
     flags

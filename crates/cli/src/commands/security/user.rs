@@ -83,7 +83,8 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 
 fn read_password() -> Result<String> {
     if io::stdin().is_terminal() {
-        let text = "a terminal would show the password: pipe it in, or redirect standard input from a file";
+        let text = "cannot read the password from a terminal, which would display it; pipe it in, or redirect \
+             standard input from a file";
         return Err(Failure::usage(text).into());
     }
     let mut text = String::new();
@@ -111,9 +112,9 @@ async fn set_password(flags: &PasswordFlags, chosen: Option<&str>, is_new: bool)
         (admin.set_password(user, password).await?, "changed")
     };
     let detail = match password {
-        Password::Random => "its new password is shown only this once",
-        Password::Chosen(_) => "it has the given password",
-        Password::None => "it has no password",
+        Password::Random => "the new password is shown only once",
+        Password::Chosen(_) => "the given password is set",
+        Password::None => "no password is set",
     };
     let secret = changed.password.as_ref();
     let shown = ShownPassword {

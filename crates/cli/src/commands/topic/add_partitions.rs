@@ -54,9 +54,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         partitions,
         added: !flags.dry_run,
     };
-    let has = if flags.dry_run { "could have" } else { "has" };
+    let has = if flags.dry_run { "would have" } else { "has" };
     let sentence = format!(
-        "topic {name} {has} {partitions} partitions; new records of a key may go to another one than before"
+        "topic {name} {has} {partitions} partitions; existing keys may now map to different partitions"
     );
     output::done(flags.output.output, &shown, &sentence)
 }

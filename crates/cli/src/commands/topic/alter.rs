@@ -72,7 +72,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         deleted: &flags.delete_config,
     };
     let what = if flags.dry_run {
-        "could be altered"
+        "would be altered (dry run)"
     } else {
         "altered"
     };

@@ -28,7 +28,10 @@ pub(super) fn without_effect<'a>(
 pub(super) fn no_effect_note(without_effect: &[&str]) -> String {
     match without_effect {
         [] => String::new(),
-        names => format!("; without effect here: {}", names.join(", ")),
+        names => format!(
+            "; these configs have no effect on this topic: {}",
+            names.join(", ")
+        ),
     }
 }
 
@@ -67,7 +70,7 @@ mod tests {
         let idle = without_effect(names, "compact");
         assert_eq!(
             no_effect_note(&idle),
-            "; without effect here: segment.bytes, retention.ms"
+            "; these configs have no effect on this topic: segment.bytes, retention.ms"
         );
         assert_eq!(no_effect_note(&[]), "");
     }

@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{CreatedTopic, ErrorCode, NewTopic};
+use tidelog_types::plural;
 
 use super::configs::{name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
@@ -98,7 +99,7 @@ fn flag_of(name: &str, value: &str) -> Option<Failure> {
         _ => return None,
     };
     Some(Failure::usage(format!(
-        "{name} is not a topic config: write {flag} {value}"
+        "{name} is not a topic config; use {flag} {value}"
     )))
 }
 
@@ -124,15 +125,15 @@ fn idle(flags: &Flags) -> Vec<&str> {
 fn message(flags: &Flags, created: Option<&CreatedTopic>) -> String {
     let name = &flags.name;
     match created {
-        None => format!("topic {name} exists already"),
+        None => format!("topic {name} already exists"),
         Some(created) => format!(
-            "topic {name} {}: {} partition(s), {} replica(s) each{}",
+            "topic {name} {}: {}, replication factor {}{}",
             if flags.dry_run {
-                "could be created"
+                "would be created (dry run)"
             } else {
                 "created"
             },
-            created.partitions,
+            plural(created.partitions, "partition"),
             created.replication_factor,
             no_effect_note(&idle(flags))
         ),

@@ -26,9 +26,9 @@ pub(crate) struct Flags {
 /// Prompts for confirmation on a terminal.
 pub(super) fn confirm(flags: &Flags) -> Result<()> {
     let belongings = if flags.now {
-        "every record in it, for good"
+        "all records permanently"
     } else {
-        "every record in it"
+        "all records"
     };
     flags.delete.confirm("topic", &flags.names, belongings)
 }

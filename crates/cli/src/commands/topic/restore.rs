@@ -42,7 +42,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Ok(name) => name,
         Err(error) => return Err(refused(&admin, flags, error).await),
     };
-    let sentence = format!("topic {name} is back, with its records and the offsets of its groups");
+    let sentence = format!("topic {name} restored, with its records and committed offsets");
     let restored = true;
     output::done(flags.output.output, &RestoreOutput { name, restored }, &sentence)
 }
@@ -52,8 +52,8 @@ async fn refused(admin: &Admin, flags: &Flags, error: Error) -> anyhow::Error {
     match error.code() {
         Some(ErrorCode::TopicAlreadyExists) if flags.new_name.is_none() => {
             let text = format!(
-                "there is another topic {topic} now: give the deleted one a name of its own, e.g. \
-                 `tidelog topic restore {topic} --as {topic}-restored`"
+                "another topic named {topic} already exists; restore the deleted topic under a new name, \
+                 e.g. `tidelog topic restore {topic} --as {topic}-restored`"
             );
             Failure::new(Exit::Failed, text).into()
         }

@@ -8,6 +8,7 @@ use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
 use tidelog_client::{Admin, OffsetAt, PartitionOffset, TopicDescription, TopicPartition};
+use tidelog_types::plural;
 
 use crate::args::{ConnectFlags, MOMENT_SYNTAX, looks_like_moment, moment};
 use crate::commands::confirm::{self, ConfirmFlag};
@@ -54,9 +55,7 @@ impl FromStr for To {
             "end" | "latest" => Ok(Self::End),
             _ if looks_like_moment(text) => moment(text).map(Self::Timestamp),
             _ => text.parse().map(Self::Offset).map_err(|_| {
-                format!(
-                    "{text:?} is neither an offset nor a moment: write end, an offset such as 42, {MOMENT_SYNTAX}"
-                )
+                format!("{text:?} is not an offset or a time; use end, an offset such as 42, {MOMENT_SYNTAX}")
             }),
         }
     }
@@ -105,7 +104,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .and_then(|topic| topic.configs.get("cleanup.policy"));
     if flags.dry_run && policy.is_some_and(|policy| !policy.contains("delete")) {
         let text = format!(
-            "topic {} cannot be trimmed: its cleanup.policy lacks `delete`",
+            "topic {} cannot be trimmed: its cleanup.policy does not include `delete`",
             flags.name
         );
         return Err(Failure::new(Exit::Failed, text).into());
@@ -120,7 +119,11 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         partitions: planned.values().copied().collect(),
     };
     if !flags.dry_run && records > 0 {
-        let question = format!("Delete {records} records of topic {} for good?", flags.name);
+        let question = format!(
+            "Permanently delete {} of topic {}?",
+            plural(records, "record"),
+            flags.name
+        );
         let confirm = flags.confirm;
         // Run the blocking prompt on another thread, because the user may take a long time or press
         // Ctrl-C.
@@ -138,7 +141,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     output::show(flags.output.output, &shown, |_| columns(&shown, flags.dry_run))?;
     if flags.dry_run {
-        crate::report!("nothing was deleted: leave --dry-run out to do it");
+        crate::report!("dry run: nothing was deleted; omit --dry-run to delete the records");
     } else if records == 0 {
         crate::report!("nothing was deleted: the topic has no records before that point");
     } else if shown
@@ -148,7 +151,10 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .sum::<u64>()
         < records
     {
-        crate::report!("some records stay: until `tidelog cluster finalize`, only whole batches are deleted");
+        crate::report!(
+            "some records were kept: only whole batches can be deleted until you run `tidelog cluster \
+             finalize`"
+        );
     }
     Ok(())
 }
@@ -157,8 +163,9 @@ fn chosen(flags: &Flags, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>
     let count = all.len();
     if let Some(missing) = flags.partition.iter().find(|number| **number as usize >= count) {
         let text = format!(
-            "topic {} has no partition {missing}: it has {count} of them, from 0",
-            flags.name
+            "topic {} has no partition {missing}; it has {}, numbered from 0",
+            flags.name,
+            plural(count, "partition")
         );
         return Err(Failure::new(Exit::NotFound, text));
     }
@@ -217,8 +224,8 @@ fn plan(
 ) -> Result<BTreeMap<TopicPartition, PartitionTrim>, Failure> {
     if let Some((partition, known)) = known.iter().find(|(_, known)| known.before > known.end) {
         let text = format!(
-            "{partition} ends at offset {}, so that it cannot begin at {}: nothing was deleted anywhere; choose partitions \
-             with --partition, or write --to end",
+            "{partition} ends at offset {} and cannot be trimmed to offset {}; nothing was deleted. Select \
+             partitions with --partition, or use --to end",
             known.end, known.before
         );
         return Err(Failure::new(Exit::Failed, text));
@@ -275,11 +282,7 @@ mod tests {
         assert_eq!(parse("end"), Ok(To::End));
         assert_eq!(parse("@1700000000000"), Ok(To::Timestamp(1_700_000_000_000)));
         assert!(matches!(parse("-7d"), Ok(To::Timestamp(_))));
-        assert!(
-            parse("all")
-                .unwrap_err()
-                .contains("neither an offset nor a moment")
-        );
+        assert!(parse("all").unwrap_err().contains("not an offset or a time"));
     }
 
     #[test]

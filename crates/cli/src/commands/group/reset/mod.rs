@@ -10,6 +10,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, Client, ErrorCode, TopicPartition};
 use tidelog_toolkit::reset::{NewOffset, PartitionOffsets, look_up, plan};
+use tidelog_types::plural;
 
 use scope::Scope;
 use target::TargetFlags;
@@ -82,9 +83,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     show(flags, &known, &new)?;
     if !flags.execute {
-        crate::report!("nothing was changed: add --execute to do it");
+        crate::report!("dry run: nothing was changed; add --execute to apply the new offsets");
         if members > 0 {
-            crate::report!("group {} has {members} member(s): stop them first", flags.group);
+            crate::report!(
+                "group {} has {}; stop its consumers first",
+                flags.group,
+                plural(members, "active member")
+            );
         }
     }
     Ok(())
@@ -102,7 +107,9 @@ async fn members(admin: &Admin, flags: &Flags) -> Result<usize> {
 
 fn is_in_use(group: &str, members: usize) -> Failure {
     let message = format!(
-        "group {group} has {members} member(s), who would go on where they are: stop them first, or wait until their sessions end"
+        "cannot reset offsets: group {group} has {}; stop its consumers first, or wait until their \
+         sessions expire",
+        plural(members, "active member")
     );
     Failure::new(Exit::Failed, message)
 }
@@ -132,7 +139,7 @@ async fn chosen(
     chosen.dedup();
     if chosen.is_empty() {
         let message = format!(
-            "group {} committed nothing yet: name what to set with --topic",
+            "group {} has no committed offsets; specify a topic with --topic",
             flags.group
         );
         return Err(Failure::new(Exit::NotFound, message).into());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use tidelog_client::TopicPartition;
+use tidelog_types::plural;
 
 use crate::exit::{Exit, Failure};
 
@@ -24,13 +25,13 @@ impl FromStr for Scope {
             Some((topic, list)) => {
                 let number = |number: &str| {
                     let parsed = number.parse::<u32>();
-                    parsed.map_err(|_| format!("{number:?} is no partition: write TOPIC:0,1,2"))
+                    parsed.map_err(|_| format!("{number:?} is not a partition number; use TOPIC:0,1,2"))
                 };
                 (topic, list.split(',').map(number).collect::<Result<_, _>>()?)
             }
         };
         if topic.is_empty() {
-            return Err("write TOPIC or TOPIC:0,1,2".to_owned());
+            return Err("expected TOPIC or TOPIC:0,1,2".to_owned());
         }
         Ok(Self {
             topic: topic.to_owned(),
@@ -49,9 +50,9 @@ impl Scope {
         let known: BTreeSet<u32> = all.iter().map(|partition| partition.partition.0).collect();
         if let Some(missing) = self.partitions.difference(&known).next() {
             let message = format!(
-                "topic {} has no partition {missing}: it has {} of them, from 0",
+                "topic {} has no partition {missing}; it has {}, numbered from 0",
                 self.topic,
-                known.len()
+                plural(known.len(), "partition")
             );
             return Err(Failure::new(Exit::NotFound, message));
         }

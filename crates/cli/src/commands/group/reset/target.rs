@@ -41,7 +41,8 @@ impl TargetFlags {
         let given = flags.into_iter().flatten().next();
         given.ok_or_else(|| {
             Failure::usage(
-                "say where to: --to-earliest, --to-latest, --to-offset, --to-datetime or --shift-by",
+                "specify the new position with --to-earliest, --to-latest, --to-offset, --to-datetime or \
+                 --shift-by",
             )
         })
     }
