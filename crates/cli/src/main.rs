@@ -38,17 +38,17 @@ use exit::Exit;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-    0  done
-    1  failed
-    2  wrong usage, or addresses of another cluster
-    3  the broker could not be reached, or did not answer in time
-    4  what was asked for does not exist
+    0  success
+    1  failure
+    2  invalid usage, or the addresses belong to another cluster
+    3  the broker could not be reached, or the request timed out
+    4  the requested resource does not exist
     5  unhealthy, or a verification failed
-    6  not allowed
-    7  the data directory is damaged or not this broker's: do not restart
+    6  authentication or authorization failed
+    7  the data directory is damaged or belongs to another broker; do not restart
   130  interrupted
 
-Data goes to standard output, everything else to standard error. JSON of a stream is one object a line.";
+Data goes to standard output, everything else to standard error. Streamed JSON has one object per line.";
 
 /// Tidelog: a replicated, partitioned log.
 #[derive(Debug, Parser)]

@@ -25,7 +25,7 @@ pub(crate) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:7171,127.0.0.1:7271,127.0.
 /// Flags for connecting to the cluster.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConnectFlags {
-    /// Bootstrap brokers, HOST:PORT separated by commas: one that is up is enough
+    /// Bootstrap brokers as comma-separated HOST:PORT; only one needs to be reachable
     #[arg(
         short,
         long,
@@ -35,14 +35,14 @@ pub(crate) struct ConnectFlags {
         default_value = DEFAULT_BOOTSTRAP
     )]
     bootstrap: String,
-    /// Timeout in seconds [default: 10, and 120 for a record to be acknowledged]
+    /// Timeout in seconds [default: 10; 120 for the acknowledgement of a produced record]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: Option<u64>,
     /// Name of this client in the brokers' logs
     #[arg(long, value_name = "NAME", default_value = "tidelog-cli")]
     client_id: String,
-    /// Connect with TLS: a user's folder from `tidelog cert`, or one with only ca.crt and a login
-    /// in TIDELOG_TOKEN, or TIDELOG_USER and TIDELOG_PASSWORD
+    /// Connect with TLS, using a user's folder from `tidelog cert`. If the folder has only ca.crt,
+    /// log in with TIDELOG_TOKEN, or with TIDELOG_USER and TIDELOG_PASSWORD
     #[arg(long, value_name = "DIR", env = CERTS)]
     certs: Option<OsString>,
 }

@@ -23,26 +23,27 @@ use crate::report;
 /// Flags of `tidelog cert`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The folder with the CA and a folder for each holder; listed if no holder is named
+    /// Folder with the CA and a subfolder per broker or user; without --broker or --user, list its
+    /// certificates
     #[arg(value_name = "DIR", required_unless_present_any = ["revoke", "revoked"])]
     folder: Option<PathBuf>,
-    /// Make or renew a broker's certificate, for the names and IP addresses that clients use;
-    /// repeatable
+    /// Create or renew a broker's certificate, for the host names and IP addresses that clients
+    /// use; repeatable
     #[arg(long, value_name = "ID=HOST[,HOST…]", value_parser = broker)]
     broker: Vec<(BrokerId, Vec<String>)>,
-    /// Make or renew a user's certificate; repeatable
+    /// Create or renew a user's certificate; repeatable
     #[arg(long, value_name = "NAME")]
     user: Vec<UserName>,
-    /// Days for which new certificates are valid
+    /// Validity of new certificates, in days
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
-    /// Keep the certificates that exist and have more than 30 days left
+    /// Keep existing certificates that are valid for more than 30 days
     #[arg(long)]
     if_needed: bool,
-    /// Make the running cluster refuse the certificate in this file from now on
+    /// Revoke the certificate in this file in the running cluster
     #[arg(long, value_name = "FILE", conflicts_with_all = ["broker", "user", "folder"])]
     revoke: Option<PathBuf>,
-    /// List the certificates that the running cluster refuses, with their files in DIR
+    /// List the running cluster's revoked certificates, and their files in DIR
     #[arg(long, conflicts_with_all = ["broker", "user", "revoke"])]
     revoked: bool,
     #[command(flatten)]

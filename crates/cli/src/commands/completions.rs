@@ -18,7 +18,7 @@ const VARIABLE: &str = "TIDELOG_COMPLETE";
 /// Flags of `tidelog completions`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// Which shell
+    /// Shell to generate completions for
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -11,7 +11,7 @@ use crate::exit::{Exit, Failure};
 /// The flag that skips the prompt.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct ConfirmFlag {
-    /// Do not ask for confirmation; without a terminal there is no prompt anyway
+    /// Do not ask for confirmation; there is never a prompt without a terminal
     #[arg(short, long)]
     yes: bool,
 }

@@ -17,10 +17,10 @@ use crate::output;
 /// Flags of `tidelog console`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The port on 127.0.0.1; 0 takes any free one
+    /// Port to listen on at 127.0.0.1; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = 7170)]
     port: u16,
-    /// Refuse every change, also publishing
+    /// Reject all changes, including publishing records
     #[arg(long)]
     read_only: bool,
     #[command(flatten)]

@@ -25,7 +25,7 @@ const MAX_PORT: i64 = 65_535 - 803;
 /// Flags of `tidelog dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// How many brokers
+    /// Number of brokers
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     brokers: u32,
     /// Data directory, with a subdirectory per broker; by default a temporary directory that is
@@ -36,7 +36,7 @@ pub(crate) struct Flags {
     /// broker adds 100. The Kafka port is 9092, or PORT + 3 if PORT is not 7171
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
     port: u16,
-    /// The log filter
+    /// Log filter, e.g. info,tidelog_broker=debug
     #[arg(
         long,
         value_name = "FILTER",

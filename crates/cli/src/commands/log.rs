@@ -25,11 +25,11 @@ use crate::output::{
 /// `tidelog log …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Every batch, with a digest of its bytes for comparing replicas
+    /// Print every batch, with a digest for comparing replicas
     Dump(DumpFlags),
-    /// Check every batch: exit code 5 if one is damaged or missing
+    /// Check every batch; exit code 5 if a batch is damaged or missing
     Verify(PlaceFlags),
-    /// Bounds and sizes of every partition
+    /// Show the offsets and size of every partition
     Stats(StatsFlags),
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct PlaceFlags {
 pub(crate) struct DumpFlags {
     #[command(flatten)]
     place: PlaceFlags,
-    /// Every record instead of every batch: as JSON, or by --format
+    /// Print records instead of batches, as JSON or in the format given by --format
     #[arg(long)]
     records: bool,
     #[arg(short, long, value_name = "FORMAT", requires = "records", help = FORMAT_HELP)]

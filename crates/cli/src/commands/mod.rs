@@ -31,11 +31,11 @@ pub(crate) use completions::try_complete;
 pub(crate) enum Command {
     /// Run a broker
     Server(server::Flags),
-    /// Make, list and revoke the certificates of brokers and users
+    /// Create, list and revoke the certificates of brokers and users
     Cert(cert::Flags),
-    /// Run a whole cluster in this process, for trying out
+    /// Run a development cluster in this process
     Dev(dev::Flags),
-    /// Serve the web console on this host, for a cluster whose HTTP ports are closed to you
+    /// Serve the web console locally, for a cluster whose HTTP ports you cannot reach
     Console(console::Flags),
     /// Create, list, describe and delete topics
     #[command(subcommand)]
@@ -44,10 +44,10 @@ pub(crate) enum Command {
     Produce(produce::Flags),
     /// Read records, alone or as a member of a group
     Consume(consume::Flags),
-    /// Look at consumer groups
+    /// Manage consumer groups and their offsets
     #[command(subcommand)]
     Group(group::Command),
-    /// Look at the cluster
+    /// Show cluster status and health, and finalize upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Create, list and delete users, and set their passwords
@@ -56,16 +56,16 @@ pub(crate) enum Command {
     /// Create, list and revoke tokens
     #[command(subcommand)]
     Token(security::token::Command),
-    /// Allow and deny operations, and see what was refused
+    /// Allow and deny operations, and list refused requests
     #[command(subcommand)]
     Acl(security::acl::Command),
     /// Limit the byte rates of users
     #[command(subcommand)]
     Quota(security::quota::Command),
-    /// Look into a data directory, without a broker
+    /// Inspect a data directory without connecting to a broker
     #[command(subcommand)]
     Log(log::Command),
-    /// Measure a cluster from a client
+    /// Benchmark a cluster from a client
     #[command(subcommand)]
     Bench(bench::Command),
     /// Print a completion script for a shell

@@ -26,23 +26,22 @@ const ABANDON: Duration = Duration::from_secs(10);
 /// which overrides the file.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Flags {
-    /// The configuration, TOML
+    /// Path of the TOML configuration file
     #[arg(long, value_name = "FILE", env = "TIDELOG_CONFIG")]
     config: Option<PathBuf>,
-    /// This broker's number, 1 or more (broker.id)
+    /// This broker's id, 1 or more (broker.id)
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
     node_id: Option<u32>,
-    /// Where data is kept (broker.data_dir)
+    /// Data directory (broker.data_dir)
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// The brokers that vote on metadata, with their peer listeners: 1=HOST:PORT,2=HOST:PORT…
-    /// (cluster.voters)
+    /// Metadata voters and their peer addresses: 1=HOST:PORT,2=HOST:PORT… (cluster.voters)
     #[arg(long, value_name = "VOTERS")]
     cluster: Option<String>,
     /// A listener for clients; repeatable (listeners.client)
     #[arg(long, value_name = "[NAME=]BIND[@ADVERTISED]")]
     listen: Vec<String>,
-    /// A listener for Kafka's clients; repeatable (listeners.kafka)
+    /// A listener for Kafka clients; repeatable (listeners.kafka)
     #[arg(long, value_name = "[NAME=]BIND[@ADVERTISED]")]
     kafka_listen: Vec<String>,
     /// The listener for other brokers (listeners.peer)
@@ -51,10 +50,10 @@ pub(crate) struct Flags {
     /// The listener for health and metrics (listeners.http.bind)
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
-    /// This broker's folder from `tidelog cert`: requires TLS and logins (security.certs)
+    /// This broker's folder from `tidelog cert`; enables TLS and authentication (security.certs)
     #[arg(long, value_name = "DIR")]
     certs: Option<String>,
-    /// Let other hosts connect without TLS or login, with every right (security.allow_open_network)
+    /// Give other hosts full access without TLS or authentication (security.allow_open_network)
     #[arg(long)]
     allow_open_network: bool,
     /// The log filter, e.g. info,tidelog_broker=debug (log.filter)

@@ -5,10 +5,10 @@ use clap::{Args, ValueEnum};
 /// The output format of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum OutputFormat {
-    /// Columns for people
+    /// A human-readable table
     #[default]
     Table,
-    /// With more columns
+    /// A table with more columns
     Wide,
     /// JSON for programs
     Json,
@@ -17,7 +17,7 @@ pub(crate) enum OutputFormat {
 /// The flag that selects the output format.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct OutputFlag {
-    /// How the result is shown
+    /// Output format
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t)]
     pub(crate) output: OutputFormat,
 }

@@ -32,7 +32,7 @@ pub(crate) struct Flags {
     /// Duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Seconds at the beginning in which records are not timed
+    /// Warm-up time in seconds, during which latency is not measured
     #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     warmup: u64,
 }

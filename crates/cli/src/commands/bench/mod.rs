@@ -24,19 +24,19 @@ use crate::output::OutputFlag;
 /// `tidelog bench …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Closed loop: produce as fast as the cluster accepts, with many records in flight
+    /// Measure produce throughput: send as fast as the cluster accepts, with many records in flight
     Produce(produce::Flags),
-    /// Consume from the beginning, as fast as the cluster delivers
+    /// Measure consume throughput: read from the beginning as fast as the cluster delivers
     Consume(consume::Flags),
-    /// Open loop: records at a fixed rate, each timed from the moment it was due (no coordinated
-    /// omission)
+    /// Measure latency at a fixed rate, timing each record from its scheduled send time (no
+    /// coordinated omission)
     Latency(latency::Flags),
 }
 
 /// The topic and the output format.
 #[derive(Debug, Args)]
 pub(crate) struct CommonFlags {
-    /// The topic; produce and latency create it if there is none
+    /// Topic name; `produce` and `latency` create the topic if it does not exist
     #[arg(default_value = "bench")]
     topic: String,
     #[command(flatten)]

@@ -31,16 +31,16 @@ pub(crate) struct Flags {
     /// Duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Stop after this many records, if that is sooner
+    /// Stop after this many records, if that comes before the duration ends
     #[arg(short = 'n', long, value_name = "N")]
     records: Option<u64>,
-    /// How many records are in flight at a time
+    /// Number of records in flight at a time
     #[arg(long, value_name = "N", default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     in_flight: u32,
-    /// How batches are compressed
+    /// Compression type for batches
     #[arg(short = 'z', long, value_enum, value_name = "CODEC", default_value_t)]
     compression: Codec,
-    /// When a record counts as acknowledged
+    /// Acknowledgement level
     #[arg(long, value_enum, default_value_t)]
     acks: AcksFlag,
 }

@@ -19,17 +19,17 @@ const DELETE: Duration = Duration::from_secs(1);
 /// The settings of a topic that is created for a benchmark.
 #[derive(Debug, Args)]
 pub(super) struct TopicFlags {
-    /// How many partitions the topic gets if it is created
+    /// Number of partitions, if the topic is created
     #[arg(short, long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
     /// Replicas per partition; by default 3, or the number of brokers if that is lower
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
-    /// Size of a record's value, bytes; incompressible
+    /// Size of each record's value in bytes; values are incompressible
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) record_size: u32,
-    /// Keep the topic if it was created here, e.g. for `bench consume`; else it is deleted at the
-    /// end
+    /// Keep a topic that this command created, e.g. for `bench consume`; by default it is deleted
+    /// at the end
     #[arg(long)]
     keep: bool,
 }

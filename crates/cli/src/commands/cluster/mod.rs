@@ -12,13 +12,13 @@ use super::{Effect, run_interruptible};
 /// `tidelog cluster …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Brokers, the metadata leader, partitions in trouble: exit code 5 if no broker has current
-    /// metadata
+    /// Show brokers, the metadata leader and unhealthy partitions; exit code 5 if no broker has
+    /// current metadata
     Status(status::Flags),
-    /// Check the health of the cluster, or of this host's broker: exit code 5 if unhealthy
+    /// Check the health of the cluster, or of this host's broker; exit code 5 if unhealthy
     Health(health::Flags),
-    /// Finish an upgrade: enables the new features, and no broker can be downgraded afterwards. The
-    /// cluster does this by itself an hour after the last broker was upgraded
+    /// Finish an upgrade and enable its new features; brokers cannot be downgraded afterwards. This
+    /// happens automatically one hour after the last broker is upgraded
     Finalize(finalize::Flags),
 }
 

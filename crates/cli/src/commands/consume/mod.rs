@@ -39,17 +39,17 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Flags {
     #[command(flatten)]
     topics: TopicFlags,
-    /// Read as a member of this group: its partitions are shared among its members, and what was
-    /// printed is committed
+    /// Consume as a member of this group: share partitions with other members, and commit the
+    /// offsets of printed records
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
-    /// Static member name: a restart under the same name gets its partitions back without a
+    /// Static member id: a consumer that restarts with the same id keeps its partitions without a
     /// rebalance
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
-    /// Where to begin: beginning, latest, an offset, @2026-11-30T14:00Z, @2026-11-30, @ and seconds
-    /// or milliseconds since 1970, or -1h for an hour ago. A group resumes at its committed offsets
-    /// and needs this only for partitions without one: then only beginning or latest is allowed
+    /// Start position: beginning, latest, an offset, @2026-11-30T14:00Z, @2026-11-30, @ followed by
+    /// Unix seconds or milliseconds, or -1h for one hour ago. With --group, only beginning or
+    /// latest is allowed, and applies only to partitions without a committed offset
     #[arg(
         long,
         value_name = "WHERE",
@@ -57,7 +57,7 @@ pub(crate) struct Flags {
         allow_hyphen_values = true
     )]
     from: Option<From>,
-    /// Kafka's spelling of --from beginning
+    /// Same as --from beginning
     #[arg(long, hide = true, conflicts_with_all = ["from", "tail"])]
     from_beginning: bool,
     /// Begin this many records before the end of each partition
@@ -66,11 +66,11 @@ pub(crate) struct Flags {
     /// Stop after this many records
     #[arg(short = 'n', long = "records", alias = "max-messages", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
-    /// Stop at the current end; in a group, once all records up to there are read by this member or
-    /// committed by others
+    /// Stop at the current end offsets; in a group, wait until this member has read or other
+    /// members have committed all records up to there
     #[arg(long)]
     until_end: bool,
-    /// Stop at the first record at or after this time, in each partition: same syntax as --from
+    /// Stop each partition at the first record at or after this time; same syntax as --from
     #[arg(
         long,
         value_name = "MOMENT",
@@ -81,7 +81,7 @@ pub(crate) struct Flags {
     until: Option<i64>,
     #[command(flatten)]
     filter: FilterFlags,
-    /// How records are shown
+    /// Output format
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t)]
     output: RecordFormat,
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "output", help = FORMAT_HELP)]
@@ -93,12 +93,12 @@ pub(crate) struct Flags {
 /// The output format for records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RecordFormat {
-    /// The value and a line end
+    /// The value, followed by a newline
     #[default]
     Text,
-    /// {topic, partition, offset, timestamp, key, value, headers}, an object a line
+    /// One JSON object per line: {topic, partition, offset, timestamp, key, value, headers}
     Json,
-    /// The value's bytes and nothing else
+    /// Only the value's bytes, without a separator
     Raw,
 }
 

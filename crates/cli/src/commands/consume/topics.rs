@@ -15,14 +15,14 @@ use crate::{report, waiting};
 /// Flags that select the topics and partitions.
 #[derive(Debug, Args)]
 pub(super) struct TopicFlags {
-    /// The topics
+    /// Topics to read
     #[arg(required_unless_present = "topic_regex")]
     pub(super) topics: Vec<String>,
-    /// Also every topic whose whole name matches; a group also picks up topics that are created
-    /// later
+    /// Also read every topic whose whole name matches this regular expression; a group also picks
+    /// up topics that are created later
     #[arg(long, value_name = "REGEX", value_parser = topic_regex)]
     pub(super) topic_regex: Option<Subscription>,
-    /// Only these partitions; repeatable
+    /// Read only this partition; repeatable
     #[arg(short, long, value_name = "N", conflicts_with = "group")]
     partition: Vec<u32>,
 }

@@ -11,7 +11,7 @@ use crate::suggest;
 /// Flags of `tidelog group delete`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The groups
+    /// Groups to delete
     #[arg(required = true)]
     groups: Vec<String>,
     #[command(flatten)]

@@ -17,7 +17,7 @@ use crate::suggest;
 /// Flags of `tidelog group describe`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The group
+    /// Consumer group id
     group: String,
     #[command(flatten)]
     output: OutputFlag,

@@ -18,7 +18,7 @@ use crate::suggest;
 /// Flags of `tidelog group lag`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The groups; all of them if none is named
+    /// Groups to show; by default all groups
     groups: Vec<String>,
     #[command(flatten)]
     output: OutputFlag,

@@ -18,11 +18,12 @@ pub(crate) enum Command {
     List(list::Flags),
     /// Show a group's members, committed offsets and lag
     Describe(describe::Flags),
-    /// Show how far groups are behind the ends of their partitions
+    /// Show the consumer lag of groups
     Lag(lag::Flags),
-    /// Set the committed offsets of a group without members; a dry run unless --execute is given
+    /// Set the committed offsets of a group that has no members; a dry run unless --execute is
+    /// given
     ResetOffsets(reset::Flags),
-    /// Delete groups without members, and their offsets; asks first on a terminal
+    /// Delete groups that have no members, and their offsets; asks for confirmation on a terminal
     Delete(delete::Flags),
 }
 

@@ -17,33 +17,33 @@ pub(super) struct InputFlags {
     /// Format of the input lines
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t)]
     input: InputFormat,
-    /// Each file, or all of standard input, is the value of one record
+    /// Send each file, or all of standard input, as the value of one record
     #[arg(long, conflicts_with_all = ["input", "key_delimiter", "header_delimiter"])]
     pub(super) whole_file: bool,
-    /// Key for every record that has none
+    /// Key for records that have no key
     #[arg(short, long, value_name = "KEY", conflicts_with = "key_delimiter")]
     key: Option<String>,
     /// Delimiter between key and value, e.g. '\t' or ':'; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
     pub(super) key_delimiter: Option<Bytes>,
-    /// Delimiter between a line's headers and the rest, e.g. '\t': headers are KEY=VALUE,KEY=VALUE
-    /// as %h shows them, or empty
+    /// Delimiter between the headers and the rest of a line, e.g. '\t'; headers are
+    /// KEY=VALUE,KEY=VALUE and may be empty
     #[arg(long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
     header_delimiter: Option<Bytes>,
-    /// A header for every record; repeatable
+    /// Header to add to every record; repeatable
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = header)]
     header: Vec<Header>,
-    /// An empty value is null, which in a compacted topic deletes the key
+    /// Send empty values as null (tombstones), which deletes the key in a compacted topic
     #[arg(short = 'Z', long)]
     tombstone: bool,
-    /// A key or a value that is exactly this text is null
+    /// Send keys and values that equal this text as null
     #[arg(long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
     null_marker: Option<Bytes>,
-    /// The partition; overrides the one from a JSON line or from the key
+    /// Partition to produce to; overrides the partition from a JSON line or from the key
     #[arg(short, long, value_name = "N")]
     pub(super) partition: Option<u32>,
-    /// The timestamp of every record, instead of the line's or the current time: milliseconds since
-    /// 1970, @2026-11-30T14:00Z, @2026-11-30, or -1h for an hour ago
+    /// Timestamp for all records, overriding the input and the current time: milliseconds since
+    /// 1970, @2026-11-30T14:00Z, @2026-11-30, or -1h for one hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = timestamp)]
     timestamp: Option<i64>,
 }
@@ -51,12 +51,12 @@ pub(super) struct InputFlags {
 /// The format of the input lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum InputFormat {
-    /// A record's value, or its parts if delimiters are given
+    /// Each line is a record's value, or its headers, key and value if delimiters are given
     #[default]
     Text,
-    /// {partition, timestamp, key, value, headers} as `consume -o json` shows it, bytes as
-    /// `key_base64` and `value_base64`; all are optional. One object per line, over several lines,
-    /// or all in one array
+    /// Objects as printed by `consume -o json`: {partition, timestamp, key, value, headers}, with
+    /// `key_base64` and `value_base64` for binary data. All fields are optional. Objects may span
+    /// lines, or be in one array
     Json,
 }
 

@@ -31,7 +31,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Flags of `tidelog produce`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The topic
+    /// Topic to produce to
     topic: String,
     /// Files to read instead of standard input, one record per line
     files: Vec<PathBuf>,
@@ -42,7 +42,7 @@ pub(crate) struct Flags {
     output: AckFormat,
     #[command(flatten)]
     producer: ProducerFlags,
-    /// Send at most this many records a second
+    /// Send at most this many records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     #[command(flatten)]
@@ -52,35 +52,34 @@ pub(crate) struct Flags {
 /// The output format for acknowledgements.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 enum AckFormat {
-    /// Not at all
+    /// Print nothing
     #[default]
     None,
-    /// {record, topic, partition, offset, timestamp}, one object per line, in the order of
-    /// acknowledgements; record counts from 1
+    /// One JSON object per line, in acknowledgement order: {record, topic, partition, offset,
+    /// timestamp}; `record` counts from 1
     Json,
 }
 
 /// Flags that configure the producer.
 #[derive(Debug, Args)]
 struct ProducerFlags {
-    /// How batches are compressed
+    /// Compression type for batches
     #[arg(short = 'z', long, value_enum, value_name = "CODEC", default_value_t)]
     compression: Codec,
-    /// When a record counts as acknowledged: fsynced on all in-sync replicas, on the leader, or
-    /// sent
+    /// Acknowledgement level: after fsync on all in-sync replicas, after fsync on the leader, or
+    /// when the leader has received the record
     #[arg(long, value_enum, default_value_t)]
     acks: AcksFlag,
     /// Disable idempotence: a retried record may be stored twice
     #[arg(long)]
     no_idempotence: bool,
-    /// How long a batch waits for more records, milliseconds
+    /// Time in milliseconds that a batch waits for more records
     #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=60_000))]
     linger: u64,
-    /// The size up to which a batch grows, bytes before compression, e.g. 256KiB
+    /// Maximum batch size in bytes before compression, e.g. 256KiB
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize::kib(256))]
     batch_size: ByteSize,
-    /// The largest record that is sent, bytes, e.g. 2MiB; the topic's max.message.bytes bounds it,
-    /// too
+    /// Maximum record size in bytes, e.g. 2MiB; the topic's max.message.bytes also applies
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize::b(MAX_MAX_MESSAGE_BYTES.into()))]
     max_request_size: ByteSize,
 }

@@ -17,17 +17,17 @@ use crate::output::{self, Columns};
 pub(crate) enum Command {
     /// Allow or deny operations on topics, groups or the cluster
     Add(RuleFlags),
-    /// Remove rules, written as they were added
+    /// Remove rules; takes the same arguments as `acl add`
     Remove(RuleFlags),
     /// List rules
     List {
-        /// Only the rules that name this user, or '*'
+        /// List only the rules for this user, or for '*'
         #[arg(value_parser = user_or_every)]
         user: Option<String>,
         #[command(flatten)]
         common: CommonFlags,
     },
-    /// List the rights that callers lacked, and the commands that give them
+    /// List the rights that clients were missing, and the commands that grant them
     Refused(CommonFlags),
 }
 
@@ -44,10 +44,10 @@ pub(crate) struct RuleFlags {
     /// topic:NAME, group:NAME or cluster; 'topic:PREFIX*' for a prefix, 'topic:*' for all
     #[arg(required = true, value_parser = resource)]
     resources: Vec<AclResource>,
-    /// The rule denies, which wins over every rule that allows
+    /// Deny instead of allow; deny rules take precedence over allow rules
     #[arg(long)]
     deny: bool,
-    /// The rule holds only for clients with this address, or in a network such as 10.0.0.0/8
+    /// Apply the rule only to clients at this address, or in a network such as 10.0.0.0/8
     #[arg(long, value_name = "IP[/BITS]")]
     host: Option<AclHost>,
     #[command(flatten)]

@@ -16,7 +16,7 @@ use crate::output::{self, Columns};
 pub(crate) enum Command {
     /// Limit the bytes per second that a user produces or fetches at each broker
     Set(SetFlags),
-    /// Remove a user's limits; the default then applies, if there is one
+    /// Remove a user's limits; the default quota then applies, if one is set
     Remove(RemoveFlags),
     /// List quotas
     List(CommonFlags),
@@ -26,7 +26,7 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("rates").required(true).multiple(true))]
 pub(crate) struct SetFlags {
-    /// The user, or '*' for the default of every user
+    /// User name, or '*' for the default quota
     #[arg(value_parser = user_or_every)]
     user: String,
     /// Bytes per second that the user may produce, e.g. 10MiB
@@ -42,7 +42,7 @@ pub(crate) struct SetFlags {
 /// Flags of `tidelog quota remove`.
 #[derive(Debug, Args)]
 pub(crate) struct RemoveFlags {
-    /// The user, or '*' for the default of every user
+    /// User name, or '*' for the default quota
     #[arg(value_parser = user_or_every)]
     user: String,
     /// Remove only the limit for producing

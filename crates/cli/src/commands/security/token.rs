@@ -28,19 +28,19 @@ pub(crate) enum Command {
         #[command(flatten)]
         common: CommonFlags,
     },
-    /// Revoke tokens, which ends their connections; asks first on a terminal
+    /// Revoke tokens and close their connections; asks for confirmation on a terminal
     Revoke(RevokeFlags),
 }
 
 /// Flags of `tidelog token create`.
 #[derive(Debug, Args)]
 pub(crate) struct CreateFlags {
-    /// The user
+    /// User that the token logs in as
     user: UserName,
-    /// How long the token lasts, e.g. 12h or 365d; at most ten years
+    /// Lifetime of the token, e.g. 12h or 365d; at most ten years
     #[arg(long, value_name = "TIME", default_value = "90d", value_parser = lifetime)]
     expires_in: Duration,
-    /// A text that `token list` shows, such as the token's purpose
+    /// Note to show in `token list`, such as the token's purpose
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub(crate) struct CreateFlags {
 /// Flags of `tidelog token revoke`.
 #[derive(Debug, Args)]
 pub(crate) struct RevokeFlags {
-    /// The ids that `token list` shows, not the tokens themselves
+    /// Token ids as shown by `token list`, not the secret tokens
     #[arg(required = true)]
     ids: Vec<String>,
     #[command(flatten)]

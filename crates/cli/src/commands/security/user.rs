@@ -26,9 +26,9 @@ pub(crate) enum Command {
     Create(PasswordFlags),
     /// Replace a user's password, and print the new one once
     Password(PasswordFlags),
-    /// Delete users with their tokens, rules and quotas; asks first on a terminal
+    /// Delete users with their tokens, rules and quotas; asks for confirmation on a terminal
     Delete {
-        /// The users
+        /// Users to delete
         #[arg(required = true)]
         users: Vec<String>,
         #[command(flatten)]
@@ -41,12 +41,12 @@ pub(crate) enum Command {
 /// Flags of the commands that set a password.
 #[derive(Debug, Args)]
 pub(crate) struct PasswordFlags {
-    /// 1 to 128 of a-z A-Z 0-9 . _ @ -
+    /// User name: 1 to 128 characters from a-z A-Z 0-9 . _ @ -
     user: UserName,
-    /// Read a password of 12 to 255 bytes from standard input, instead of making a random one
+    /// Read a password of 12 to 255 bytes from standard input, instead of generating one
     #[arg(long)]
     password_stdin: bool,
-    /// Give the user no password; it logs in by certificate or token
+    /// Set no password; the user logs in with a certificate or token
     #[arg(long, conflicts_with = "password_stdin")]
     no_password: bool,
     #[command(flatten)]

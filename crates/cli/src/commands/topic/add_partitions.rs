@@ -12,7 +12,7 @@ use crate::suggest;
 /// Flags of `tidelog topic add-partitions`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The topic
+    /// Topic name
     name: String,
     /// The new total number of partitions; must be higher than the current one
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -21,7 +21,7 @@ pub(crate) struct Flags {
     /// in the old one forever
     #[arg(long)]
     force: bool,
-    /// Check everything, change nothing
+    /// Validate the request without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -15,9 +15,9 @@ use crate::suggest;
 /// Flags of `tidelog topic alter`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The topic
+    /// Topic name
     name: String,
-    /// A config to set, by Kafka's name, e.g. retention.ms=1d or min.insync.replicas=2; repeatable
+    /// Config to set, by its Kafka name, e.g. retention.ms=1d or min.insync.replicas=2; repeatable
     #[arg(
         short,
         long,
@@ -29,7 +29,7 @@ pub(crate) struct Flags {
     /// A config to reset to its default; repeatable
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
-    /// Check everything, change nothing
+    /// Validate the request without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

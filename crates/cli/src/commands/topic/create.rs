@@ -15,21 +15,21 @@ use crate::{output, suggest};
 /// Flags of `tidelog topic create`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// 1 to 249 of a-z A-Z 0-9 . _ -
+    /// Topic name: 1 to 249 characters from a-z A-Z 0-9 . _ -
     name: String,
-    /// How many partitions; by default what the brokers are configured with (3)
+    /// Number of partitions; by default the broker's setting (3 unless configured)
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
     /// Replicas per partition; by default 3, or the number of brokers if that is lower
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
-    /// A topic config by Kafka's name, e.g. retention.ms=1d or max.message.bytes=4MiB; repeatable
+    /// Topic config, by its Kafka name, e.g. retention.ms=1d or max.message.bytes=4MiB; repeatable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = name_and_value)]
     config: Vec<(String, String)>,
-    /// Succeed if there is a topic of that name already
+    /// Succeed if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Check everything, create nothing
+    /// Validate the request without creating the topic
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

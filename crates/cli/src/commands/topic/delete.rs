@@ -12,11 +12,11 @@ use crate::suggest;
 /// Flags of `tidelog topic delete`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The topics
+    /// Topics to delete
     #[arg(required = true)]
     names: Vec<String>,
-    /// Free their disk space soon: nothing can be restored. Also accepts names and ids of deleted
-    /// topics
+    /// Delete permanently and free the disk space. Also accepts the names and ids of topics that
+    /// are already deleted
     #[arg(long)]
     now: bool,
     #[command(flatten)]

@@ -19,7 +19,7 @@ use crate::suggest;
 /// Flags of `tidelog topic describe`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The topic
+    /// Topic name
     name: String,
     #[command(flatten)]
     output: OutputFlag,

@@ -27,7 +27,7 @@ pub(crate) struct Flags {
     /// Include the cluster's internal topics
     #[arg(long)]
     internal: bool,
-    /// Deleted topics that can still be restored, and until when
+    /// List deleted topics that can still be restored, with their deadlines
     #[arg(long, conflicts_with = "internal")]
     deleted: bool,
     #[command(flatten)]

@@ -22,7 +22,7 @@ use crate::output::moment;
 /// `tidelog topic …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create a topic; done when every partition has a leader
+    /// Create a topic, and wait until every partition has a leader
     Create(create::Flags),
     /// List topics; with `-o wide` also their size and retention
     List(list::Flags),
@@ -32,11 +32,13 @@ pub(crate) enum Command {
     Alter(alter::Flags),
     /// Add partitions to a topic while it is in use
     AddPartitions(add_partitions::Flags),
-    /// Delete the oldest records of a topic, up to an offset or a moment; asks first on a terminal
+    /// Delete the oldest records of a topic, up to an offset or a time; asks for confirmation on a
+    /// terminal
     Trim(trim::Flags),
-    /// Delete topics, which can be undone for an hour; asks first on a terminal
+    /// Delete topics; by default they can be restored for one hour. Asks for confirmation on a
+    /// terminal
     Delete(delete::Flags),
-    /// Bring a deleted topic back, with every record
+    /// Restore a deleted topic with all its records
     Restore(restore::Flags),
 }
 

@@ -14,9 +14,9 @@ use crate::suggest;
 /// Flags of `tidelog topic restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The name that the topic had, or its id; `tidelog topic list --deleted` lists both
+    /// Name or id of the deleted topic, as shown by `tidelog topic list --deleted`
     topic: String,
-    /// Another name for it, e.g. if a new topic has the old one
+    /// Restore under this name, e.g. if a new topic uses the old name
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     #[command(flatten)]

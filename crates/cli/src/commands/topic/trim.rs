@@ -18,16 +18,16 @@ use crate::output::{self, Columns, OutputFlag, or_dash};
 /// Flags of `tidelog topic trim`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The topic
+    /// Topic name
     name: String,
-    /// The first record that stays: an offset, a moment such as @2026-11-30 or -7d, or `end` to
-    /// keep nothing
+    /// First record to keep: an offset, a time such as @2026-11-30 or -7d, or `end` to delete all
+    /// records
     #[arg(long, value_name = "OFFSET|MOMENT|end", allow_hyphen_values = true)]
     to: To,
-    /// Only this partition; repeatable. By default all of them
+    /// Trim only this partition; repeatable. By default all partitions
     #[arg(short, long, value_name = "N")]
     partition: Vec<u32>,
-    /// Show what would be deleted, delete nothing
+    /// Show what would be deleted, without deleting it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -23,10 +23,10 @@ use crate::suggest;
 /// Flags of `tidelog group reset-offsets`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The group; with --topic it need not exist yet
+    /// Consumer group id; with --topic, the group need not exist yet
     group: String,
-    /// A topic, or some partitions of it as TOPIC:0,2; repeatable. By default every partition that
-    /// the group committed
+    /// Topic to reset, or TOPIC:0,2 for selected partitions; repeatable. By default all partitions
+    /// with a committed offset
     #[arg(long, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<Scope>,
     #[command(flatten)]

@@ -10,17 +10,18 @@ use crate::exit::Failure;
 #[derive(Debug, Clone, Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct TargetFlags {
-    /// To the first record that is still there
+    /// Reset to the oldest available record
     #[arg(long)]
     to_earliest: bool,
-    /// To the end: only new records are read
+    /// Reset to the end, so that only new records are read
     #[arg(long)]
     to_latest: bool,
-    /// To this offset in every partition
+    /// Reset every partition to this offset
     #[arg(long, value_name = "OFFSET")]
     to_offset: Option<u64>,
-    /// To the first record at or after a moment: @2026-03-01T12:00 (UTC, or with an offset like
-    /// +02:00), @2026-03-01, @ and seconds or milliseconds since 1970, or -1h for an hour ago
+    /// Reset to the first record at or after this time: @2026-03-01T12:00 (UTC, or with an offset
+    /// like +02:00), @2026-03-01, @ followed by Unix seconds or milliseconds, or -1h for one hour
+    /// ago
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     to_datetime: Option<i64>,
     /// Move the committed offset forward by this many records, or back if negative
