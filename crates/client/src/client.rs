@@ -243,7 +243,7 @@ fn addresses(texts: &[String]) -> Result<Vec<HostPort>> {
     }
     if addresses.is_empty() {
         return Err(Error::invalid(
-            "no bootstrap address: give at least one host:port",
+            "no bootstrap address is set; specify at least one host:port",
         ));
     }
     Ok(addresses)
@@ -256,7 +256,7 @@ impl Inner {
             self.metadata.request_refresh();
             Error::new(
                 ErrorKind::Unreachable,
-                format!("broker {broker} is not alive, as far as is known"),
+                format!("broker {broker} is down according to the latest metadata"),
             )
         })
     }

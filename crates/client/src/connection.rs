@@ -143,7 +143,7 @@ impl Connections {
             let now = Instant::now();
             let notices = self.reachability.lock().failed(&address.into(), &cause, now, now);
             log_notices(&notices);
-            let message = format!("a broker advertises an address that is none: {cause}");
+            let message = format!("a broker advertises an invalid address: {cause}");
             Error::new(ErrorKind::Unreachable, message)
         };
         let checked: HostPort = address.parse().map_err(|error| bad(&error))?;
@@ -252,7 +252,9 @@ fn wrong_peer_reason<B>(response: &http::Response<B>) -> Option<String> {
         .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
     if !is_grpc {
         let status = response.status();
-        return Some(format!("what answers there is no broker (HTTP status {status})"));
+        return Some(format!(
+            "the server at this address is not a Tidelog broker (HTTP status {status})"
+        ));
     }
     let is_refusal = headers.contains_key(keys::OTHER_CLUSTER) || headers.contains_key(keys::NOT_FOR_CLIENTS);
     let refusal = Status::from_header_map(headers).filter(|_| is_refusal)?;
@@ -270,7 +272,7 @@ impl NoResponse {
             cause = deeper;
         }
         if cause.is::<tonic::TimeoutExpired>() {
-            return format!("no answer within {:.1} s", self.waited.as_secs_f64());
+            return format!("no response within {:.1} s", self.waited.as_secs_f64());
         }
         cause.to_string()
     }

@@ -19,8 +19,8 @@ use tonic::codegen::http::{HeaderValue, Uri};
 
 use crate::error::{Error, Result};
 
-const NEEDS_TLS: &str = "a password or token goes to another host only encrypted; name the folder with the \
-                         cluster's ca.crt (TIDELOG_CERTS, or the builder's `certs`)";
+const NEEDS_TLS: &str = "TLS is required to send a password or token to another host; specify the folder with the cluster's \
+     ca.crt (TIDELOG_CERTS, or the builder's `certs`)";
 
 /// The value of an `authorization` header. Its debug text does not show it.
 #[derive(Clone)]
@@ -62,8 +62,9 @@ impl Credentials {
         let header = authorization
             .map(|value| HeaderValue::try_from(value.0))
             .transpose();
-        let mut header = header
-            .map_err(|_| Error::invalid("the token has characters that no token has; copy it again"))?;
+        let mut header = header.map_err(|_| {
+            Error::invalid("the token contains invalid characters; check that it was copied correctly")
+        })?;
         if let Some(header) = &mut header {
             header.set_sensitive(true);
         }

@@ -98,7 +98,7 @@ fn no_leader<W: LeaderOperation>(
         }
         _ => Error::new(
             ErrorKind::Refused(ErrorCode::LeaderNotAvailable),
-            format!("partition {partition} has no leader at this moment"),
+            format!("partition {partition} currently has no leader"),
         ),
     };
     PartitionResult {

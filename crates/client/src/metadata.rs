@@ -277,8 +277,7 @@ impl Metadata {
     /// Records that this client created the topic `name`. `index` is the creation's index in the
     /// metadata log.
     pub(crate) fn created(&self, name: &str, index: u64, id: TopicId) {
-        let message =
-            format!("topic {name} was made a moment ago, and no broker has told of its leaders yet");
+        let message = format!("topic {name} was just created, and its partition leaders are not known yet");
         let no_leader = Error::new(ErrorKind::Refused(ErrorCode::LeaderNotAvailable), message);
         self.wrote(name, index, Some(id), no_leader);
     }
@@ -328,13 +327,14 @@ impl Metadata {
             _ => "",
         };
         let cause = cause.map_or_else(
-            || "no answer in time".to_owned(),
+            || "the request timed out".to_owned(),
             |error| error.message().to_owned(),
         );
         Error::new(
             ErrorKind::Unreachable,
             format!(
-                "no broker of {} could be reached: {cause}; check the bootstrap addresses, and that a broker runs there{or_tls}",
+                "cannot reach any broker at {}: {cause}; check the bootstrap addresses, and that a broker \
+                 is running{or_tls}",
                 self.bootstrap.join(", ")
             ),
         )
@@ -398,7 +398,7 @@ impl Metadata {
                 true
             }
             Err(error) => {
-                tracing::debug!(%address, %error, "a broker gave no metadata");
+                tracing::debug!(%address, %error, "metadata request failed");
                 self.failed(error.context(&address));
                 false
             }
@@ -409,7 +409,7 @@ impl Metadata {
         let choices = self.snapshot.borrow().brokers.len() + self.bootstrap.len();
         let foreign_error = self.home.failed(&error, choices, Instant::now());
         if let Some(foreign_error) = foreign_error.filter(|_| self.check_cluster().is_ok()) {
-            tracing::warn!(error = %foreign_error, "this client's cluster is gone from its addresses");
+            tracing::warn!(error = %foreign_error, "the brokers at this client's addresses now belong to a different cluster");
             self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
         }
         let is_refusal = error.is_login_refusal();
@@ -446,7 +446,7 @@ impl Metadata {
                 if let Err(error) = answered
                     && error.kind() == ErrorKind::ForeignCluster
                 {
-                    return Err(error.context("two clusters are named by the bootstrap addresses"));
+                    return Err(error.context("found two clusters at the bootstrap addresses"));
                 }
             }
             Ok(())

@@ -245,7 +245,7 @@ impl fmt::Display for Notice {
                 cause,
             } => write!(
                 f,
-                "broker {broker} cannot be reached at {address}, the address that it advertises: {cause}; it is tried again"
+                "cannot reach broker {broker} at its advertised address {address}: {cause}; retrying"
             ),
             Self::Lost {
                 address,
@@ -254,7 +254,7 @@ impl fmt::Display for Notice {
                 cause,
             } => write!(
                 f,
-                "broker {broker} does not answer any more at {address}, the address that it advertises: {cause}; it is tried again"
+                "broker {broker} stopped responding at its advertised address {address}: {cause}; retrying"
             ),
             Self::Lost {
                 address,
@@ -263,11 +263,11 @@ impl fmt::Display for Notice {
                 cause,
             } => {
                 let verb = if *was_reached {
-                    "does not answer any more"
+                    "stopped responding"
                 } else {
-                    "cannot be reached"
+                    "is unreachable"
                 };
-                write!(f, "a broker {verb} at {address}: {cause}; it is tried again")
+                write!(f, "the broker at {address} {verb}: {cause}; retrying")
             }
             Self::Back {
                 address,
@@ -275,13 +275,13 @@ impl fmt::Display for Notice {
                 after,
             } => {
                 match broker {
-                    Some(broker) => write!(f, "broker {broker} answers at {address}")?,
-                    None => write!(f, "a broker answers at {address}")?,
+                    Some(broker) => write!(f, "broker {broker} is reachable again at {address}")?,
+                    None => write!(f, "a broker is reachable again at {address}")?,
                 }
-                write!(f, ", after {:.1} s in which it did not", after.as_secs_f64())
+                write!(f, " after {:.1} s", after.as_secs_f64())
             }
             Self::Silence { since, causes } => {
-                write!(f, "no broker has answered for {} s", since.as_secs())?;
+                write!(f, "no broker has responded for {} s", since.as_secs())?;
                 for (at, (address, cause)) in causes.iter().take(MAX_NAMED).enumerate() {
                     let before = if at == 0 { ": " } else { "; " };
                     write!(f, "{before}{address}: {cause}")?;

@@ -100,7 +100,7 @@ async fn short_examples_print_expected_output() -> Result<()> {
             "FixCaller: MESSAGE_TOO_LARGE",
             "max.message.bytes (1024)",
             "FixCaller: topic name \"no such topic\" is not allowed",
-            "StartOver: the producer was closed",
+            "StartOver: the producer is closed",
         ],
     )
 }
@@ -118,7 +118,7 @@ async fn readme_worker_logs_what_it_waits_for() -> Result<()> {
     let first = tokio::time::timeout(TIMEOUT, lines.next_line()).await??;
     let first = first.unwrap_or_default();
     ensure!(
-        first.contains("WARN") && first.contains("cannot be reached"),
+        first.contains("WARN") && first.contains("is unreachable"),
         "{first}"
     );
     Ok(())

@@ -197,7 +197,11 @@ async fn advertised_address_of_wrong_listener_is_reported() -> Result<()> {
             &["consume", TOPIC, "-g", GROUP],
             &["cluster", "status"],
         ] {
-            ensure_reports(&program, words, &["broker 1", door, "that it advertises", finds])?;
+            ensure_reports(
+                &program,
+                words,
+                &["broker 1", door, "its advertised address", finds],
+            )?;
         }
     }
     Ok(())

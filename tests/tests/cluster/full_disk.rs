@@ -373,7 +373,7 @@ async fn disk_without_free_inodes_counts_as_full() -> Result<()> {
     let input = input.path().to_string_lossy();
     wait::until("produce to say why it waits", TIMEOUT, async || {
         let report = stderr(&program.run(&["produce", KEPT, &input, "--timeout", "3"])?);
-        let is_warning = |line: &str| line.contains("are waiting") && line.contains("DISK_FULL");
+        let is_warning = |line: &str| line.contains("are not delivered yet") && line.contains("DISK_FULL");
         ensure!(report.lines().any(is_warning), "{report}");
         Ok(())
     })

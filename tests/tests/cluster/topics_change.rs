@@ -320,7 +320,7 @@ async fn change_while_broker_is_down_is_reported_done() -> Result<()> {
     let grown = admin.add_partitions(TOPIC, 9).await;
     for outcome in [restored, grown] {
         let error = outcome.err().context("leaders are missing, and nobody says so")?;
-        ensure!(error.message().contains("it is done"), "{error}");
+        ensure!(error.message().contains("the change was applied"), "{error}");
     }
     let partitions = admin.describe_topic(TOPIC).await?.partitions.len();
     ensure!(partitions == 9, "{partitions}");

@@ -68,7 +68,8 @@ impl Admin {
             count => Err(Error::new(
                 ErrorKind::Refused(ErrorCode::RequestTimedOut),
                 format!(
-                    "it is done, but {count} of the {} partitions of topic {topic} have no leader: their brokers are down",
+                    "the change was applied, but topic {topic} has no leader for {count} of its {} \
+                     partitions, because their brokers are down",
                     now.partitions.len()
                 ),
             )),

@@ -90,8 +90,9 @@ impl Admin {
                 // existing topic has the requested settings, report success.
                 Err(error) if unclear && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                     let found = self.applied_change(&name, |found| topic.is_met_by(found)).await;
-                    let unlike =
-                        || Err(error.context("an earlier attempt of this very call may have created it"));
+                    let unlike = || {
+                        Err(error.context("an earlier attempt of this request may have created the topic"))
+                    };
                     let found = found.unwrap_or_else(unlike)?;
                     let created = CreatedTopic {
                         topic_id: Some(found.topic_id),
@@ -460,7 +461,7 @@ impl Retry {
         if self.warn_at.is_some_and(|at| at <= Instant::now()) {
             self.warn_at = None;
             let left = self.deadline.saturating_duration_since(Instant::now());
-            tracing::warn!(%error, "a call fails for now, and is tried again for up to {} s", left.as_secs());
+            tracing::warn!(%error, "request failed; retrying for up to {} s", left.as_secs());
         }
         tokio::time::sleep_until(wake).await;
         Ok(())

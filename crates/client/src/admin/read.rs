@@ -83,8 +83,9 @@ impl Admin {
             }
             tokio::time::sleep(pause).await;
         }
-        let text =
-            format!("the leader of {partition} held its records back, as under a fetch quota; try again");
+        let text = format!(
+            "the leader of {partition} returned no records, possibly because of a fetch quota; try again"
+        );
         Err(Error::new(ErrorKind::TimedOut, text))
     }
 

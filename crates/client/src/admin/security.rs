@@ -143,7 +143,7 @@ impl Admin {
             match wire::alter(channel, changes, is_unclear, tries.left()).await {
                 Ok(response) => return Ok(response),
                 Err(error) if is_unclear && error.code() == Some(ErrorCode::DuplicateResource) => {
-                    return Err(error.context("an earlier attempt of this call may have created it"));
+                    return Err(error.context("an earlier attempt of this request may have created the user"));
                 }
                 Err(error) => {
                     is_unclear |= error.is_outcome_unknown();

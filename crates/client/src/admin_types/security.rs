@@ -178,7 +178,8 @@ impl FromStr for AclResource {
             Some(("transactional-id", name)) => Ok(Self::TransactionalId(names(name))),
             None if text == "cluster" => Ok(Self::Cluster),
             _ => Err(Error::invalid(format!(
-                "{text:?} is no resource: write topic:NAME, group:NAME or cluster; a trailing * makes a prefix"
+                "{text:?} is not a valid resource; use topic:NAME, group:NAME or cluster (a trailing * \
+                 matches a prefix)"
             ))),
         }
     }

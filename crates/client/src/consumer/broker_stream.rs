@@ -72,7 +72,7 @@ async fn run(
     let (to_broker, requests) = mpsc::channel(MAX_UNSENT);
     let opening = fetch_stream(channel, requests);
     let silent = || {
-        let message = format!("the broker does not answer a fetch within {RESPONSE_TIMEOUT:?}");
+        let message = format!("the broker did not respond to a fetch within {RESPONSE_TIMEOUT:?}");
         Error::new(ErrorKind::TimedOut, message)
     };
     let mut answers = tokio::time::timeout(RESPONSE_TIMEOUT, opening)
@@ -102,7 +102,7 @@ async fn run(
 }
 
 fn ended() -> Error {
-    Error::new(ErrorKind::Unreachable, "the broker ended the fetch stream")
+    Error::new(ErrorKind::Unreachable, "the broker closed the fetch stream")
 }
 
 /// Sleeps until `at`, or forever if it is `None`.

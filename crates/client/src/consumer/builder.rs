@@ -154,7 +154,7 @@ impl GroupConsumerBuilder {
         self.fetch.check()?;
         if self.subscription.topics.is_empty() && self.subscription.topic_regex.is_none() {
             return Err(Error::invalid(
-                "a member reads something: give topics or a topic_regex",
+                "a group consumer needs a subscription; set topics or topic_regex",
             ));
         }
         let member_id = uuid::Uuid::new_v4().to_string();
@@ -231,10 +231,10 @@ async fn wait_until_joined(shared: &Shared, timeout: Duration) -> Result<()> {
             .is_err()
         {
             let why = match shared.join_error() {
-                Some(error) => format!("the last failure: {error}"),
-                None => "none answered".to_owned(),
+                Some(error) => format!("last error: {error}"),
+                None => "no coordinator responded".to_owned(),
             };
-            let message = format!("no coordinator took the member in within {timeout:?}; {why}");
+            let message = format!("joining the group timed out after {timeout:?}; {why}");
             return Err(Error::new(ErrorKind::TimedOut, message));
         }
     }
@@ -244,7 +244,8 @@ async fn auto_commit_loop(interval: Duration, committer: Committer) {
     loop {
         tokio::time::sleep(interval).await;
         if let Err(error) = committer.commit().await {
-            tracing::warn!(%error, "what is marked could not be committed; the next commit covers it, unless its partitions are lost");
+            tracing::warn!(%error, "automatic offset commit failed; the next commit will include these offsets if their \
+                 partitions are still assigned");
         }
     }
 }
@@ -317,7 +318,7 @@ impl AssignedConsumerBuilder {
         let names: BTreeSet<TopicName> = names.map(|name| name.parse()).collect::<Result<_, _>>()?;
         if names.is_empty() {
             return Err(Error::invalid(
-                "a consumer reads something: give topics or partitions",
+                "the consumer has nothing to read; set topics or partitions",
             ));
         }
         self.client.refresh_topics(names).await?;
@@ -391,8 +392,9 @@ impl Tasks {
         let shared = Arc::clone(&self.shared);
         self.set.spawn(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-                let message =
-                    format!("the consumer's {name} task panicked, or a hook in it: make another consumer");
+                let message = format!(
+                    "the consumer's {name} task or one of its callbacks panicked; create a new consumer"
+                );
                 shared.end(Error::new(ErrorKind::Closed, message));
             }
         });
@@ -411,7 +413,7 @@ mod tests {
         let waiting = wait_until_joined(&shared, BUILD_TIMEOUT).await.unwrap_err();
         assert_eq!(
             waiting.to_string(),
-            "no coordinator took the member in within 30s; none answered"
+            "joining the group timed out after 30s; no coordinator responded"
         );
         let full = ErrorKind::Refused(ErrorCode::DiskFull);
         shared.set_join_error(Some(Error::new(full, "the disk of broker 1 is full")));
@@ -423,6 +425,6 @@ mod tests {
             refused.contains("DISK_FULL") && refused.contains("broker 1"),
             "{refused}"
         );
-        assert!(refused.contains("within 30s"), "{refused}");
+        assert!(refused.contains("after 30s"), "{refused}");
     }
 }

@@ -183,7 +183,7 @@ impl Committer {
             if wake >= deadline {
                 return Err(error);
             }
-            tracing::debug!(group = %self.group, %error, "a commit is tried again");
+            tracing::debug!(group = %self.group, %error, "offset commit failed; retrying");
             if error.code() == Some(ErrorCode::StaleMemberEpoch) {
                 // Wait for the new member epoch, which is about to arrive on the session's stream.
                 let _ = tokio::time::timeout_at(wake, identities.changed()).await;
@@ -263,7 +263,7 @@ impl Committer {
             if is_gone {
                 let error =
                     topic_deleted(&one.partition.topic, one.topic_id, &snapshot).context(&one.partition);
-                tracing::debug!(group = %self.group, %error, "an offset is not committed");
+                tracing::debug!(group = %self.group, %error, "offset commit was rejected");
                 if one.is_explicit {
                     refused.get_or_insert(error);
                 }
@@ -280,7 +280,7 @@ impl Committer {
                 let is_ours = slots.is_of_incarnation(one.slot, incarnation);
                 if !is_ours {
                     let message = format!(
-                        "group {}: {} was taken away before its commit was replicated",
+                        "group {}: partition {} was revoked before its commit was replicated",
                         self.group, one.partition
                     );
                     let fenced = ErrorKind::Refused(ErrorCode::FencedMemberEpoch);

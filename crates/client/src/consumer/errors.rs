@@ -41,7 +41,7 @@ pub(super) fn handle_refusal(
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => slot.back_off(now),
         _ if !error.is_retriable() => {
             let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);
-            tracing::warn!(%place, %error, "reading stops");
+            tracing::warn!(%place, %error, "stopped fetching a partition after a non-retriable error");
             slot.fail(error.context(place));
         }
         // Retry only the first failure immediately. Otherwise two brokers that name each other as
@@ -75,7 +75,7 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
         slot.must_commit_start = slot.incarnation.is_some() && options.auto_offset_reset != OffsetReset::None;
         (
             options.auto_offset_reset,
-            "the log ends before that offset".to_owned(),
+            "the offset is past the end of the log".to_owned(),
         )
     };
     let place = match reset {
@@ -91,7 +91,7 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
         OffsetReset::None => {
             slot.start = Start::Known;
             let message =
-                format!("partition {partition} at offset {position}: {what}; seek to where to go on");
+                format!("partition {partition} at offset {position}: {what}; seek to a valid offset");
             slot.fail(Error::new(
                 ErrorKind::Refused(ErrorCode::OffsetOutOfRange),
                 message,
@@ -99,13 +99,14 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
             return;
         }
     };
-    tracing::warn!(%partition, offset = %position, "{what}: reading goes on at the {place} of the log");
+    tracing::warn!(%partition, offset = %position, "{what}; resetting to the {place} of the log");
 }
 
 /// Returns the error for a partition without a committed offset when `auto_offset_reset` is none.
 pub(super) fn nothing_committed(group: &str, partition: &TopicPartition) -> Error {
     let message = format!(
-        "group {group} committed nothing for {partition}, and auto_offset_reset is none: seek, or set its offsets"
+        "group {group} has no committed offset for {partition}, and auto_offset_reset is none; seek, or \
+         set the group's offsets"
     );
     Error::new(ErrorKind::Refused(ErrorCode::OffsetOutOfRange), message)
 }
@@ -117,7 +118,7 @@ pub(super) fn not_assigned(partition: &TopicPartition) -> Error {
 
 /// Returns the error for a closed consumer.
 pub(super) fn closed() -> Error {
-    Error::new(ErrorKind::Closed, "the consumer was closed: make another one")
+    Error::new(ErrorKind::Closed, "the consumer is closed; create a new one")
 }
 
 #[cfg(test)]

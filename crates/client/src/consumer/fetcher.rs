@@ -180,7 +180,7 @@ impl Fetcher {
                 }
             }
             StreamEvent::Broken { stream, error } => {
-                tracing::debug!(%error, "a fetch stream broke");
+                tracing::debug!(%error, "fetch stream failed");
                 self.streams.retain(|_, known| known.number != stream);
                 self.client.inner.metadata.request_refresh();
                 let unanswered: Vec<u64> = self
@@ -257,7 +257,7 @@ impl Fetcher {
         if refusal.error.code() == Some(ErrorCode::UnknownLeaderEpoch) {
             self.client.inner.metadata.request_refresh();
         }
-        tracing::debug!(%partition, error = %refusal.error, is_new_leader, "a fetch was refused");
+        tracing::debug!(%partition, error = %refusal.error, is_new_leader, "fetch was rejected");
         (refusal.error, is_new_leader)
     }
 
@@ -359,9 +359,10 @@ fn check_batch(bytes: Bytes, next: Option<Offset>) -> Result<Batch, (Option<Offs
         .map(|header| header.base_offset);
     let batch = Batch::from_log(bytes).map_err(|error| (base, error.to_string()))?;
     match next {
-        Some(next) if batch.header().base_offset < next => {
-            Err((base, format!("the batch before it reaches to {next}")))
-        }
+        Some(next) if batch.header().base_offset < next => Err((
+            base,
+            format!("the batch overlaps the previous batch, which ends at offset {next}"),
+        )),
         _ => Ok(batch),
     }
 }

@@ -86,7 +86,7 @@ impl Marks {
     /// Records that the record at `offset` was delivered to the application. Offsets must increase
     /// from call to call.
     pub(super) fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) {
-        debug_assert!(offset >= self.handed, "offsets are handed out in order");
+        debug_assert!(offset >= self.handed, "offsets must be delivered in order");
         if offset > self.handed {
             self.insert(self.handed, offset);
         }

@@ -134,10 +134,12 @@ impl Consumer {
     /// Cancel-safe: dropping the future loses no record.
     pub async fn recv(&mut self) -> Result<ConsumedRecord> {
         // Without end offsets, `next` never returns `None`.
-        self.shared
-            .next(None)
-            .await?
-            .ok_or_else(|| Error::new(ErrorKind::Closed, "no record"))
+        self.shared.next(None).await?.ok_or_else(|| {
+            Error::new(
+                ErrorKind::Closed,
+                "the consumer stopped without returning a record",
+            )
+        })
     }
 
     /// Waits for the next record below the end offsets in `ends`. Returns `None` once every
@@ -291,7 +293,8 @@ impl Consumer {
         };
         tokio::time::timeout(deadline, leave).await.unwrap_or_else(|_| {
             let message = format!(
-                "leaving the group took longer than {} ms: partitions stay with this member until its session ends",
+                "leaving the group timed out after {} ms; this member keeps its partitions until its \
+                 session expires",
                 deadline.as_millis()
             );
             Err(Error::new(ErrorKind::TimedOut, message))
@@ -308,7 +311,10 @@ impl Consumer {
 
     fn member(&self) -> Result<&Member> {
         self.member.as_ref().ok_or_else(|| {
-            Error::invalid("partitions are assigned by hand here: only a member of a group commits")
+            Error::invalid(
+                "cannot commit offsets: this consumer has manually assigned partitions and is not a member \
+                 of a group",
+            )
         })
     }
 }

@@ -95,7 +95,7 @@ impl FetchOptions {
         }
         if self.max_wait > Duration::from_millis(MAX_FETCH_WAIT_MS.into()) {
             return Err(Error::invalid(format!(
-                "fetch_max_wait may be {MAX_FETCH_WAIT_MS} ms at most"
+                "fetch_max_wait must be at most {MAX_FETCH_WAIT_MS} ms"
             )));
         }
         Ok(())

@@ -379,7 +379,8 @@ impl Slot {
 /// Returns the error for a batch that fails its checksum or does not parse.
 pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
     let message = format!(
-        "partition {partition} is damaged at offset {at}: {cause}; tell the cluster's operator, or seek past it"
+        "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, \
+         or seek past that offset"
     );
     Error::new(ErrorKind::Corrupt, message)
 }

@@ -85,7 +85,10 @@ impl Slots {
         let id = SlotId(self.next_id);
         self.next_id += 1;
         let partition = &read.partition;
-        debug_assert!(!self.by_name.contains_key(partition), "{partition} is read twice");
+        debug_assert!(
+            !self.by_name.contains_key(partition),
+            "partition {partition} is assigned twice"
+        );
         self.by_name.insert(partition.clone(), id);
         self.by_id.insert(id, Slot::new(read, incarnation));
         id

@@ -65,7 +65,7 @@ impl HomeCluster {
                 }
             }
             (Some(_), None) => {
-                let message = "the broker belongs to no cluster yet";
+                let message = "the broker has not joined a cluster yet";
                 Err(Error::new(ErrorKind::Unreachable, message))
             }
         }
@@ -92,8 +92,8 @@ impl HomeCluster {
 
 fn foreign(theirs: ClusterId, ours: ClusterId) -> Error {
     let message = format!(
-        "the broker belongs to cluster {theirs}, this client to cluster {ours}: check the addresses; if the cluster was replaced on \
-         purpose, make another client"
+        "the broker belongs to cluster {theirs}, but this client belongs to cluster {ours}; check the \
+         addresses. If the cluster was replaced on purpose, create a new client"
     );
     Error::new(ErrorKind::ForeignCluster, message)
 }

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use tidelog_types::{
-    BrokerId, ClusterId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
+    BrokerId, ClusterId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition, plural,
 };
 use tokio::time::Instant;
 
@@ -274,7 +274,10 @@ impl TopicEntry {
 /// Returns the error for a partition index that the topic does not have. The error is not
 /// retriable, because partitions are rarely added and the index is more likely just wrong.
 pub(crate) fn no_such_partition(topic: &TopicName, partition: PartitionIndex, count: usize) -> Error {
-    let message = format!("topic {topic} has {count} partitions, so there is no partition {partition}");
+    let message = format!(
+        "topic {topic} has no partition {partition}; it has {}, numbered from 0",
+        plural(count, "partition")
+    );
     Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition), message).into_final()
 }
 
@@ -282,7 +285,7 @@ pub(crate) fn no_such_partition(topic: &TopicName, partition: PartitionIndex, co
 /// explains that the new topic is a different one.
 pub(crate) fn topic_deleted(topic: &TopicName, id: TopicId, snapshot: &Snapshot) -> Error {
     let now = match snapshot.id(topic) {
-        Some(now) => format!("; the topic that has its name now, {now}, is another one"),
+        Some(now) => format!("; a new topic with the same name has id {now}"),
         None => String::new(),
     };
     let message = format!("topic {topic} with id {id} was deleted{now}");

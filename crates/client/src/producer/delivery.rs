@@ -30,7 +30,7 @@ use crate::record::RecordMetadata;
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "whether the record was stored is known only by what this resolves to"]
+#[must_use = "await this to learn whether the record was stored"]
 pub struct DeliveryFuture {
     batch: Arc<Completion>,
     offset_delta: u32,
@@ -307,7 +307,8 @@ impl Drop for Settler {
     fn drop(&mut self) {
         let error = Error::new(
             ErrorKind::Closed,
-            "the producer was dropped before the record was acknowledged; close it to wait",
+            "the producer was dropped before the record was acknowledged; call close() to wait for pending \
+             records",
         );
         let outcome = Err(error.with_maybe_written(self.sent));
         self.completion.settle(self.records.as_deref(), &outcome);

@@ -190,8 +190,8 @@ impl Driver {
                 self.identified(request.map(|(id, _)| id), identity);
             }
             Err(error) => {
-                let error = error.context("no producer id");
-                tracing::debug!(%error, "asking again");
+                let error = error.context("cannot get a producer id");
+                tracing::debug!(%error, "producer id request failed; retrying");
                 for (id, partition) in &mut self.partitions {
                     let needs_identity = partition.send_queue.needs_identity();
                     if needs_identity {
@@ -229,7 +229,8 @@ impl Driver {
         let error = self.shared.abort_reason.get().cloned().unwrap_or_else(|| {
             Error::new(
                 closed().kind(),
-                "the producer was dropped before the record was acknowledged; close it to wait",
+                "the producer was dropped before the record was acknowledged; call close() to wait for \
+                 pending records",
             )
         });
         for partition in self.partitions.values_mut() {

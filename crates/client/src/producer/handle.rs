@@ -203,7 +203,9 @@ impl Producer {
         for batch in batches {
             let settled = timeout_at(end, batch.settled()).await;
             let Ok(settled) = settled else {
-                let message = format!("closed before the record was acknowledged, after {deadline:?}");
+                let message = format!(
+                    "closing the producer timed out after {deadline:?}, before the record was acknowledged"
+                );
                 let error = Error::new(ErrorKind::TimedOut, message);
                 let _ = shared.abort_reason.set(error.clone());
                 outcome = outcome.and(Err(error.with_maybe_written(true)));
@@ -246,15 +248,17 @@ impl Producer {
         } = self.handle.settings;
         if let Some(timestamp_ms) = record.timestamp_ms.filter(|timestamp_ms| *timestamp_ms < 0) {
             return Err(Error::invalid(format!(
-                "a record to {} with timestamp {timestamp_ms}: use milliseconds since 1970, or none for now",
+                "the record for {} has invalid timestamp {timestamp_ms}; use milliseconds since 1970, or \
+                 omit it to use the current time",
                 record.topic
             )));
         }
         let size = record.size_bytes();
         if size + HEADER_BYTES > max_request_size {
             let message = format!(
-                "a record of {size} bytes to {}, and with its batch's header of {HEADER_BYTES} it exceeds max_request_size = \
-                 {max_request_size}: raise max_request_size, and the topic's max.message.bytes if need be",
+                "a record of {size} bytes for {} (plus {HEADER_BYTES} bytes of batch header) exceeds \
+                 max_request_size = {max_request_size}; raise max_request_size, and the topic's \
+                 max.message.bytes if necessary",
                 record.topic
             );
             return Err(Error::new(
@@ -264,7 +268,8 @@ impl Producer {
         }
         if size > buffer_memory {
             let message = format!(
-                "a record of {size} bytes to {} exceeds buffer_memory = {buffer_memory}: raise it",
+                "a record of {size} bytes for {} exceeds buffer_memory = {buffer_memory}; raise \
+                 buffer_memory",
                 record.topic
             );
             return Err(Error::invalid(message));
@@ -342,8 +347,8 @@ impl Producer {
         Error::new(
             ErrorKind::BufferFull,
             format!(
-                "no room for {charge} bytes more: buffer_memory = {memory} waits for acknowledgement; \
-                 send less, raise it, or look why the cluster does not acknowledge"
+                "the producer's buffer is full of unacknowledged records (buffer_memory = {memory}, \
+                 {charge} more bytes needed); send more slowly, raise buffer_memory, or check the cluster"
             ),
         )
     }
@@ -352,7 +357,7 @@ impl Producer {
 fn not_known_yet(topic: &str) -> Error {
     Error::new(
         ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition),
-        format!("topic {topic} is not known yet: create it, or try again in a moment"),
+        format!("topic {topic} is not in the client's metadata yet; create it, or try again shortly"),
     )
 }
 

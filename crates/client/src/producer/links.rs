@@ -250,7 +250,7 @@ impl Links {
         for (address, link) in &mut self.by_address {
             if link.deadline().is_some_and(|deadline| deadline <= now) {
                 let message = format!(
-                    "broker {address} did not answer within {:?} (request_timeout)",
+                    "broker {address} did not respond within {:?} (request_timeout)",
                     self.request_timeout
                 );
                 link.end(&Error::new(ErrorKind::TimedOut, message), now, &mut updates);
@@ -298,7 +298,7 @@ impl Link {
             serial: 0,
             state: State::Down {
                 until: Duration::ZERO,
-                error: Error::new(ErrorKind::Unreachable, "not opened"),
+                error: Error::new(ErrorKind::Unreachable, "the produce stream is not open yet"),
             },
             task: None,
             failures: 0,
@@ -349,14 +349,14 @@ impl Link {
         for (queue, batch) in sent.batches {
             let outcome = match outcomes.next() {
                 Some(outcome) => Outcome::Answered(outcome),
-                None => Outcome::Lost(crate::wire::malformed("a produce answer without every partition")),
+                None => Outcome::Lost(crate::wire::malformed("result for a produced partition")),
             };
             updates.outcomes.push((queue, batch, outcome));
         }
     }
 
     fn end(&mut self, error: &Error, now: Duration, updates: &mut LinkUpdates) {
-        tracing::debug!(%error, "a produce stream ended");
+        tracing::debug!(%error, "produce stream closed");
         self.stop();
         self.failures += 1;
         self.state = State::Down {
@@ -386,7 +386,7 @@ impl Stream {
         let late = |_| {
             Err(Error::new(
                 ErrorKind::TimedOut,
-                format!("no stream within {timeout:?}"),
+                format!("opening a produce stream timed out after {timeout:?}"),
             ))
         };
         let mut answers = match opened.unwrap_or_else(late) {

@@ -163,9 +163,9 @@ impl Partition {
         let due = self.waits_since? + context.settings.linger + WARN_AFTER;
         Some(context.stalls.check(due, now, || {
             let why = self.send_queue.last_error();
-            let why = why.map_or_else(|| "no broker has answered yet".to_owned(), Error::to_string);
+            let why = why.map_or_else(|| "no broker has responded yet".to_owned(), Error::to_string);
             tracing::warn!(
-                "records for {} are waiting, each for up to {} s: {why}",
+                "records for {} are not delivered yet (delivery timeout {} s): {why}",
                 self.queue.partition,
                 context.settings.delivery_timeout.as_secs()
             );
@@ -244,7 +244,7 @@ impl Partition {
         let parts = shares.into_iter().zip(settlers);
         let parts = parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler)));
         self.batches.extend(parts);
-        let text = format!("{}; the batch's other records are sent again", error.message());
+        let text = format!("{}; the batch's other records will be resent", error.message());
         let error = Error::new(error.kind(), text).context(&self.queue.partition);
         in_flight.settler.settle(&Err(error));
         self.queue.settled();
@@ -347,7 +347,7 @@ impl Partition {
         for effect in effects {
             match effect {
                 Effect::Send { batch, stamp } => {
-                    let leader = leader.as_ref().expect("batches are sent on a visit to a leader");
+                    let leader = leader.as_ref().expect("a batch is only sent to a known leader");
                     self.send(batch, stamp, leader, context);
                 }
                 Effect::Complete { batch, base_offset } => self.settle(batch, Ok(base_offset)),
@@ -393,7 +393,7 @@ impl Partition {
                     .put(leader.address, OutgoingBatch { queue, batch, data });
             }
             Err(error) => {
-                let error = Error::invalid(format!("a batch could not be made: {error}"));
+                let error = Error::invalid(format!("cannot build a record batch: {error}"));
                 let at_once = false;
                 let effects = self.send_queue.attempt_ended(
                     batch,
@@ -470,8 +470,8 @@ impl Cause for Error {
 fn failure(why: FailureReason<Error>, delivery_timeout: Duration) -> Error {
     let cause = match why {
         FailureReason::Refused(error) => return error,
-        FailureReason::TimedOut { last: Some(last) } => format!("the last failure: {last}"),
-        FailureReason::TimedOut { last: None } => "no broker answered in time".to_owned(),
+        FailureReason::TimedOut { last: Some(last) } => format!("last error: {last}"),
+        FailureReason::TimedOut { last: None } => "no broker responded in time".to_owned(),
     };
     let text = format!("not delivered within {delivery_timeout:?} (delivery_timeout); {cause}");
     Error::new(ErrorKind::TimedOut, text)
@@ -480,7 +480,7 @@ fn failure(why: FailureReason<Error>, delivery_timeout: Duration) -> Error {
 fn no_leader(queue: &PartitionQueue) -> Error {
     Error::new(
         ErrorKind::Refused(ErrorCode::LeaderNotAvailable),
-        format!("partition {} has no leader at this moment", queue.partition),
+        format!("partition {} currently has no leader", queue.partition),
     )
 }
 
@@ -492,7 +492,7 @@ fn with_size_advice(refusal: RefusalWithHint, record_count: u32) -> Error {
         return error;
     }
     match record_count {
-        1 => error.context("the record is too large for the topic, by itself"),
+        1 => error.context("the record is too large for the topic"),
         count => error.context(format!(
             "a batch of {count} records is too large for the topic: lower the producer's batch_size"
         )),
@@ -512,7 +512,7 @@ mod tests {
         );
         assert_eq!(
             error.message(),
-            "not delivered within 120s (delivery_timeout); the last failure: NOT_ENOUGH_REPLICAS: because"
+            "not delivered within 120s (delivery_timeout); last error: NOT_ENOUGH_REPLICAS: because"
         );
     }
 

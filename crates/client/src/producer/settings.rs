@@ -56,13 +56,13 @@ impl Settings {
                 return Ok(());
             }
             Err(Error::invalid(format!(
-                "{name} is {value}: choose {min} to {max}"
+                "{name} = {value} is out of range; use {min} to {max}"
             )))
         };
         if self.idempotent && self.acks != Acks::All {
             return Err(Error::invalid(
-                "acks below All lose records that a broker acknowledged, so they do not go with idempotence: \
-                 choose Acks::All, or enable_idempotence(false)",
+                "idempotence requires acks from all in-sync replicas; use Acks::All, or \
+                 enable_idempotence(false)",
             ));
         }
         let in_flight_limit = if self.idempotent {
@@ -86,13 +86,11 @@ impl Settings {
         bound("batch_size", self.batch_size, 0, MAX_MAX_MESSAGE_BYTES as usize)?;
         bound("buffer_memory", self.buffer_memory, min_bytes, MAX_BUFFER_MEMORY)?;
         if self.request_timeout.is_zero() {
-            return Err(Error::invalid(
-                "request_timeout is zero: nothing is answered in no time",
-            ));
+            return Err(Error::invalid("request_timeout must be above zero"));
         }
         if self.delivery_timeout <= self.linger {
             return Err(Error::invalid(format!(
-                "delivery_timeout is {:?} and linger is {:?}: records would be given up before they are sent",
+                "delivery_timeout ({:?}) must be longer than linger ({:?})",
                 self.delivery_timeout, self.linger
             )));
         }
@@ -131,9 +129,11 @@ mod tests {
         assert!(refused(|options| options.acks = Acks::Leader).contains("enable_idempotence(false)"));
         assert!(
             refused(|options| options.max_in_flight = 6)
-                .contains("max_in_flight_requests_per_partition is 6: choose 1 to 5")
+                .contains("max_in_flight_requests_per_partition = 6 is out of range; use 1 to 5")
         );
-        assert!(refused(|options| options.max_request_size = 0).contains("max_request_size is 0"));
+        assert!(
+            refused(|options| options.max_request_size = 0).contains("max_request_size = 0 is out of range")
+        );
         assert!(refused(|options| options.linger = Duration::from_secs(200)).contains("delivery_timeout"));
         assert!(refused(|options| options.request_timeout = Duration::ZERO).contains("request_timeout"));
         assert!(refused(|options| options.buffer_memory = 1).contains("buffer_memory"));

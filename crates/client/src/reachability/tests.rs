@@ -45,26 +45,22 @@ fn each_change_is_logged_once_with_details() {
     assert!(run.answered("one:1", 0).is_empty());
     assert_eq!(
         run.failed("nowhere:2", 1),
-        [
-            "broker 2 cannot be reached at nowhere:2, the address that it advertises: refused; it is tried again"
-        ]
+        ["cannot reach broker 2 at its advertised address nowhere:2: refused; retrying"]
     );
     assert!(run.failed("nowhere:2", 2).is_empty());
     assert_eq!(
         run.failed("one:1", 3),
-        [
-            "broker 1 does not answer any more at one:1, the address that it advertises: refused; it is tried again"
-        ]
+        ["broker 1 stopped responding at its advertised address one:1: refused; retrying"]
     );
     assert!(run.failed("one:1", 4).is_empty());
     assert_eq!(
         run.answered("one:1", 9),
-        ["broker 1 answers at one:1, after 6.0 s in which it did not"]
+        ["broker 1 is reachable again at one:1 after 6.0 s"]
     );
     assert!(run.answered("one:1", 10).is_empty());
     assert_eq!(
         run.failed("bootstrap:1", 11),
-        ["a broker cannot be reached at bootstrap:1: refused; it is tried again"]
+        ["the broker at bootstrap:1 is unreachable: refused; retrying"]
     );
 }
 
@@ -96,9 +92,9 @@ fn total_outage_is_logged_once_per_minute() {
     assert_eq!(
         silences,
         [
-            "no broker has answered for 60 s: one:1: refused; two:1: refused",
-            "no broker has answered for 120 s: one:1: refused; two:1: refused",
-            "no broker has answered for 180 s: one:1: refused; two:1: refused",
+            "no broker has responded for 60 s: one:1: refused; two:1: refused",
+            "no broker has responded for 120 s: one:1: refused; two:1: refused",
+            "no broker has responded for 180 s: one:1: refused; two:1: refused",
         ]
     );
     assert_eq!(lines.len(), 3 + 2);

@@ -86,7 +86,7 @@ pub(crate) async fn restore_topic(
     let result = client(channel).restore_topic(request(message, timeout)).await;
     let response = result.map_err(|status| status_error(&status))?.into_inner();
     accepted(response.error)?;
-    let id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+    let id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("topic id"))?;
     Ok((response.name, id, response.metadata_index))
 }
 
@@ -161,7 +161,7 @@ pub(crate) async fn describe_topic(
         let result = client.describe_topic(request(message.clone(), timeout)).await;
         let response = result.map_err(|status| status_error(&status))?.into_inner();
         accepted(response.error)?;
-        let topic_id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+        let topic_id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("topic id"))?;
         // The topic was recreated between two pages, so drop the old topic's pages.
         let kept = whole.take().filter(|kept| kept.topic_id == topic_id);
         let is_torn = kept.is_none() && message.page.is_some();
@@ -272,7 +272,7 @@ pub(crate) async fn list_topics(
     let listing = |proto: v1::TopicSummary| {
         Ok(TopicListing {
             name: proto.name,
-            topic_id: TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("a topic's id"))?,
+            topic_id: TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("topic id"))?,
             partitions: proto.partitions,
             replication_factor: proto.replication_factor,
             internal: proto.internal,
@@ -300,11 +300,11 @@ pub(crate) async fn list_deleted_topics(
     let listing = |proto: v1::TopicSummary| {
         let (Some(deleted_ms), Some(restorable_until_ms)) = (proto.deleted_ms, proto.restorable_until_ms)
         else {
-            return Err(malformed("until when a topic can be restored"));
+            return Err(malformed("restore deadline"));
         };
         Ok(DeletedListing {
             name: proto.name,
-            topic_id: TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("a topic's id"))?,
+            topic_id: TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("topic id"))?,
             partitions: proto.partitions,
             deleted_ms,
             restorable_until_ms,

@@ -35,12 +35,12 @@ pub(crate) async fn find_coordinator(
         .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
     let found = response.coordinators.into_iter().next();
-    let found = found.ok_or_else(|| RefusalWithHint::new(malformed("a coordinator")))?;
+    let found = found.ok_or_else(|| RefusalWithHint::new(malformed("coordinator")))?;
     if let Some(error) = found.error {
         return Err(error.into());
     }
     let coordinator = found.coordinator.and_then(hint);
-    coordinator.ok_or_else(|| RefusalWithHint::new(malformed("a coordinator's id")))
+    coordinator.ok_or_else(|| RefusalWithHint::new(malformed("coordinator id")))
 }
 
 /// The group member on whose behalf offsets are committed or looked up. The default (empty) value
@@ -265,7 +265,7 @@ fn committed(proto: v1::CommittedOffset) -> Result<CommittedOffset> {
 pub(super) fn partitions(proto: &[v1::TopicPartitions]) -> Result<Vec<TopicPartition>> {
     let mut partitions = Vec::new();
     for proto in proto {
-        let topic: tidelog_types::TopicName = proto.topic.parse().map_err(|_| malformed("a topic's name"))?;
+        let topic: tidelog_types::TopicName = proto.topic.parse().map_err(|_| malformed("topic name"))?;
         partitions.extend(proto.partitions.iter().map(|partition| TopicPartition {
             topic: topic.clone(),
             partition: PartitionIndex(*partition),

@@ -75,17 +75,17 @@ fn answer(response: v1::MetadataResponse, topics: Vec<TopicUpdate>) -> MetadataR
 }
 
 fn topic(topic: v1::TopicMetadata, index: u64) -> Result<TopicUpdate> {
-    let name = topic.name.parse().map_err(|_| malformed("a topic's name"))?;
+    let name = topic.name.parse().map_err(|_| malformed("topic name"))?;
     let item = |entry| TopicUpdate { name, index, entry };
     if let Err(error) = super::accepted(topic.error) {
         return Ok(item(Err(error)));
     }
-    let topic_id = TopicId::from_slice(&topic.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+    let topic_id = TopicId::from_slice(&topic.topic_id).ok_or_else(|| malformed("topic id"))?;
     let mut partitions = vec![PartitionLeader::default(); topic.partitions.len()];
     for item in topic.partitions {
         let slot = partitions
             .get_mut(item.partition as usize)
-            .ok_or_else(|| malformed("a partition's number"))?;
+            .ok_or_else(|| malformed("partition number"))?;
         *slot = PartitionLeader {
             leader: BrokerId::new(item.leader),
             epoch: LeaderEpoch(item.leader_epoch),

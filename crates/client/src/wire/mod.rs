@@ -82,8 +82,8 @@ pub(crate) fn status_error(status: &Status) -> Error {
     match (status.message(), cause) {
         ("", None) if status.code() == Code::Unimplemented => Error::new(
             kind,
-            "the broker runs an older version, which does not know this call; upgrade it, or ask \
-             another",
+            "the broker runs an older version that does not support this request; upgrade it, or use \
+             another broker",
         ),
         ("", None) => Error::new(kind, status.code().description()),
         (message, Some(cause)) if cause != message => Error::new(kind, format!("{message}: {cause}")),
@@ -175,12 +175,12 @@ fn id_bytes(id: TopicId) -> Bytes {
 pub(crate) fn malformed(what: &str) -> Error {
     Error::new(
         ErrorKind::Corrupt,
-        format!("the broker's answer does not parse: {what}"),
+        format!("the broker's response has a missing or invalid field: {what}"),
     )
 }
 
 fn topic_partition(topic: &str, partition: u32) -> Result<TopicPartition> {
-    let topic = topic.parse().map_err(|_| malformed("a topic's name"))?;
+    let topic = topic.parse().map_err(|_| malformed("topic name"))?;
     Ok(TopicPartition {
         topic,
         partition: PartitionIndex(partition),

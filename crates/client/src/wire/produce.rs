@@ -69,7 +69,7 @@ impl ProduceResponses {
         let answer = answer.ok_or_else(|| {
             Error::new(
                 crate::error::ErrorKind::Unreachable,
-                "the broker ended the stream",
+                "the broker closed the produce stream",
             )
         })?;
         Ok(ProduceResponse {
@@ -124,7 +124,7 @@ pub(crate) async fn init_producer(
         let epoch = i16::try_from(answer.producer_epoch).ok()?;
         ProducerStamp::from_wire(id, epoch, 0)
     };
-    let stamp = fields().ok_or_else(|| malformed("a producer's id and epoch"))?;
+    let stamp = fields().ok_or_else(|| malformed("producer id or epoch"))?;
     Ok(Identity {
         id: stamp.id,
         epoch: stamp.epoch,

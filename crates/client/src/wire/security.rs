@@ -196,7 +196,7 @@ impl ListEntry for RevokedCertificate {
             Ok(Self {
                 digest: revoked.digest[..]
                     .try_into()
-                    .map_err(|_| malformed("a certificate's digest"))?,
+                    .map_err(|_| malformed("certificate digest"))?,
                 expires_ms: revoked.expires_ms,
             })
         });
@@ -234,7 +234,7 @@ fn token_from(token: v1::TokenSummary) -> TokenListing {
 }
 
 fn operation_from(code: i32) -> Result<AclOperation> {
-    AclOperation::from_code(code).ok_or_else(|| malformed("an operation"))
+    AclOperation::from_code(code).ok_or_else(|| malformed("operation"))
 }
 
 fn rule_to(rule: AclRule) -> v1::AccessRule {
@@ -280,10 +280,10 @@ fn rule_from(rule: v1::AccessRule) -> Result<AclRule> {
             v1::ResourceType::Group => AclResource::Group(names),
             v1::ResourceType::Cluster => AclResource::Cluster,
             v1::ResourceType::TransactionalId => AclResource::TransactionalId(names),
-            v1::ResourceType::Unspecified => return Err(malformed("a rule's resource type")),
+            v1::ResourceType::Unspecified => return Err(malformed("rule resource type")),
         },
         deny: rule.deny,
-        host: host.map_err(|_| malformed("a rule's host"))?,
-        prefix_length: prefix_length.map_err(|_| malformed("a rule's prefix length"))?,
+        host: host.map_err(|_| malformed("rule host"))?,
+        prefix_length: prefix_length.map_err(|_| malformed("rule prefix length"))?,
     })
 }

@@ -177,8 +177,8 @@ fn parse_event(event: v1::session_event::Event) -> Result<CoordinatorEvent> {
 fn assigned(proto: &[v1::TopicPartitions]) -> Result<BTreeSet<AssignedPartition>> {
     let mut all = BTreeSet::new();
     for proto in proto {
-        let topic: tidelog_types::TopicName = proto.topic.parse().map_err(|_| malformed("a topic's name"))?;
-        let topic_id = TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+        let topic: tidelog_types::TopicName = proto.topic.parse().map_err(|_| malformed("topic name"))?;
+        let topic_id = TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("topic id"))?;
         all.extend(proto.partitions.iter().map(|partition| AssignedPartition {
             partition: TopicPartition {
                 topic: topic.clone(),

@@ -65,7 +65,7 @@ async fn offset_beyond_the_end_is_shown_and_replaced() -> Result<()> {
         admin.commit_group_offsets("g", beyond.clone()).await?;
         let read = program.run(&[&["consume", "t", "-g", "g", "--until-end"], from].concat())?;
         assert!(
-            read.status.success() && stderr(&read).contains("the log ends before"),
+            read.status.success() && stderr(&read).contains("past the end of the log"),
             "{read:?}"
         );
         assert_eq!(read.stdout, printed.as_bytes());

@@ -73,7 +73,8 @@ impl Reconciler {
             let ids = self.stop(&steps.revoke);
             self.settle(&ids).await;
             if let Err(error) = self.revoke(&ids).await {
-                tracing::warn!(%error, "what was processed of revoked partitions could not be committed, and will be read again");
+                tracing::warn!(%error, "cannot commit offsets for revoked partitions; their uncommitted records will be \
+                     consumed again");
             }
         }
         let _ = self.commands.send(Command::Reconciled {
@@ -117,7 +118,7 @@ impl Reconciler {
                 return;
             }
             if tokio::time::timeout_at(deadline, progress).await.is_err() {
-                tracing::debug!("partitions are given up while a record of them is being processed");
+                tracing::debug!("releasing partitions while one of their records is still being processed");
                 return;
             }
         }
@@ -132,7 +133,7 @@ impl Reconciler {
         self.listener.revoked(&partitions, &self.committer).await;
         let committed = self.committer.commit_marked(Some(ids)).await;
         self.remove(ids);
-        tracing::debug!(?partitions, "partitions were given up");
+        tracing::debug!(?partitions, "released partitions");
         committed
     }
 

@@ -97,7 +97,7 @@ impl Session {
                     return;
                 }
                 StreamEnd::Broken(error) => {
-                    tracing::info!(group = %self.membership.group, %error, "the member has no stream to its coordinator: it tries to resume");
+                    tracing::info!(group = %self.membership.group, %error, "lost the connection to the group coordinator; reconnecting");
                     self.no_stream(&error);
                 }
                 StreamEnd::Lost(error) => {
@@ -130,7 +130,7 @@ impl Session {
         if let Some(lasts) = self.outage.get_or_insert_with(|| Outage::new(now)).is_due(now) {
             let group = &self.membership.group;
             tracing::warn!(
-                "the member of group {group} has had no stream to its coordinator for {} s: {error}; it goes on trying",
+                "the coordinator of group {group} has been unreachable for {} s: {error}; retrying",
                 lasts.as_secs()
             );
         }
@@ -164,8 +164,8 @@ impl Session {
 
     async fn serve(&mut self, stream: &mut MemberStream) -> StreamEnd {
         let of = |kind, what: &str| Error::new(kind, format!("the coordinator at {} {what}", stream.address));
-        let no_answer = of(ErrorKind::TimedOut, "does not answer");
-        let stream_closed = of(ErrorKind::Unreachable, "ended the stream");
+        let no_answer = of(ErrorKind::TimedOut, "is not responding");
+        let stream_closed = of(ErrorKind::Unreachable, "closed the stream");
         loop {
             let timeout = self
                 .last_contact
@@ -250,7 +250,7 @@ impl Session {
                 self.unreleased = None;
                 self.outage = None;
                 self.shared.set_join_error(None);
-                tracing::info!(group = %self.membership.group, coordinator = %stream.address, epoch, "the member has a stream to its coordinator");
+                tracing::info!(group = %self.membership.group, coordinator = %stream.address, epoch, "connected to the group coordinator");
                 stream.heartbeat = Heartbeat::every(heartbeat_interval);
                 self.shared.set_identity(|identity| {
                     identity.member_id = member_id;
@@ -385,7 +385,7 @@ impl Session {
             incarnation = identity.incarnation;
         });
         let count = self.stop_reading();
-        tracing::warn!(group = %self.membership.group, error = %why, partitions = count, "the member lost its partitions");
+        tracing::warn!(group = %self.membership.group, error = %why, partitions = count, "the consumer lost its partition assignment");
         self.directives.send_replace(Directive {
             incarnation,
             stream: self.stream,
@@ -444,17 +444,18 @@ fn broken_or_fatal(error: Error) -> StreamEnd {
 
 fn session_expired(shared: &Shared) -> Error {
     let mut message =
-        "the coordinator was not heard of for the session timeout: it has removed this member by now"
+        "the group coordinator did not respond within the session timeout, so this member's session has \
+         expired"
             .to_owned();
     if let Some(error) = shared.join_error() {
-        message = format!("{message}; the last failure: {error}");
+        message = format!("{message}; last error: {error}");
     }
     Error::new(ErrorKind::TimedOut, message)
 }
 
 fn idle(interval: Duration) -> Error {
     let message = format!(
-        "the application called for no record for max_poll_interval ({} ms): the member left the group",
+        "the consumer left the group because the application did not poll within max_poll_interval ({} ms)",
         interval.as_millis()
     );
     Error::new(ErrorKind::TimedOut, message)

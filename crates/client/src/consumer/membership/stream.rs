@@ -51,7 +51,7 @@ impl MemberStream {
         let opened = tokio::time::timeout(JOIN_TIMEOUT, session(channel, outgoing)).await;
         let silent = |_| {
             let message =
-                format!("the coordinator at {address} does not take a stream within {JOIN_TIMEOUT:?}");
+                format!("opening a stream to the coordinator at {address} timed out after {JOIN_TIMEOUT:?}");
             Error::new(ErrorKind::TimedOut, message)
         };
         let events = opened.map_err(silent)??;
@@ -68,7 +68,10 @@ impl MemberStream {
     /// Queues a message. Fails if the queue is full, which means that the connection is dead.
     pub(super) fn send(&self, outgoing: MemberMessage) -> Result<()> {
         self.unsent.try_send(outgoing).map_err(|_| {
-            let message = format!("nothing more can be sent to the coordinator at {}", self.address);
+            let message = format!(
+                "cannot send to the coordinator at {}: the stream is closed or blocked",
+                self.address
+            );
             Error::new(ErrorKind::TimedOut, message)
         })
     }

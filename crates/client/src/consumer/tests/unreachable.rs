@@ -92,7 +92,7 @@ async fn unreachable_advertised_address_and_recovery_are_logged_once() {
         record = &mut waiting => panic!("{record:?} from nowhere"),
         line = within(log.line("broker 2")) => line,
     };
-    for what in [NOWHERE, "the address that it advertises", "Connection refused"] {
+    for what in [NOWHERE, "its advertised address", "Connection refused"] {
         assert!(line.contains(what), "no {what:?} in {line}");
     }
     // Repeated failures are not logged again. Each failure triggers a metadata refresh.
@@ -140,7 +140,7 @@ async fn unanswered_call_error_names_call_and_address() {
     assert!(text.contains(&address) && text.contains(NOWHERE), "{text}");
     assert!(text.contains("Admin.Metadata at "), "{text}");
     assert!(
-        text.contains("no answer within 2.0 s") || text.contains("Connection refused"),
+        text.contains("no response within 2.0 s") || text.contains("Connection refused"),
         "{text}"
     );
     assert!(!text.contains("--"), "a library knows no command line: {text}");
@@ -194,9 +194,9 @@ async fn broker_recovery_is_logged_once() {
     let address = cluster.address(1);
     kill(process).await;
     client.inner.metadata.request_refresh();
-    within(log.line("does not answer any more")).await;
+    within(log.line("stopped responding")).await;
     let _again = FakeCluster::start_at(&address).await;
-    within(log.line("broker 1 answers at")).await;
+    within(log.line("broker 1 is reachable again at")).await;
     assert_eq!(log.lines(&address).len(), 2, "{:?}", log.lines(&address));
 }
 
@@ -210,10 +210,10 @@ async fn minute_without_coordinator_stream_is_logged() {
     kill(process).await;
     // No broker responds from here on, so the paused clock can auto-advance.
     tokio::time::pause();
-    let about = "the member of group g has had no stream to its coordinator for";
+    let about = "the coordinator of group g has been unreachable for";
     let line = tokio::time::timeout(Duration::from_mins(5), log.line(about)).await;
     let line = line.unwrap();
-    assert!(line.contains("it goes on trying"), "{line}");
+    assert!(line.contains("; retrying"), "{line}");
 }
 
 /// The leader simulates a frozen process: the kernel accepts its connections, but it never

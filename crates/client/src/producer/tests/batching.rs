@@ -173,7 +173,7 @@ async fn unsendable_record_is_refused_immediately() {
     assert!(
         error
             .message()
-            .contains("topic t has 1 partitions, so there is no partition 9")
+            .contains("topic t has no partition 9; it has 1 partition,")
     );
     let error = producer
         .send(Record::to("not a name").value("x"))

@@ -51,7 +51,7 @@ async fn oversized_record_fails_alone() {
     let error = within(producer.flush()).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::MessageTooLarge));
     assert!(
-        error.message().contains("by itself") && !error.maybe_written(),
+        error.message().contains("the record is too large for the topic") && !error.maybe_written(),
         "{error}"
     );
     assert_eq!(cluster.values(0), ["0", "1", "2", "3", "5", "6", "7", "8"]);

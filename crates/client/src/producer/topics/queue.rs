@@ -225,7 +225,7 @@ impl PartitionQueue {
             has_new_batch = true;
         }
         state.newest_turn = turn;
-        let open = state.open.as_mut().expect("a batch was begun just now");
+        let open = state.open.as_mut().expect("a batch was just started");
         let since = if open.builder.is_empty() {
             Some(turn)
         } else {
@@ -343,7 +343,7 @@ impl State {
     where
         H: IntoIterator<Item = HeaderRef<'a>> + Clone,
     {
-        let open = self.open.as_mut().expect("a batch was begun just now");
+        let open = self.open.as_mut().expect("a batch was just started");
         match open.builder.append(record) {
             Ok(offset_delta) => {
                 open.settler.charge(charge);
@@ -386,7 +386,7 @@ impl State {
 
 /// Returns the error for any call on a closed producer.
 pub(crate) fn closed() -> Error {
-    Error::new(ErrorKind::Closed, "the producer was closed: build another one")
+    Error::new(ErrorKind::Closed, "the producer is closed; create a new one")
 }
 
 fn refused(error: &BuildError) -> Error {
