@@ -69,7 +69,7 @@ await sees(page, 'There are no topics yet.');
 await press(page, 'button', 'Undo');
 await sees(page, 'orders is back');
 const { id } = await api('topics/orders', { method: 'DELETE' });
-assert.match((await api('topics/orders/records', { body: '{}{}{}{}' })).error.message, /there is no topic orders/);
+assert.match((await api('topics/orders/records', { body: '{}{}{}{}' })).error.message, /topic orders does not exist/);
 assert.match((await api('topics/other/restore', { body: { id } })).error.message, /belongs to topic orders/);
 await press(page, 'link', 'Topics');
 await press(page, 'button', 'Restore orders');
@@ -111,19 +111,19 @@ for (const [path, options, code, text] of [
   ['topics/ordrs/records', record, 404, 'did you mean orders?'],
   ['topics/orders/records?limt=1', {}, 400, 'did you mean limit?'],
   ['topics/orders/records?filter=(', {}, 400, 'unclosed group'],
-  ['topics/orders/records?after=x', {}, 400, 'no cursor'],
+  ['topics/orders/records?after=x', {}, 400, 'invalid cursor'],
   ['topics/orders/records?partition=9', {}, 404, 'no partition 9'],
   ['topics/orders/records/0/99', {}, 404, 'not been written'],
   ['topics/orders/records', { body: '{"value":"a"}{"valeu":"b"}' }, 400, 'record 2'],
   ['topics/orders/records', { body: { value: 'x'.repeat(2_000_000) } }, 413, 'bytes'],
   ['topics', { body: { name: 'orders' } }, 409, 'orders'],
   ['topics/orders/records', { body: '{"value":"a"}{"partition":9}' }, 404, 'no partition 9'],
-  ['topics/orders/records', { body: ['paid'] }, 400, 'write an object'],
+  ['topics/orders/records', { body: ['paid'] }, 400, 'expected an object'],
   ['topics/ordrs/records/0/0/groups', {}, 404, 'did you mean orders?'],
-  ['topics/orders/records/0/0?x=1', {}, 400, 'takes none'],
+  ['topics/orders/records/0/0?x=1', {}, 400, 'has no parameters'],
   ['topics', { body: ['list', 1, 1] }, 400, 'JSON object'],
   ['overview', { headers: { origin: 'http://127.0.0.1:1' } }, 403, 'listeners.http.allowed_hosts'],
-  ['topics', { method: 'PUT' }, 405, 'takes no PUT'],
+  ['topics', { method: 'PUT' }, 405, 'does not support the method PUT'],
   ['groups/g/offsets', { body: { topic: 'orders', to: 0, preveiw: true } }, 400, 'preveiw'],
 ]) {
   const answer = await api(path, options);

@@ -52,7 +52,7 @@ impl ApiError {
         let hint = similar.map(|similar| format!("; did you mean {similar}?"));
         Self::not_found(
             code,
-            format!("there is no {kind} {name}{}", hint.unwrap_or_default()),
+            format!("{kind} {name} does not exist{}", hint.unwrap_or_default()),
         )
     }
 
@@ -129,11 +129,11 @@ impl From<ReadError> for ApiError {
             ReadError::Withheld => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 ErrorCode::RequestTimedOut,
-                "the leader holds the record back for now, as under a fetch quota; try again",
+                "the leader did not return the record, possibly because of a fetch quota; try again",
             ),
             ReadError::Interrupted { partition, offset } => Self::invalid(format!(
-                "the filter takes too long for offset {offset} of partition {partition}: simplify it, above all its \
-                 repetitions"
+                "the filter is too slow on the record at offset {offset} of partition {partition}; \
+                 simplify the regular expression, especially its repetitions"
             )),
             ReadError::Cluster(error) => error.into(),
         }

@@ -85,7 +85,7 @@ fn file(uri: &Uri) -> Response {
             text,
         )
             .into_response(),
-        None => (StatusCode::NOT_FOUND, "the console has no such file\n").into_response(),
+        None => (StatusCode::NOT_FOUND, "file not found\n").into_response(),
     }
 }
 

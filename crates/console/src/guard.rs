@@ -74,7 +74,8 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
                 .any(|json| kind.trim().eq_ignore_ascii_case(json))
         })
     {
-        let text = "a change needs the header Content-Type: application/json; with curl, use --json";
+        let text = "requests that make changes require the header Content-Type: application/json; with curl, use \
+             --json";
         return Err(ApiError::invalid(text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
     // The offsets' handler checks this itself, because a preview changes nothing.

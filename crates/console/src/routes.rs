@@ -96,7 +96,8 @@ impl Worker {
         let runtime = match self.runtime.get_or_init(|| self.start()) {
             Ok(runtime) => runtime,
             Err(error) => {
-                return ApiError::unavailable(format!("the console has no thread: {error}")).into_response();
+                return ApiError::unavailable(format!("cannot start the console's worker threads: {error}"))
+                    .into_response();
             }
         };
         match AbortOnDropHandle::new(runtime.spawn(async move { api.call(request).await })).await {

@@ -137,7 +137,9 @@ fn with_login(builder: ClientBuilder, header: &HeaderValue) -> Result<ClientBuil
         Some(builder.password(user, password))
     };
     parse().ok_or_else(|| {
-        ApiError::invalid("the Authorization header is neither `Bearer TOKEN` nor `Basic` with UTF-8")
+        ApiError::invalid(
+            "the Authorization header must be `Bearer TOKEN`, or `Basic` with UTF-8 credentials",
+        )
     })
 }
 

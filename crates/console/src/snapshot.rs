@@ -216,10 +216,11 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
             "GroupBeyondEnd",
             format!("Group {id} has committed beyond the end of {}", topic.topic),
             format!(
-                "In {}, it will skip the records that are written below its offset.",
+                "In {}, the group will skip new records until the log reaches its committed offset.",
                 counted(topic.beyond_end.into(), "partition")
             ),
-            "Reset its offsets on the group's page. They may stem from another cluster, or records were lost.",
+            "Reset its offsets on the group's page. The offsets may come from another cluster, or records \
+             were lost.",
         )
     } else if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
         HealthFinding::warning(
@@ -230,12 +231,12 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
                 lossy.topic,
                 counted(lossy.lost, "record")
             ),
-            "Keep the topic's records longer, or read sooner. Delete the group if it is no longer used.",
+            "Increase the topic's retention, or consume faster. Delete the group if it is no longer used.",
         )
     } else {
         let since = group.grows_since_ms.filter(|_| lag >= NOTABLE_LAG)?;
         let action = match group.members {
-            0 => "It has no members: start its program, or delete the group.",
+            0 => "The group has no members. Start its consumers, or delete the group.",
             _ => "Find the slow member on the group's page, or start more members.",
         };
         let effect = growth(lag, group.growth_per_second);
@@ -243,7 +244,7 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
             since: Some(since),
             ..HealthFinding::warning(
                 "GroupFallsBehind",
-                format!("The lag of {id} grows"),
+                format!("The lag of {id} is growing"),
                 effect,
                 action,
             )
@@ -258,9 +259,9 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
 fn growth(lag: u64, per_second: f64) -> String {
     let lag = counted(lag, "record");
     if per_second < 1.0 {
-        format!("It is {lag} behind, and slowly more.")
+        format!("It is {lag} behind, and the lag is growing slowly.")
     } else {
-        format!("It is {lag} behind, and {per_second:.0} more each second.")
+        format!("It is {lag} behind, and the lag is growing by {per_second:.0} per second.")
     }
 }
 
@@ -272,11 +273,11 @@ mod tests {
     fn slow_growth_is_not_rounded_up() {
         assert_eq!(
             growth(1_000, 0.03),
-            "It is 1,000 records behind, and slowly more."
+            "It is 1,000 records behind, and the lag is growing slowly."
         );
         assert_eq!(
             growth(1_000, 120.2),
-            "It is 1,000 records behind, and 120 more each second."
+            "It is 1,000 records behind, and the lag is growing by 120 per second."
         );
     }
 }

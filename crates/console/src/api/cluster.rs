@@ -64,7 +64,9 @@ pub(super) async fn overview(session: Session, query: Query) -> Answer {
             .map_or(u64::MAX, |own| own.disk_free_bytes)
     });
     let verdict = match snapshot.brokers_missing.first() {
-        Some(broker) if findings.is_empty() => format!("Broker {broker} does not answer in full."),
+        Some(broker) if findings.is_empty() => {
+            format!("Some information from broker {broker} is unavailable.")
+        }
         _ => headline(&snapshot.cluster, &findings),
     };
     Ok(Json(json!({

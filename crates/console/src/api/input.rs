@@ -79,12 +79,10 @@ impl Query {
         };
         let hint = match near(name, known.iter().copied()) {
             Some(similar) => format!("did you mean {similar}?"),
-            None if known.is_empty() => "this call takes none".to_owned(),
+            None if known.is_empty() => "this endpoint has no parameters".to_owned(),
             None => format!("use {}", known.join(", ")),
         };
-        Err(ApiError::invalid(format!(
-            "there is no parameter {name:?}; {hint}"
-        )))
+        Err(ApiError::invalid(format!("unknown parameter {name:?}; {hint}")))
     }
 
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -113,7 +111,7 @@ impl Query {
             text.parse()
                 .ok()
                 .filter(|limit| (1..=MAX_ROWS).contains(limit))
-                .ok_or("write a number from 1 to 1000")
+                .ok_or("expected a number from 1 to 1000")
         };
         Ok(self.get_with("limit", within)?.unwrap_or(default))
     }
@@ -125,8 +123,12 @@ impl Query {
             let key = keys
                 .iter()
                 .find(|key| **key == text.strip_prefix('-').unwrap_or(text));
-            key.map(|key| (*key, text.starts_with('-')))
-                .ok_or_else(|| format!("write one of {}, with a minus for descending", keys.join(", ")))
+            key.map(|key| (*key, text.starts_with('-'))).ok_or_else(|| {
+                format!(
+                    "expected one of {}, with a leading minus for descending order",
+                    keys.join(", ")
+                )
+            })
         };
         let (sort, is_descending) = self.get_with("sort", order)?.unwrap_or((keys[0], false));
         let skip: usize = self.get("skip")?.unwrap_or(0);
@@ -145,7 +147,7 @@ impl Query {
             ["1h", "1d"]
                 .contains(&text)
                 .then_some(text == "1d")
-                .ok_or("write 1h or 1d")
+                .ok_or("expected 1h or 1d")
         };
         Ok(self.get_with("span", span)?.unwrap_or(false))
     }
@@ -188,7 +190,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         if request.uri().query().is_some() {
-            return Err(ApiError::invalid("this call takes its parameters in the body"));
+            return Err(ApiError::invalid(
+                "this endpoint takes its parameters in the request body, not in the URL",
+            ));
         }
         let bytes = body(request.into_body(), MAX_BODY_BYTES).await?;
         let text = if bytes.is_empty() { b"{}" } else { &bytes[..] };
@@ -197,7 +201,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
         }
         serde_json::from_slice(text)
             .map(Self)
-            .map_err(|error| ApiError::invalid(format!("the body is not understood: {error}")))
+            .map_err(|error| ApiError::invalid(format!("invalid request body: {error}")))
     }
 }
 
@@ -209,7 +213,7 @@ async fn body(body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
 
 pub(super) fn too_large(max_bytes: usize) -> ApiError {
     let text = format!(
-        "the body is larger than {} KiB, or it broke off",
+        "the request body is incomplete or larger than {} KiB",
         max_bytes / 1024
     );
     ApiError::invalid(text).with_status(StatusCode::PAYLOAD_TOO_LARGE)

@@ -24,10 +24,10 @@ type Answer = Result<axum::Json<serde_json::Value>, ApiError>;
 
 pub(crate) fn routes() -> Router<Arc<Console>> {
     let unknown = async |uri: Uri| {
-        ApiError::invalid(format!("there is no {}", uri.path())).with_status(StatusCode::NOT_FOUND)
+        ApiError::invalid(format!("unknown API path {}", uri.path())).with_status(StatusCode::NOT_FOUND)
     };
     let wrong_method = async |method: Method, uri: Uri| {
-        ApiError::invalid(format!("{} takes no {method}", uri.path()))
+        ApiError::invalid(format!("{} does not support the method {method}", uri.path()))
             .with_status(StatusCode::METHOD_NOT_ALLOWED)
     };
     let add = |router: Router<_>, (path, methods)| router.route(&format!("/api/v1{path}"), methods);
@@ -40,8 +40,11 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
 
 /// Returns the paths below `/api/v1`. Each needs an entry in `openapi.json`.
 fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
-    let no_login =
-        async || ApiError::invalid("there is no login here, or the request has no password or certificate");
+    let no_login = async || {
+        ApiError::invalid(
+            "cannot log in: this console has no login, or the request has no password or certificate",
+        )
+    };
     vec![
         ("/openapi.json", get(openapi::file)),
         ("/session", get(cluster::session)),

@@ -52,7 +52,7 @@ impl Change {
             (None, Some(by), None) => Ok(Some(Target::Shift(by))),
             (None, None, Some(Some(_))) => Ok(None),
             _ => Err(ApiError::invalid(
-                "send one of to, shift_by, and after with its topic",
+                "specify exactly one of `to`, `shift_by` or `after`; `after` also requires `topic`",
             )),
         }
     }
@@ -76,7 +76,7 @@ pub(super) async fn set(
     };
     if !change.preview && !members.is_empty() {
         let text = format!(
-            "group {name} has {}, and members overwrite its offsets: stop them first",
+            "cannot reset offsets: group {name} has {}; stop its consumers first",
             counted(members.len() as u64, "member")
         );
         return Err(ApiError::new(
@@ -95,7 +95,7 @@ pub(super) async fn set(
     };
     if partitions.is_empty() {
         return Err(ApiError::invalid(format!(
-            "group {name} has committed nothing yet: name a topic"
+            "group {name} has no committed offsets; specify a topic"
         )));
     }
     let known = look_up(

@@ -63,7 +63,7 @@ pub(super) async fn publish(
     check(&session, &topic, 0).await?;
     let upload = timeout_at(began + UPLOAD_TIMEOUT, Upload::receive(&session, &headers, body))
         .await
-        .map_err(|_| ApiError::unavailable("the body did not come in time; nothing was published"))??;
+        .map_err(|_| ApiError::unavailable("reading the request body timed out; nothing was published"))??;
     let highest = upload.lines.highest_partition;
     check(&session, &topic, highest).await?;
     let (producer, has_room) = (
@@ -96,7 +96,7 @@ fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
         _ => ("application/x-ndjson", ["", "\n", "\n"]),
     };
     let text = |outcome: &Outcome| match outcome {
-        Ok(receipt) => serde_json::to_string(receipt).expect("it has only numbers"),
+        Ok(receipt) => serde_json::to_string(receipt).expect("the value contains only numbers"),
         Err(error) => error.to_json().to_string(),
     };
     let texts: Vec<_> = outcomes.iter().map(text).collect();

@@ -94,7 +94,7 @@ async fn read(session: &Session, (name, partition, offset): Place) -> Result<Sin
     let bounds = super::records::partition(&topic, partition)?;
     let Some((start, end)) = bounds.log_start.zip(bounds.high_watermark) else {
         return Err(ApiError::unavailable(format!(
-            "partition {partition} has no leader that answers"
+            "the leader of partition {partition} is unavailable"
         )));
     };
     let gone = |text| ApiError::not_found(ErrorCode::OffsetOutOfRange, text);
@@ -114,9 +114,5 @@ async fn read(session: &Session, (name, partition, offset): Place) -> Result<Sin
         });
     }
     let record = SingleRecord::read(session, &topic, (partition, offset)).await?;
-    record.ok_or_else(|| {
-        gone(format!(
-            "offset {offset} holds no record: compaction has removed it"
-        ))
-    })
+    record.ok_or_else(|| gone(format!("the record at offset {offset} was removed by compaction")))
 }

@@ -169,7 +169,7 @@ fn config_text(name: &str, value: Value) -> Option<String> {
 pub(super) async fn create(session: Session, Object(creation): Object<Creation>) -> Answer {
     if creation.partitions == Some(0) || creation.replication_factor == Some(0) {
         return Err(ApiError::invalid(
-            "a topic needs at least one partition and one replica; leave a number out for its default",
+            "a topic needs at least one partition and one replica; omit a value to use its default",
         ));
     }
     let mut topic = NewTopic::new(&creation.name);
@@ -229,7 +229,7 @@ pub(super) async fn alter(
                 .change(async move |admin| admin.add_partitions(&topic, total).await)
                 .await?;
         }
-        _ => return Err(ApiError::invalid("send either configs or partitions")),
+        _ => return Err(ApiError::invalid("specify either `configs` or `partitions`")),
     }
     Ok(Json(json!({ "name": name })))
 }

@@ -120,7 +120,11 @@ fn of_chunks(
             }
         }
     });
-    let broken = || Some(Err(io::Error::other("the caller is slow, and others wait")));
+    let broken = || {
+        Some(Err(io::Error::other(
+            "the download was canceled because the client is too slow and other requests are waiting",
+        )))
+    };
     Body::from_stream(stream::poll_fn(move |context| {
         receiver
             .poll_recv(context)

@@ -25,7 +25,14 @@ impl Workers {
         &self,
         job: impl FnOnce(&CancellationToken) -> T + Send + 'static,
     ) -> T {
-        run_on(self.0.as_ref().expect("it is taken only on drop").handle(), job).await
+        run_on(
+            self.0
+                .as_ref()
+                .expect("the runtime is taken only on drop")
+                .handle(),
+            job,
+        )
+        .await
     }
 }
 

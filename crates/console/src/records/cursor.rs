@@ -63,12 +63,13 @@ pub(crate) fn encode(topic: TopicId, cursor: &Cursor) -> String {
 }
 
 pub(crate) fn decode(topic: TopicId, text: &str) -> Result<Cursor, &'static str> {
-    const MALFORMED: &str = "this is no cursor; use `before` or `after` of an earlier response";
+    const MALFORMED: &str = "invalid cursor; use the `before` or `after` value of an earlier response";
     let bytes = BASE64.decode(text).map_err(|_| MALFORMED)?;
     let (id, mut rest) = bytes.split_at_checked(ID_BYTES).ok_or(MALFORMED)?;
     if id != &topic.as_bytes()[..ID_BYTES] {
         return Err(
-            "this cursor belongs to another topic, or to an earlier one of this name; start without it",
+            "the cursor belongs to another topic, or to a deleted topic with the same name; retry without \
+             it",
         );
     }
     let (mut cursor, mut partition) = (Cursor::new(), 0_u32);

@@ -55,7 +55,7 @@ async fn first_guesses_work_or_name_their_mistake() -> Result<()> {
     // This caller reads only after it has sent everything.
     api.call("POST", RECORDS, &too_large)?.is_refusal(413, "larger")?;
     api.call("POST", "topics/none/records", &too_large[1..])?
-        .is_refusal(404, "no topic")?;
+        .is_refusal(404, "topic none does not exist")?;
 
     let page = api.get("topics/t/records?from=@2020-11-30T15:00:00+01:00")?;
     let values = page["records"].as_array().context("records")?.iter();

@@ -37,13 +37,13 @@ impl Lines {
             let invalid =
                 |why: &str| ApiError::invalid(format!("record {number}: {why}; nothing was published"));
             if number > MAX_RECORDS {
-                let text = format!("a request holds at most {MAX_RECORDS}");
+                let text = format!("a request may contain at most {MAX_RECORDS} records");
                 return Err(invalid(&text).with_status(StatusCode::PAYLOAD_TOO_LARGE));
             }
             if is_array && number > 1 {
                 let after = rest.strip_prefix(b",");
                 rest = after
-                    .ok_or_else(|| invalid("a comma or the array's end is missing"))?
+                    .ok_or_else(|| invalid("expected a comma or the end of the array"))?
                     .trim_ascii_start();
             }
             let (length, record) = first_record(rest).map_err(|why| invalid(&why))?;
@@ -54,7 +54,7 @@ impl Lines {
         }
         if records.is_empty() {
             return Err(ApiError::invalid(
-                r#"the body has no record; write {"value":"…"}"#,
+                r#"the request body contains no records; send an object such as {"value":"…"}"#,
             ));
         }
         Ok(Self {
@@ -79,7 +79,7 @@ impl Lines {
         let texts = self.records[from..].iter().take_while(|text| text.start < end);
         let records = texts.map(|text| JsonRecord::parse(&self.body[text.clone()]));
         records
-            .map(|record| record.expect("the record was checked").to(topic))
+            .map(|record| record.expect("the record was already validated").to(topic))
             .collect()
     }
 }
@@ -87,13 +87,13 @@ impl Lines {
 /// Returns the record at the start of `text`, and its length.
 fn first_record(text: &[u8]) -> Result<(usize, JsonRecord), String> {
     if !text.starts_with(b"{") {
-        return Err(r#"write an object such as {"key":"ada","value":"paid"}"#.to_owned());
+        return Err(r#"expected an object such as {"key":"ada","value":"paid"}"#.to_owned());
     }
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     values.next().transpose().map_err(|error| error.to_string())?;
     let record = JsonRecord::parse(&text[..values.byte_offset()]).map_err(|error| error.why)?;
     if record.has_altered_header {
-        return Err("a header's name is not UTF-8, which only a faulty producer writes".to_owned());
+        return Err("a header name is not valid UTF-8".to_owned());
     }
     Ok((values.byte_offset(), record))
 }

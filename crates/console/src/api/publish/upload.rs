@@ -111,7 +111,10 @@ async fn collect<F: Future<Output = Claim>>(
         let chunk = match &transfer {
             None => chunks.next().await,
             Some(transfer) => transfer.step(chunks.next()).await.ok_or_else(|| {
-                ApiError::unavailable("the body comes slowly while other uploads wait; nothing was published")
+                ApiError::unavailable(
+                    "the upload was canceled because it is too slow and other uploads are waiting; nothing \
+                     was published",
+                )
             })?,
         };
         let Some(chunk) = chunk else {

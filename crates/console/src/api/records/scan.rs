@@ -158,7 +158,7 @@ pub(in crate::api) fn partition(
 ) -> Result<&PartitionDescription, ApiError> {
     topic.partitions.get(number as usize).ok_or_else(|| {
         let text = format!(
-            "topic {} has the partitions 0 to {}, and no partition {number}",
+            "topic {} has no partition {number}; its partitions are 0 to {}",
             topic.name,
             topic.partitions.len().saturating_sub(1)
         );
@@ -177,7 +177,7 @@ fn readable(
     };
     if chosen.len() > MAX_PARTITIONS {
         return Err(ApiError::invalid(format!(
-            "topic {} has more than {MAX_PARTITIONS} partitions: choose one",
+            "topic {} has more than {MAX_PARTITIONS} partitions; select a single partition",
             topic.name
         )));
     }
@@ -194,7 +194,7 @@ fn readable(
         readable.insert(partition.partition, own);
     }
     if readable.is_empty() {
-        let text = format!("no leader of topic {} answers", topic.name);
+        let text = format!("no partition leader of topic {} is responding", topic.name);
         return Err(ApiError::unavailable(text));
     }
     Ok((readable, missing))

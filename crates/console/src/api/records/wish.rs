@@ -79,19 +79,23 @@ impl Wish {
         let mut starts = starts.into_iter().flatten();
         let start = starts.next();
         if starts.next().is_some() {
-            return Err(ApiError::invalid("send only one of from, after and group"));
+            return Err(ApiError::invalid(
+                "specify only one of `from`, `after` and `group`",
+            ));
         }
         let order = |text: &str| match text {
             "newest" => Ok(Order::NewestFirst),
             "oldest" => Ok(Order::OldestFirst),
-            _ => Err("write newest or oldest"),
+            _ => Err("expected newest or oldest"),
         };
         let wait = |text: &str| {
             let seconds = text
                 .strip_suffix('s')
                 .and_then(|seconds| seconds.parse().ok())
                 .filter(|seconds| *seconds <= MAX_WAIT_S);
-            seconds.map(Duration::from_secs).ok_or("write 0s to 25s")
+            seconds
+                .map(Duration::from_secs)
+                .ok_or("expected a duration from 0s to 25s")
         };
         let usual = if start.is_some() {
             Order::OldestFirst
