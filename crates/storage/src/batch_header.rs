@@ -24,33 +24,33 @@ impl BatchHeader {
     /// checksum, which covers everything from the attributes on. The error describes the mismatch.
     pub(crate) fn verify(bytes: &[u8], base_offset: Offset) -> Result<Self, String> {
         if bytes.len() < HEADER_BYTES {
-            return Err(format!("{} bytes are too few for a batch", bytes.len()));
+            return Err(format!("the batch is too short ({} bytes)", bytes.len()));
         }
         let length = i32::from_be_bytes(field(bytes, 8));
         if usize::try_from(length) != Ok(bytes.len() - LENGTH_EXCLUDES_BYTES) {
             return Err(format!(
-                "its header gives {length} bytes after the length, there are {}",
+                "the batch's length field is {length}, but {} bytes follow it",
                 bytes.len() - 12
             ));
         }
         let found = u64::from_be_bytes(field(bytes, 0));
         if found != base_offset.0 {
-            return Err(format!("its header says base offset {found}"));
+            return Err(format!("the batch header has unexpected base offset {found}"));
         }
         let expected = u32::from_be_bytes(field(bytes, CRC_AT));
         let actual = crc32c::crc32c(&bytes[CHECKED_FROM..]);
         if expected != actual {
             return Err(format!(
-                "its checksum is {actual:#010x} and should be {expected:#010x}"
+                "the batch's checksum is {actual:#010x}, expected {expected:#010x}"
             ));
         }
         let last_delta = u32::try_from(i32::from_be_bytes(field(bytes, 23)))
-            .map_err(|_| "its last offset delta is negative".to_owned())?;
+            .map_err(|_| "the batch's last offset delta is negative".to_owned())?;
         let last_offset = base_offset
             .0
             .checked_add(last_delta.into())
             .filter(|last| *last < Offset::MAX.0)
-            .ok_or("its last offset is above the largest")?;
+            .ok_or("the batch's last offset exceeds the maximum offset")?;
         Ok(Self {
             base_offset,
             last_offset: Offset(last_offset),

@@ -173,7 +173,7 @@ impl Inner {
         let (local, number) = self
             .order
             .pop_front()
-            .expect("every entry has its mark in the order");
+            .expect("every cache entry is in the eviction order");
         let Some(run) = self.partitions.get_mut(&local) else {
             return;
         };

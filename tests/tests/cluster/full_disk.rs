@@ -496,7 +496,10 @@ async fn deletion_without_room_to_move_stops_no_broker() -> Result<()> {
     let broker = cluster.broker(1);
     wait::until("the broker to say that it has no room", TIMEOUT, async || {
         let said = broker.log_tail();
-        ensure!(said.contains("no room to move live batches"), "{said}");
+        ensure!(
+            said.contains("not enough free disk space to compact log files"),
+            "{said}"
+        );
         Ok(())
     })
     .await?;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rocksdb::DB;
 use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
+use tidelog_types::plural;
 
 use super::database_files::{self, Sizes};
 
@@ -39,7 +40,8 @@ impl BackgroundWatch {
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {
             return Err(format!(
-                "RocksDB had {errors} errors in background work; see its LOG file"
+                "RocksDB reported {}; see its LOG file",
+                plural(errors, "background error")
             ));
         }
         if property(IS_WRITE_STOPPED) == 0 {

@@ -79,11 +79,13 @@ impl Ballast {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 kept_bytes = self.size_bytes,
-                "the disk is full: this start takes the room that was kept for it. \
-                 Delete topics, or make room"
+                "the disk is full; deleted the reserve file `ballast` so that the broker can start. Delete \
+                 topics, or free disk space"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::error!(%error, "the disk is full, and `ballast` stays"),
+            Err(error) => {
+                tracing::error!(%error, "the disk is full, and the file `ballast` could not be deleted")
+            }
         }
     }
 
@@ -96,11 +98,13 @@ impl Ballast {
         match std::fs::remove_dir_all(&self.folder) {
             Ok(()) => tracing::warn!(
                 free_files,
-                "the disk can hold hardly any more files (`df -i`): this start takes those that were kept \
-                 for it. Delete files of other programs there"
+                "the disk is almost out of inodes (`df -i`); released the reserved inodes so that the \
+                 broker can start. Delete other programs' files from this disk"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::error!(%error, "the disk can hold no more files, and `{FOLDER}` stays"),
+            Err(error) => {
+                tracing::error!(%error, "the disk is out of inodes, and the folder `{FOLDER}` could not be deleted")
+            }
         }
     }
 

@@ -170,7 +170,9 @@ impl Changes {
                 Action::Delete => (DELETE, &[]),
                 Action::DeleteRange(until) => (DELETE_RANGE, until),
                 Action::Copy(_, reference) => (COPY, &reference.encode()),
-                Action::Append { .. } => unreachable!("batches are placed before they are encoded"),
+                Action::Append { .. } => {
+                    unreachable!("batches must have a log position before they are encoded")
+                }
             };
             bytes.extend([kind, *family as u8]);
             for string in [key, operand] {

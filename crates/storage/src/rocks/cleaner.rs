@@ -69,7 +69,7 @@ impl Cleaner {
                 Err(_) if shared.cleaning.is_stopped() => {}
                 Err(error) => tracing::warn!(
                     error = cause(error),
-                    "log files could not be deleted; tried again later"
+                    "cannot delete old log files; retrying later"
                 ),
             }
         }
@@ -107,7 +107,7 @@ impl Cleaner {
                 (moved_bytes, is_flush_due) = (0, false);
             }
             if !has_room() {
-                tracing::warn!("there is no room to move live batches out of log files; tried again later");
+                tracing::warn!("not enough free disk space to compact log files; retrying later");
                 break;
             }
             match self.empty(shared, journal, usage.file) {
@@ -125,7 +125,7 @@ impl Cleaner {
                     tracing::warn!(
                         error,
                         file,
-                        "a log file cannot be read, and stays; check the disk"
+                        "cannot read a log file, so its space is not reclaimed; check the disk"
                     );
                 }
             }

@@ -16,11 +16,11 @@ const VERSION: u8 = 1;
 /// Error from decoding a stored value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("a {what} is empty")]
+    #[error("the stored {what} is empty")]
     Empty { what: &'static str },
-    #[error("a {what} has version {found}, this program knows {VERSION}")]
+    #[error("the stored {what} has version {found}, but this build supports version {VERSION}")]
     Version { what: &'static str, found: u8 },
-    #[error("a {what} is no valid message: {detail}")]
+    #[error("the stored {what} is malformed: {detail}")]
     Malformed { what: &'static str, detail: String },
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn decode_partition(value: &[u8]) -> Result<TopicIdPartition, DecodeE
     const WHAT: &str = "partition entry";
     let record: pb::PartitionRecord = decode(WHAT, value)?;
     let topic_id =
-        TopicId::from_slice(&record.topic_id).ok_or_else(|| malformed(WHAT, "its topic id is no UUID"))?;
+        TopicId::from_slice(&record.topic_id).ok_or_else(|| malformed(WHAT, "its topic id is not a UUID"))?;
     Ok(TopicIdPartition {
         topic_id,
         partition: PartitionIndex(record.partition),
@@ -150,11 +150,11 @@ pub(crate) fn decode_directory(value: &[u8]) -> Result<DirectoryIdentity, Decode
     let record: pb::DirectoryRecord = decode(WHAT, value)?;
     let cluster = match &record.cluster_id[..] {
         [] => None,
-        id => Some(ClusterId::from_slice(id).ok_or_else(|| malformed(WHAT, "its cluster id is no UUID"))?),
+        id => Some(ClusterId::from_slice(id).ok_or_else(|| malformed(WHAT, "its cluster id is not a UUID"))?),
     };
     Ok(DirectoryIdentity {
         directory: DirectoryId::from_slice(&record.directory_id)
-            .ok_or_else(|| malformed(WHAT, "its directory id is no UUID"))?,
+            .ok_or_else(|| malformed(WHAT, "its directory id is not a UUID"))?,
         broker: BrokerId::new(record.broker_id).ok_or_else(|| malformed(WHAT, "its broker id is 0"))?,
         cluster,
     })
@@ -181,7 +181,7 @@ pub(crate) fn decode_position(value: &[u8]) -> Result<Position, DecodeError> {
     const WHAT: &str = "log position";
     let pb::LogPositionRecord { frame, file, offset } = decode(WHAT, value)?;
     if frame == 0 {
-        return Err(malformed(WHAT, "its frame is 0"));
+        return Err(malformed(WHAT, "its frame number is 0"));
     }
     Ok(Position { frame, file, offset })
 }
@@ -231,7 +231,7 @@ pub(crate) fn decode_length(value: &[u8]) -> Result<u64, DecodeError> {
 fn encode(message: &impl Message) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + message.encoded_len());
     value.push(VERSION);
-    message.encode(&mut value).expect("a Vec grows as needed");
+    message.encode(&mut value).expect("writing to a Vec cannot fail");
     value
 }
 
@@ -249,7 +249,7 @@ fn decode<M: Message + Default>(what: &'static str, value: &[u8]) -> Result<M, D
 fn checked_offset(what: &'static str, offset: u64) -> Result<Offset, DecodeError> {
     let offset = Offset(offset);
     if offset > Offset::MAX {
-        Err(malformed(what, "an offset is above the largest"))
+        Err(malformed(what, "an offset exceeds the maximum"))
     } else {
         Ok(offset)
     }

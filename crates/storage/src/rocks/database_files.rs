@@ -77,13 +77,13 @@ pub(crate) fn first_harmed<'a>(db: &DB, files: &'a Sizes) -> Option<(&'a str, &'
     files
         .iter()
         .find_map(|(name, bytes)| match db.path().join(name).metadata() {
-            Ok(found) if found.len() < *bytes => Some((name.as_str(), "cut")),
+            Ok(found) if found.len() < *bytes => Some((name.as_str(), "truncated")),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Some((name.as_str(), "deleted")),
             _ => None,
         })
 }
 
-/// Returns an SST file or blob file that RocksDB needs, and that was "deleted" or "cut".
+/// Returns an SST file or blob file that RocksDB needs, and that was "deleted" or "truncated".
 pub(crate) fn harmed(db: &DB) -> io::Result<Option<(String, &'static str)>> {
     let mut files = live(db)?;
     while let Some((name, how)) = first_harmed(db, &files) {
@@ -132,7 +132,7 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
     };
     let (what, how) = if lacks(|name| has_extension(name, "log")) {
         let outcome = match flush(db) {
-            Ok(()) => "its content is saved".to_owned(),
+            Ok(()) => "its content was saved".to_owned(),
             Err(error) => format!("saving its content failed: {error}"),
         };
         (format!("the write-ahead log ({outcome})"), "deleted")
@@ -144,7 +144,7 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
         return Ok(live(db).unwrap_or_default());
     };
     Err(format!(
-        "{what} in {} was {how} by another program: keep clean-up jobs out of the data directory",
+        "{what} in {} was {how} by another program; exclude the data directory from clean-up jobs",
         db.path().display()
     ))
 }

@@ -41,7 +41,7 @@ impl Db {
     pub(crate) fn family(&self, family: Family) -> Arc<BoundColumnFamily<'_>> {
         self.inner
             .cf_handle(family.name())
-            .expect("every family was named at open")
+            .expect("every column family is created when the database is opened")
     }
 
     pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, rocksdb::Error> {

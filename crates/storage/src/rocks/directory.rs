@@ -40,12 +40,12 @@ pub struct DirectoryMeta {
 }
 
 /// The remedy that error messages suggest for a damaged directory.
-const REMEDY: &str = "move the directory aside and start with an empty one: the broker then takes its old place under a new \
-                      directory id and copies its partitions from the other replicas";
+const REMEDY: &str = "move the directory aside and start with an empty one; the broker then copies its partitions from the \
+     other replicas";
 
 /// The remedy for a data directory on a read-only filesystem.
-pub const READ_ONLY_REMEDY: &str = "mount the filesystem for writing; if the kernel made it read-only after errors \
-                                    (`dmesg`), check the disk first";
+pub const READ_ONLY_REMEDY: &str = "remount the filesystem read-write; if the kernel made it read-only after errors (`dmesg`), check the \
+     disk first";
 
 /// Returns the advice for an error of RocksDB or of the operating system. Replacing the data
 /// directory is advised only if its data is damaged or unreadable.
@@ -56,20 +56,21 @@ fn remedy(detail: &str) -> String {
     let advice = [
         (
             "No space left on device",
-            "make room on this filesystem (`df -h`), also for more files (`df -i`), and start again; the directory is whole",
+            "free space (`df -h`) or inodes (`df -i`) on this filesystem, then restart; the directory is \
+             intact",
         ),
         (
             "Disk quota exceeded",
-            "raise the quota of the broker's user (`quota -s`), and start again; the directory is whole",
+            "raise the disk quota of the broker's user (`quota -s`), then restart; the directory is intact",
         ),
         ("Read-only file system", READ_ONLY_REMEDY),
         (
             "Permission denied",
-            "let the broker's user read and write everything in the directory, and start again",
+            "give the broker's user read and write access to the whole directory, then restart",
         ),
     ];
     let advice = advice.iter().find(|(error, _)| detail.contains(error));
-    let other = "remove that cause and start again; no damage to the directory was found";
+    let other = "fix this error, then restart; no damage to the directory was found";
     advice.map_or(other, |(_, advice)| advice).to_owned()
 }
 
@@ -99,11 +100,14 @@ fn io_remedy(error: &io::Error) -> String {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process has the directory open.
-    #[error("{dir} is in use by another process; stop it, or give this broker a data directory of its own")]
+    #[error(
+        "{dir} is in use by another process; stop that process, or give this broker its own data directory"
+    )]
     Locked { dir: PathBuf },
     /// The directory was written by another version of the program.
     #[error(
-        "{dir} has format {found}, this program knows up to {FORMAT_LOG_FILES}; run the version that wrote it"
+        "{dir} has format {found}, but this build supports only up to {FORMAT_LOG_FILES}; run the version \
+         that wrote it"
     )]
     Format {
         dir: PathBuf,
@@ -131,7 +135,7 @@ pub enum OpenError {
         expected: ClusterId,
     },
     /// The path is not a data directory. Returned only for read-only access.
-    #[error("{dir} is no data directory of a broker")]
+    #[error("{dir} is not a broker's data directory")]
     Missing { dir: PathBuf },
     /// Some of the directory's files are missing.
     #[error("{dir} is incomplete: {what}; restore the missing files, or {REMEDY}")]
@@ -142,7 +146,8 @@ pub enum OpenError {
     },
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
-        "{dir} lost synced writes: it ends at sequence {found}, {marked} was synced; check the disk and {REMEDY}"
+        "{dir} lost synced writes: it ends at sequence {found}, but {marked} was synced; check the disk \
+         and {REMEDY}"
     )]
     LostWrites {
         dir: PathBuf,
@@ -336,7 +341,7 @@ impl Layout {
 
     /// Creates the database's folder.
     pub(crate) fn make_database_folder(&self) -> Result<(), OpenError> {
-        create_dir_durably(&self.database()).map_err(|error| self.io("making the database's folder", error))
+        create_dir_durably(&self.database()).map_err(|error| self.io("creating the database folder", error))
     }
 
     pub(crate) fn io(&self, what: &'static str, source: io::Error) -> OpenError {
@@ -381,7 +386,7 @@ impl Layout {
     fn meta_error(&self, error: DecodeError) -> OpenError {
         OpenError::Incomplete {
             dir: self.dir.clone(),
-            what: format!("its description is damaged ({error})"),
+            what: format!("its directory entry is damaged ({error})"),
         }
     }
 
@@ -406,10 +411,10 @@ impl Layout {
             dir: self.dir.clone(),
             what: what.to_owned(),
         };
-        let identity = get(MetaKind::Directory)?.ok_or_else(|| missing("it does not say whose it is"))?;
+        let identity = get(MetaKind::Directory)?.ok_or_else(|| missing("its broker id entry is missing"))?;
         let identity = codec::decode_directory(&identity).map_err(|error| self.meta_error(error))?;
         let next =
-            get(MetaKind::NextLocalPartition)?.ok_or_else(|| missing("it does not count partitions"))?;
+            get(MetaKind::NextLocalPartition)?.ok_or_else(|| missing("its partition counter is missing"))?;
         let next = codec::decode_next_local(&next).map_err(|error| self.meta_error(error))?;
         let was_clean = get(MetaKind::CleanShutdown)?.is_some();
         let DirectoryIdentity {

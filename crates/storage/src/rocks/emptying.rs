@@ -78,7 +78,7 @@ pub(crate) fn delete(shared: &SharedState, journal: &Journal, files: &[u32]) -> 
     let applied = journal::applied_position(db)?;
     assert!(
         files.iter().all(|file| *file < applied.file),
-        "a replay begins behind every file that is deleted"
+        "replay must begin after every deleted log file"
     );
     journal.change_index(db, || {
         let mut changes = Changes::default();

@@ -89,7 +89,7 @@ impl Engine {
     pub(crate) fn set_journal(&self, journal: Journal, wal_sequence: u64) {
         assert!(
             self.journal.set((journal, wal_sequence)).is_ok(),
-            "it is set once"
+            "the value is set only once"
         );
     }
 

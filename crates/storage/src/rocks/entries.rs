@@ -146,7 +146,7 @@ impl<'a> Entries<'a> {
             return self.iterator.status().err().map(|error| Err(self.failed(&error)));
         };
         let Some((_, base)) = keys::parse_record_key(key) else {
-            let what = format!("a record key is {} bytes long", key.len());
+            let what = format!("a record key has an invalid length of {} bytes", key.len());
             return Some(Err(self.corrupt(self.expected, what)));
         };
         let value = match Reference::decode(value) {
@@ -166,15 +166,15 @@ impl<'a> Entries<'a> {
     ) -> Result<StoredBatch, StoreError> {
         let name = || log_files::file_name(reference.extent.file);
         let bytes = read.map_err(|error| match error.kind() {
-            ErrorKind::NotFound => self.corrupt(base, format!("{} is gone", name())),
-            ErrorKind::UnexpectedEof => self.corrupt(base, format!("{} ends before it", name())),
+            ErrorKind::NotFound => self.corrupt(base, format!("{} is missing", name())),
+            ErrorKind::UnexpectedEof => self.corrupt(base, format!("{} ends before this batch", name())),
             _ if log_files::is_damage(&error) => {
                 self.corrupt(base, format!("{} cannot be read: {error}", name()))
             }
             _ => StoreError::Failed(format!("reading {} failed: {error}", name())),
         })?;
         if !reference.matches(&bytes) {
-            return Err(self.corrupt(base, format!("its header in {} is damaged", name())));
+            return Err(self.corrupt(base, format!("the batch header in {} is damaged", name())));
         }
         self.verified(base, bytes)
     }

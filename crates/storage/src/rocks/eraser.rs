@@ -227,7 +227,9 @@ impl Eraser<'_> {
             let mut left = database_files::blob_files(&db.inner).map_err(unread)?;
             left.retain(|file| Some(file.number) <= newest);
             if left.len() == files.len() {
-                return Err(StoreError::Failed("RocksDB kept its oldest blob file".to_owned()));
+                return Err(StoreError::Failed(
+                    "RocksDB did not delete its oldest blob file".to_owned(),
+                ));
             }
             self.rest(size(&files) - size(&left) + deleted_ranges::key_bytes(db))?;
             files = left;
@@ -255,7 +257,7 @@ impl Eraser<'_> {
         while let Some(name) = left.first() {
             if began.elapsed() > MAX_FREEING {
                 return Err(StoreError::Failed(format!(
-                    "the obsolete file {name} is still there"
+                    "the obsolete file {name} has not been deleted yet"
                 )));
             }
             self.sleep(POLL)?;
@@ -319,7 +321,7 @@ fn runs(partitions: &BTreeSet<LocalPartition>) -> Vec<RangeInclusive<LocalPartit
 }
 
 fn no_room() -> StoreError {
-    StoreError::Failed("the disk has no room for a copy of the records that stay".to_owned())
+    StoreError::Failed("not enough free disk space to copy the remaining records".to_owned())
 }
 
 #[cfg(test)]

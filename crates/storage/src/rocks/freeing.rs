@@ -75,7 +75,8 @@ impl GradualDeleter {
     pub(crate) fn new(layout: &Layout) -> Self {
         let names = layout.deleted();
         if let Err(error) = std::fs::create_dir_all(&names) {
-            tracing::warn!(%error, "deleted files are freed at once");
+            tracing::warn!(%error, "cannot create the folder `deleted`; disk space of deleted files is freed without \
+                 throttling");
         }
         Self {
             dir: layout.dir.clone(),
@@ -136,7 +137,8 @@ impl GradualDeleter {
             // There is no pause while deleted files remain, because `free` limits its own rate.
             Ok(()) => Some(Duration::ZERO),
             Err(error) => is_whole().then(|| {
-                tracing::warn!(%error, "deleted files are freed at once, for a minute");
+                tracing::warn!(%error, "throttled file deletion failed; disk space of deleted files is freed without \
+                     throttling for one minute");
                 self.remove(|_| true);
                 self.forget();
                 RETRY
@@ -268,7 +270,7 @@ impl GradualDeleter {
                 .filter(&which)
                 .map(|_| std::fs::remove_file(&path));
             if let Some(Err(error)) = removed {
-                tracing::warn!(%error, path = %path.display(), "a deleted file takes room");
+                tracing::warn!(%error, path = %path.display(), "cannot remove a deleted file, so it still uses disk space");
             }
         }
     }

@@ -103,7 +103,7 @@ mod tests {
             let crc = crc32c::crc32c(&bytes[21..]);
             bytes[17..21].copy_from_slice(&crc.to_be_bytes());
             let why = BatchHeader::verify(&bytes, Offset(base)).unwrap_err();
-            assert!(why.contains("largest"), "{why}");
+            assert!(why.contains("exceeds the maximum"), "{why}");
         }
     }
 }

@@ -30,7 +30,7 @@ impl Health {
     /// Poisons the store, and notifies the listener if this is the first failure.
     pub(crate) fn poison(&self, error: StoreError) {
         if self.failure.set(error.clone()).is_ok() {
-            tracing::error!(%error, "the store is poisoned");
+            tracing::error!(%error, "storage failed and rejects all further writes");
             let _reporting = self.reporting.lock();
             self.listener.failed(&error);
         }

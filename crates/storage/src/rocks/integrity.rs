@@ -26,14 +26,14 @@ pub(crate) fn flaw(db: &Db) -> Result<Option<String>, StoreError> {
         let found = match opened.and_then(|file| file.metadata()) {
             Ok(found) => found.len(),
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Ok(Some(format!("the file {name} is gone")));
+                return Ok(Some(format!("the file {name} is missing")));
             }
             Err(error) => return Err(io_failed(&format!("opening {name}"), &error)),
         };
         let needed = spans::min_length(db, file)?;
         if found < needed {
             return Ok(Some(format!(
-                "the file {name} was cut to {found} bytes, and had at least {needed}"
+                "the file {name} was truncated to {found} bytes; expected at least {needed}"
             )));
         }
     }
@@ -57,7 +57,7 @@ pub(crate) fn restore(db: &Db, spares: &Path, directory: DirectoryId) -> Result<
         };
         if file >= replayed_from || referenced.binary_search(&file).is_ok() {
             put_back(&spare.path(), folder, file, directory)
-                .map_err(|error| io_failed(&format!("putting back `batches/{}`", file_name(file)), &error))?;
+                .map_err(|error| io_failed(&format!("restoring `batches/{}`", file_name(file)), &error))?;
         }
     }
     Ok(())
@@ -81,8 +81,8 @@ fn put_back(spare: &Path, folder: &Path, file: u32, directory: DirectoryId) -> i
     File::open(folder)?.sync_all()?;
     tracing::warn!(
         path = %path.display(),
-        "another program deleted or replaced a log file, and its spare link took its place; keep \
-         clean-up jobs out of the data directory"
+        "restored a log file that another program had deleted or replaced; exclude the data directory from \
+         clean-up jobs"
     );
     Ok(())
 }

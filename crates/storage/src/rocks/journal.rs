@@ -115,7 +115,7 @@ impl Journal {
     /// Makes the next frame start a new file.
     pub(crate) fn roll(&self) -> Result<(), StoreError> {
         let rolled = self.tail.lock().appender.roll();
-        rolled.map_err(|error| io_failed("beginning a log file", &error))
+        rolled.map_err(|error| io_failed("creating a log file", &error))
     }
 
     pub(crate) fn sync(&self) -> Result<(), StoreError> {

@@ -51,7 +51,8 @@ impl Links {
             }
         }
         Err(io::Error::other(
-            "the broker changed its files at each attempt to look at them; try again when it has less to do",
+            "cannot get a consistent view of the data directory, because the broker keeps changing its \
+             files; try again when it is less busy",
         ))
     }
 
@@ -179,7 +180,7 @@ pub(crate) fn remove_abandoned(dir: &Path) {
             && let Err(error) = std::fs::remove_dir_all(folder.path())
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!(%error, path = %folder.path().display(), "an abandoned folder keeps deleted files");
+            tracing::warn!(%error, path = %folder.path().display(), "cannot remove a leftover temporary folder, so deleted files still use disk space");
         }
     }
 }

@@ -58,7 +58,7 @@ fn begin_log(shared: &SharedState) -> io::Result<Journal> {
         if !leftovers.iter().any(|name| entry.file_name() == *name) {
             let path = entry.path();
             return Err(io::Error::other(format!(
-                "{} is not the broker's: move it elsewhere",
+                "unexpected file {} in the data directory; move it elsewhere",
                 path.display()
             )));
         }

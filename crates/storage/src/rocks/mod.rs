@@ -181,7 +181,7 @@ impl RocksStore {
         if !layout.mark().exists() && layout.has_database_files() {
             return Err(OpenError::Incomplete {
                 dir: dir.to_owned(),
-                what: "the file `mark` is gone".to_owned(),
+                what: "the file `mark` is missing".to_owned(),
             });
         }
         let mut mark =
@@ -197,7 +197,7 @@ impl RocksStore {
             reserve_bytes: options.reserve_bytes,
         };
         let (budget, ballast) = plan_space(&room, &options, checked.replay_bytes())
-            .map_err(|error| layout.io("asking for free space", error))?;
+            .map_err(|error| layout.io("checking free disk space", error))?;
         let database = options::store_options(&budget, options.max_open_files, direct_io_works(dir));
         let inner = DB::open_cf_descriptors(&database, layout.database(), options::families(&budget))
             .map_err(|error| layout.database_error(&error))?;
@@ -309,7 +309,7 @@ impl RocksStore {
         let begun = self.shared.call(Command::UseLogFiles);
         begun
             .map_err(|error| layout.store_error(error))?
-            .map_err(|error| layout.io("beginning the log files", error))
+            .map_err(|error| layout.io("creating the log files", error))
     }
 
     /// Returns the size and usage of the directory's filesystem. May block for a long time on a
@@ -350,7 +350,7 @@ impl RocksStore {
             return Ok(());
         };
         self.shared.health.check()?;
-        let mut mark = mark.ok_or_else(|| StoreError::Failed("the sync mark is gone".to_owned()))?;
+        let mut mark = mark.ok_or_else(|| StoreError::Failed("the sync mark is missing".to_owned()))?;
         self.shared.health.retire();
         let engine = &self.shared.engine;
         engine.flush()?;
@@ -499,7 +499,7 @@ fn join<T>(health: &Health, thread: JoinHandle<T>) -> Option<T> {
 }
 
 fn panicked() -> StoreError {
-    StoreError::Failed("a thread of the store panicked".to_owned())
+    StoreError::Failed("a storage thread panicked".to_owned())
 }
 
 /// Held by every thread of the store. A panic poisons the store like a failed write: the other
@@ -669,7 +669,7 @@ impl LogStore for RocksStore {
             }
         }
         Err(StoreError::Failed(format!(
-            "reading {partition}: its log was truncated again and again"
+            "cannot read {partition}: its log was truncated during every attempt"
         )))
     }
 

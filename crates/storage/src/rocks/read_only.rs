@@ -51,7 +51,7 @@ fn link_files(
         // Linking can fail, for example on a read-only disk. No broker is running, so read the
         // files in place.
         Err(_) if !layout.is_in_use() => Ok(None),
-        Err(error) => Err(layout.io("giving the files a second name, beside the broker,", error)),
+        Err(error) => Err(layout.io("hard-linking the files of the running broker", error)),
     }
 }
 
@@ -92,7 +92,7 @@ impl ReadOnlyStore {
             if scan.later_frames().next().is_some() {
                 let parent = links.as_ref().map_or_else(std::env::temp_dir, |_| dir.to_owned());
                 let folder = Links::scratch(&parent, &database)
-                    .map_err(|error| layout.io("making a folder to replay the log in", error))?;
+                    .map_err(|error| layout.io("creating a temporary folder for log replay", error))?;
                 replay_in(&layout, &mut db, scratch.insert(folder), &scan)?;
             }
         }

@@ -72,7 +72,7 @@ pub(crate) fn read(
     }
     if found.last.is_none() {
         // The log's bounds include this offset, so finding no batch means corruption.
-        let what = format!("nothing is stored from there to {until}");
+        let what = format!("no batch is stored between this offset and {until}");
         return Err(corrupt_at(local, from, what));
     }
     Ok(found)
@@ -88,7 +88,7 @@ fn continues(local: LocalPartition, read: &ReadBatches, header: BatchHeader) -> 
     if is_next {
         return Ok(());
     }
-    let what = format!("the next batch there is begins at {}", header.base_offset);
+    let what = format!("the next stored batch begins at offset {}", header.base_offset);
     Err(corrupt_at(local, read.next, what))
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
     iterator.seek_to_first();
     while let Some((key, value)) = iterator.item() {
         let (_, id) =
-            keys::parse_state_key(key).ok_or_else(|| corrupt(format!("an unknown state key {key:?}")))?;
+            keys::parse_state_key(key).ok_or_else(|| corrupt(format!("unknown state key {key:?}")))?;
         let bad = |error: codec::DecodeError| corrupt(error.to_string());
         match id {
             StateId::Partition | StateId::LogStart => {}
@@ -176,7 +176,7 @@ pub(crate) fn epochs(db: &Db, local: LocalPartition) -> Result<Vec<EpochEntry>, 
     let mut epochs = Vec::new();
     while let Some((key, value)) = iterator.item() {
         let Some((_, StateId::Epoch(epoch))) = keys::parse_state_key(key) else {
-            return Err(corrupt_state(local, format!("an unknown state key {key:?}")));
+            return Err(corrupt_state(local, format!("unknown state key {key:?}")));
         };
         let start_offset =
             codec::decode_epoch_start(value).map_err(|error| corrupt_state(local, error.to_string()))?;

@@ -88,7 +88,7 @@ impl Reclaimer {
             collected = self.collection.resume(shared);
         }
         if let Err(error) = collected {
-            tracing::warn!(%error, "blob files could not be collected; tried again later");
+            tracing::warn!(%error, "blob file garbage collection failed; retrying later");
         }
         if let Some(kept) = &self.ballast
             && let Ok(disk) = filesystem(&shared.layout.dir)
@@ -97,7 +97,8 @@ impl Reclaimer {
                 .reserve(spare_bytes)
                 .and_then(|()| kept.reserve_files(disk.free_files))
         {
-            tracing::warn!(%error, "this filesystem keeps no room for a start on a full disk");
+            tracing::warn!(%error, "cannot reserve space on this filesystem; the broker may be unable to start if the disk \
+                 fills up");
             self.ballast = None;
         }
     }

@@ -92,7 +92,7 @@ impl CheckResult {
         let found = find_partitions(layout, &engine.db)?;
         let waits = Arc::clone(&engine.waits);
         let appender = Appender::create(&layout.log_files(), directory, next, budget.data_file, waits)
-            .map_err(|error| layout.io("beginning a log file", error))?;
+            .map_err(|error| layout.io("creating a log file", error))?;
         engine.set_journal(Journal::new(appender, scan.end(), mark), wal_sequence);
         Ok(found)
     }
@@ -133,7 +133,7 @@ pub(crate) fn check_before_opening(
     };
     if !layout.has_database() {
         return if was_synced {
-            Err(incomplete("the database's CURRENT file is gone"))
+            Err(incomplete("the database's CURRENT file is missing"))
         } else {
             Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
@@ -145,7 +145,7 @@ pub(crate) fn check_before_opening(
         .all(|family| known.iter().any(|name| name == family.name()));
     if !whole {
         return if was_synced {
-            Err(incomplete("a column family is gone"))
+            Err(incomplete("a column family is missing"))
         } else {
             Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
@@ -179,7 +179,7 @@ pub(crate) fn check_before_opening(
         }
         return find_partitions(layout, &db).map(CheckResult::Wal);
     };
-    let mark = log_mark.ok_or_else(|| incomplete("the file `batches/mark` is gone"))?;
+    let mark = log_mark.ok_or_else(|| incomplete("the file `batches/mark` is missing"))?;
     integrity::restore(&db, &layout.deleted(), directory).map_err(|error| layout.store_error(error))?;
     if let Some(what) = integrity::flaw(&db).map_err(|error| layout.store_error(error))? {
         return Err(incomplete(&what));
@@ -304,7 +304,7 @@ fn recover_log(db: &Db, local: LocalPartition) -> Result<LogTail, StoreError> {
     let last = reader::last_batch(db, local, Offset::MAX)?;
     let end = last.map_or(start, |batch| batch.end.max(start));
     if checkpoint > end {
-        let what = format!("the log ends there, and {checkpoint} was committed");
+        let what = format!("the log ends at this offset, but the high watermark is {checkpoint}");
         return Err(StoreError::Corrupt {
             partition: local,
             offset: end,
@@ -329,7 +329,7 @@ fn check_contiguity(db: &Db, local: LocalPartition, from: Offset, end: Offset) -
         });
         if gap {
             let offset = expected.unwrap_or(from);
-            let what = format!("the next batch there is begins at {}", header.base_offset);
+            let what = format!("the next stored batch begins at offset {}", header.base_offset);
             return Err(StoreError::Corrupt {
                 partition: local,
                 offset,

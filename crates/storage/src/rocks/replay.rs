@@ -35,7 +35,7 @@ pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
         failure.map_or(Ok(()), |error| Err(unread(error)))?;
         let changes = changes.ok_or_else(|| {
             StoreError::Failed(format!(
-                "frame {} has changes that this program does not know",
+                "frame {} contains changes that this version does not support",
                 at.frame
             ))
         })?;

@@ -63,7 +63,7 @@ impl SyncMark {
     pub fn record(&mut self, sequence: u64) -> io::Result<()> {
         assert!(
             sequence >= self.sequence,
-            "the mark never goes back: {sequence} after {}",
+            "the sync mark must not move backwards, to {sequence} from {}",
             self.sequence
         );
         // A hard-linked copy of the data directory shares the file, and must keep its own state.
@@ -119,8 +119,8 @@ impl SyncMark {
         let Some((counter, sequence)) = newest else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "neither slot of the sync mark is intact: check the disk, move the whole data directory aside and start with an \
-                 empty one",
+                "both copies of the sync mark are damaged; check the disk, move the whole data directory \
+                 aside and start with an empty one",
             ));
         };
         Ok(Self {

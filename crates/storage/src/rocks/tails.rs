@@ -115,7 +115,7 @@ impl Tails {
 
     pub(crate) fn insert(&self, local: LocalPartition, tail: Tail) {
         let previous = self.by_local.write().insert(local, Arc::new(tail));
-        assert!(previous.is_none(), "{local} is used once");
+        assert!(previous.is_none(), "{local} must not be reused");
     }
 
     pub(crate) fn remove(&self, local: LocalPartition) {

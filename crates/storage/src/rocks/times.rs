@@ -311,8 +311,8 @@ impl Entry {
                 .map_err(|error| failed("reading the timestamp index", &error));
         };
         let corrupt = |what| reader::corrupt_state(local, what);
-        let (largest_ms, base_offset) =
-            keys::parse_time_key(key).ok_or_else(|| corrupt(format!("an unknown time key {key:?}")))?;
+        let (largest_ms, base_offset) = keys::parse_time_key(key)
+            .ok_or_else(|| corrupt(format!("unknown key {key:?} in the timestamp index")))?;
         let TimeEntry {
             interval_bytes,
             append_ms,

@@ -35,7 +35,7 @@ pub struct Wait {
 }
 
 /// Marks a disk operation as finished when dropped.
-#[must_use = "the wait lasts as long as this"]
+#[must_use = "the wait is tracked only until this guard is dropped"]
 pub struct WaitGuard<'a> {
     waits: &'a DiskWaits,
     id: u64,

@@ -171,7 +171,7 @@ impl Writer {
                 respond(&reply, self.commit(stage, false))
             }
             Command::Append(_) | Command::Checkpoint(..) | Command::Trim(..) => {
-                unreachable!("these are staged, never performed alone")
+                unreachable!("these operations are always staged in a write batch")
             }
         }
     }
@@ -179,13 +179,13 @@ impl Writer {
     fn stage_append(&mut self, stage: &mut Stage, append: Append) -> Result<(), StoreError> {
         let local = append.partition;
         let Some(log) = self.logs.get_mut(&local) else {
-            tracing::debug!(%local, "an append to a partition that was deleted");
+            tracing::debug!(%local, "ignored an append to a deleted partition");
             return Ok(());
         };
         for batch in &append.batches {
             if !batch.info.continues(log.start, log.end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to {local} begins at {}, its log ends at {}",
+                    "an append to {local} begins at offset {}, but the log ends at {}",
                     batch.info.base_offset, log.end
                 )));
             }
@@ -562,7 +562,7 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
         let info = new.batch.info;
         let fits = if info.base_offset < from || info.end_offset() > log.end {
             Err(format!(
-                "a batch from {} to {} is to take the place of others, which lie between {from} and {}",
+                "the replacement batch (offsets {} to {}) is outside the replaceable range {from} to {}",
                 info.base_offset, info.last_offset, log.end
             ))
         } else {

@@ -156,7 +156,7 @@ async fn read_only_disk_is_named_at_start() -> Result<()> {
     broker.wait_ended(READY).await?;
     let log = broker.log_tail();
     ensure!(
-        log.contains("mount the filesystem for writing") && !log.contains("chown"),
+        log.contains("remount the filesystem read-write") && !log.contains("chown"),
         "{log}"
     );
     Ok(())

@@ -62,20 +62,20 @@ impl Ledger {
         let what = match FileState::of(&path) {
             Ok(found) if found.inode != known.inode => "was replaced by another program".to_owned(),
             Ok(found) if found.bytes < known.bytes => format!(
-                "was cut from {} to {} bytes by another program",
+                "was truncated from {} to {} bytes by another program",
                 known.bytes, found.bytes
             ),
             Ok(_) => return Ok(()),
             Err(error) if error.kind() == ErrorKind::NotFound => "was deleted by another program".to_owned(),
             Err(error) if !super::is_damage(&error) => return Ok(()),
-            Err(error) => format!("cannot be reached ({error})"),
+            Err(error) => format!("cannot be accessed ({error})"),
         };
         // The store itself may have deleted the file since the lookup above.
         if !self.files.lock().contains_key(&file) {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "{} {what}, and it holds records: keep clean-up jobs out of the data directory",
+            "log file {} {what}; it holds records, so exclude the data directory from clean-up jobs",
             path.display()
         )))
     }

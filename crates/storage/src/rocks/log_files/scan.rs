@@ -69,7 +69,7 @@ impl Scan {
         };
         scan.damage = match LogFile::open(folder, directory, from.file)? {
             OpenResult::File(file) => scan.walk(file)?,
-            OpenResult::Nothing => Some(format!("{} is gone", file_name(from.file))),
+            OpenResult::Nothing => Some(format!("{} is missing", file_name(from.file))),
             OpenResult::Damage(what) => Some(what),
         };
         Ok(scan)
@@ -109,7 +109,7 @@ impl Scan {
     /// Truncates a torn end, and makes all intact frames durable. Returns the position at which the
     /// log continues, in a file that does not exist yet.
     pub(crate) fn repair(&self) -> io::Result<Position> {
-        assert!(self.damage.is_none(), "a damaged log is left as it is");
+        assert!(self.damage.is_none(), "a damaged log must not be repaired");
         let path = super::path(&self.folder, self.end.file);
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         // Rewrite the frames that are not known to be durable. After a failed sync, the kernel
@@ -155,7 +155,7 @@ impl Scan {
     fn judge_end(&mut self, last: &LogFile) -> io::Result<Option<String>> {
         let missing = self.end.file + 1;
         if super::list(&self.folder)?.last() > Some(&missing) {
-            return Ok(Some(format!("{} is gone", file_name(missing))));
+            return Ok(Some(format!("{} is missing", file_name(missing))));
         }
         self.durable = self.durable.max(last.synced_after(self.end.offset)?);
         if self.end.frame <= self.durable {
@@ -178,7 +178,7 @@ impl Scan {
     fn stops_before(&self, expected: u64) -> String {
         let Position { frame, file, offset } = self.end;
         format!(
-            "{} is whole up to byte {offset} and frame {}, but frame {} was the last one synced",
+            "{} is intact only up to byte {offset} (frame {}), but frame {} was synced",
             file_name(file),
             frame - 1,
             expected.saturating_sub(1)
@@ -232,7 +232,9 @@ impl LogFile {
             Some(header) if (header.file, header.directory) == (number, directory) => {
                 OpenResult::File(Self { file, length, header })
             }
-            Some(_) => OpenResult::Damage(format!("{name} was copied here from elsewhere")),
+            Some(_) => OpenResult::Damage(format!(
+                "{name} does not belong to this log; it was copied from elsewhere"
+            )),
             None if length <= FILE_HEADER_BYTES as u64 => OpenResult::Nothing,
             None => OpenResult::Damage(format!("the header of {name} is damaged")),
         })

@@ -189,13 +189,13 @@ fn missing_and_foreign_files_are_named() {
     let foreign = Scan::of(log.folder.path(), other, FIRST, 0).unwrap();
     assert_eq!(
         foreign.damage(),
-        Some("00000001.log was copied here from elsewhere")
+        Some("00000001.log does not belong to this log; it was copied from elsewhere")
     );
     let folder = log.folder.path();
     std::fs::rename(path(folder, 2), path(folder, 3)).unwrap();
-    assert_eq!(log.scan(0).damage(), Some("00000002.log is gone"));
+    assert_eq!(log.scan(0).damage(), Some("00000002.log is missing"));
     std::fs::remove_file(path(folder, 1)).unwrap();
-    assert_eq!(log.scan(0).damage(), Some("00000001.log is gone"));
+    assert_eq!(log.scan(0).damage(), Some("00000001.log is missing"));
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn append_with_gap_poisons_store() {
     let StoreError::Failed(why) = &recorder.reports().failures[0] else {
         panic!("wrong failure")
     };
-    assert!(why.contains("begins at 1"), "{why}");
+    assert!(why.contains("begins at offset 1"), "{why}");
 }
 
 #[test]

@@ -182,7 +182,7 @@ fn missing_files_are_refused_by_name() {
         std::fs::remove_file(copy.path().join(name)).unwrap();
         let error = refusal(copy.path(), options());
         assert!(
-            error.to_string().contains(&format!("`{name}` is gone")),
+            error.to_string().contains(&format!("`{name}` is missing")),
             "{error}"
         );
         let inside = RocksStore::open_read_only(copy.path()).unwrap();

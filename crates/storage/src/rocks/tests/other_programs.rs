@@ -42,7 +42,7 @@ type Harm = (fn(&Path), &'static str);
 const HARMS: [Harm; 3] = [
     (delete, "deleted"),
     (replace, "replaced"),
-    (|path| cut(path, 4096), "cut"),
+    (|path| cut(path, 4096), "truncated"),
 ];
 
 /// Returns the first file of the database with this extension.
@@ -124,7 +124,7 @@ fn start_refuses_closed_file_that_was_cut() {
     for (file, bytes) in [(1, length - 1), (2, 4096)] {
         let copy = copy_of(dir.path());
         cut(&log_file(copy.path(), file), bytes);
-        let what = format!("`batches/0000000{file}.log` was cut to {bytes} bytes");
+        let what = format!("`batches/0000000{file}.log` was truncated to {bytes} bytes");
         let error = refusal(copy.path(), options());
         assert!(error.is_lasting() && error.to_string().contains(&what), "{error}");
         let inside = RocksStore::open_read_only(copy.path()).unwrap();
@@ -144,7 +144,7 @@ fn deleted_wal_stops_store_and_loses_nothing() {
     delete(&database_file(dir.path(), "log"));
     let error = failure(&recorder);
     assert!(
-        error.contains("write-ahead log (its content is saved)"),
+        error.contains("write-ahead log (its content was saved)"),
         "{error}"
     );
     drop(store);
@@ -154,7 +154,7 @@ fn deleted_wal_stops_store_and_loses_nothing() {
 
 #[test]
 fn deleted_or_cut_database_file_stops_store_and_next_start() {
-    let empty: Harm = (|path| cut(path, 0), "cut");
+    let empty: Harm = (|path| cut(path, 0), "truncated");
     let cases = [("blob", HARMS[0]), ("blob", empty), ("sst", empty)];
     let stores = cases.map(|(end, (harm, word))| {
         let dir = tempfile::tempdir().unwrap();

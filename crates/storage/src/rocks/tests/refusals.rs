@@ -155,7 +155,7 @@ fn hole_or_damage_after_checkpoint_is_refused() {
     drop(db);
     let error = refusal(dir.path(), options());
     assert!(
-        error.to_string().contains("at offset 40: its checksum"),
+        error.to_string().contains("at offset 40: the batch's checksum"),
         "{error}"
     );
 

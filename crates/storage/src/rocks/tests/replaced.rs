@@ -126,5 +126,5 @@ fn invalid_replacement_fails_store_without_writing() {
     fails(|batch| batch.replaced.clear(), "replaces no batches");
     // Change only the batch's `info`. The header inside the batch's bytes is not checked here.
     let beyond = |batch: &mut Replacement| batch.batch.info.last_offset = Offset(100);
-    fails(beyond, "lie between 0 and 100");
+    fails(beyond, "replaceable range 0 to 100");
 }
