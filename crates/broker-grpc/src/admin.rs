@@ -55,7 +55,8 @@ impl AdminApi {
         let image = self.cluster.metadata_at(caller, index).await?;
         if request.topics.len() > MAX_TOPICS_PER_REQUEST {
             let text = format!(
-                "{} topics are named in one request; at most {MAX_TOPICS_PER_REQUEST} are taken: ask for all, or in parts",
+                "the request names {} topics, but at most {MAX_TOPICS_PER_REQUEST} are allowed; request \
+                 all topics, or split the request",
                 request.topics.len()
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
@@ -437,7 +438,7 @@ fn topic_ref(name: String, id: &[u8]) -> Result<TopicRef, Refusal> {
         return Ok(TopicRef::named(name));
     }
     let Some(id) = TopicId::from_slice(id) else {
-        let text = format!("a topic's id has 16 bytes, not {}", id.len());
+        let text = format!("a topic id must have 16 bytes, not {}", id.len());
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     };
     Ok(if name.is_empty() {

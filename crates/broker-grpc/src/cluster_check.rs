@@ -42,7 +42,7 @@ impl Interceptor for ClusterIdCheck {
         let theirs = named.to_str().ok().and_then(|text| Uuid::parse_str(text).ok());
         let Some(theirs) = theirs.map(ClusterId) else {
             return Err(Status::invalid_argument(format!(
-                "{CLUSTER_ID} is not the id of a cluster, which is a UUID as text"
+                "{CLUSTER_ID} must be a cluster id in UUID format"
             )));
         };
         match (self.ours)() {
@@ -55,8 +55,8 @@ impl Interceptor for ClusterIdCheck {
 impl ClusterIdCheck {
     fn refusal(&self, ours: ClusterId, theirs: ClusterId) -> Status {
         let mut refusal = Status::failed_precondition(format!(
-            "{} belongs to cluster {ours}, and the call is meant for cluster {theirs}: check the client's addresses; if the cluster was \
-             replaced on purpose, start the client anew",
+            "{} belongs to cluster {ours}, but the request is for cluster {theirs}; check the client's \
+             addresses. If the cluster was replaced on purpose, restart the client",
             self.broker
         ));
         refusal

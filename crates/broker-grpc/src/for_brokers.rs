@@ -12,7 +12,9 @@ use super::log::LogApi;
 pub(crate) struct OffsetsForBrokers(pub(crate) LogApi);
 
 fn not_for_brokers() -> Status {
-    Status::unimplemented("brokers are told offsets here, and nothing else of logs")
+    Status::unimplemented(
+        "the peer listener supports only offset lookups of the Log service; use a client listener",
+    )
 }
 
 #[tonic::async_trait]

@@ -151,7 +151,7 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         let group_ids = request.into_inner().group_ids;
         if group_ids.len() > MAX_GROUPS_PER_REQUEST {
             return Err(malformed(format!(
-                "at most {MAX_GROUPS_PER_REQUEST} groups a request"
+                "a request may name at most {MAX_GROUPS_PER_REQUEST} groups"
             )));
         }
         let coordinators = group_ids.into_iter().map(|group_id| {

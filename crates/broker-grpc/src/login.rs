@@ -29,11 +29,11 @@ const MAX_CALLS_BEFORE_LOGIN: usize = 16;
 pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let Some(connection) = head.extensions.get::<Arc<HttpConnection>>() else {
-        return Status::internal("a call arrived without its connection").into_http();
+        return Status::internal("internal error: the call has no connection information").into_http();
     };
     if head.uri.path().starts_with(HEALTH) {
         if connection.usage.in_flight_before_login() > Some(MAX_CALLS_BEFORE_LOGIN) {
-            return Status::unavailable("too many health calls at once on a connection without a login")
+            return Status::unavailable("too many concurrent health checks on an unauthenticated connection")
                 .into_http();
         }
         return next.run(Request::from_parts(head, body)).await;
@@ -57,7 +57,7 @@ pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request,
 
 fn ended() -> Status {
     Status::unauthenticated(
-        "the login has ended: its user, password, token or certificate was removed, or has expired",
+        "the login is no longer valid: its user, password, token or certificate was removed or has expired",
     )
 }
 

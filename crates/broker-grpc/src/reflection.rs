@@ -37,7 +37,7 @@ pub(super) fn with_reflection(services: Routes) -> Routes {
             .register_encoded_file_descriptor_set(v1alpha::FILE_DESCRIPTOR_SET);
         SERVICES.into_iter().fold(builder, Builder::with_service_name)
     };
-    let can_be_read = "the descriptors are those that this program was built with";
+    let can_be_read = "the built-in descriptors are valid";
     services
         .add_service(LazyService::by(move || builder().build_v1().expect(can_be_read)))
         .add_service(LazyService::by(move || {

@@ -68,14 +68,14 @@ pub(super) fn denied(refusal: Refusal) -> Status {
 
 /// Builds the status for a call that ends because the broker is stopping.
 pub(super) fn stopping() -> Status {
-    Status::unavailable("the broker is stopping; connect to another")
+    Status::unavailable("the broker is stopping; connect to another broker")
 }
 
 /// Refuses a request for too many partitions.
 pub(super) fn check_count(partitions: usize) -> Result<(), Status> {
     if partitions > MAX_PARTITIONS_PER_REQUEST {
         return Err(malformed(format!(
-            "{partitions} partitions in one request; at most {MAX_PARTITIONS_PER_REQUEST} are taken"
+            "the request has {partitions} partitions, but at most {MAX_PARTITIONS_PER_REQUEST} are allowed"
         )));
     }
     Ok(())
@@ -83,7 +83,7 @@ pub(super) fn check_count(partitions: usize) -> Result<(), Status> {
 
 /// Builds the refusal for a page token that this method did not issue.
 pub(super) fn invalid_token() -> Refusal {
-    let text = "the page token is not one of this call: give the next_token of the page before, or none";
+    let text = "invalid page token; use the previous page's next_token, or omit it";
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
@@ -93,7 +93,7 @@ pub(super) fn topic_id(named: Option<&[u8]>) -> Result<Option<TopicId>, Refusal>
         return Ok(None);
     };
     TopicId::from_slice(bytes).map(Some).ok_or_else(|| {
-        let text = format!("a topic id of {} bytes; it has 16", bytes.len());
+        let text = format!("a topic id must have 16 bytes, not {}", bytes.len());
         Refusal::new(ErrorCode::InvalidRequest, text)
     })
 }

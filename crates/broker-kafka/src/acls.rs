@@ -22,8 +22,8 @@ use crate::call::Call;
 use crate::convert::text;
 
 const SECURITY_DISABLED: i16 = 54;
-const NO_ACLS: &str = "there are no ACLs at an open broker, where every caller has full access: \
-                       give it certificates (--certs), or prepare rules with `tidelog acl add`";
+const NO_ACLS: &str = "ACLs are unavailable because authentication is off on this broker; give it certificates (--certs), or \
+     prepare rules with `tidelog acl add`";
 /// In a filter, this code of any enum matches every value.
 const ANY: i8 = 1;
 /// The pattern type of a filter for every rule that applies to a name.
@@ -132,7 +132,7 @@ pub(crate) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAcls
         found.push(matching(&security, filter).and_then(|rules| {
             let too_many = || {
                 invalid(format!(
-                    "the filters match over {MAX_RULES} ACLs: send fewer at once"
+                    "the filters match more than {MAX_RULES} ACLs; send fewer filters per request"
                 ))
             };
             room = room.checked_sub(rules.len()).ok_or_else(too_many)?;
@@ -197,19 +197,19 @@ fn parse_principal(principal: &str) -> Result<Option<UserName>, Refusal> {
             .map(Some)
             .map_err(|error| invalid(error.to_string())),
         None => Err(invalid(
-            "the ACL's principal is no user: write User:NAME, or User:* for all",
+            "the ACL principal must be User:NAME, or User:* for all users",
         )),
     }
 }
 
 fn parse_host(host: &str) -> Result<Option<AclHost>, Refusal> {
     let parsed = (host != WILDCARD).then(|| host.parse::<AclHost>()).transpose();
-    parsed.map_err(|error| invalid(format!("{error}; * stands for all hosts")))
+    parsed.map_err(|error| invalid(format!("{error}; use * for all hosts")))
 }
 
 fn rule(creation: &AclCreation) -> Result<Rule, Refusal> {
     fn known<T>(field: &str, code: i8, parse: fn(i32) -> Option<T>) -> Result<T, Refusal> {
-        parse(code.into()).ok_or_else(|| invalid(format!("an ACL cannot have the {field} {code}")))
+        parse(code.into()).ok_or_else(|| invalid(format!("invalid {field} {code} in the ACL")))
     }
     Ok(Rule {
         user: parse_principal(&creation.principal)?,

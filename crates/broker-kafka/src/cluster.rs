@@ -180,7 +180,7 @@ async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) -> HashSet<
         };
         let within = tidelog_broker::service::MAX_CHANGE_WAIT;
         let refused = call.api.topics.create(&call.caller, new, within).await.err()?;
-        tracing::debug!(caller = %call.caller, %name, %refused, "a topic was not made when it was asked for");
+        tracing::debug!(caller = %call.caller, %name, %refused, "automatic topic creation failed");
         (refused.code == ErrorCode::TopicAuthorizationFailed).then(|| name.to_string())
     });
     join_all(made).await.into_iter().flatten().collect()
@@ -291,9 +291,12 @@ pub(crate) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
         let (code, message) = match request.endpoint_type {
             CONTROLLERS => (
                 MISMATCHED_ENDPOINT_TYPE,
-                "this is a broker, and none is only a controller: connect by bootstrap.servers",
+                "Tidelog has no controller endpoints; connect with bootstrap.servers",
             ),
-            _ => (UNSUPPORTED_ENDPOINT_TYPE, "ask for brokers (1)"),
+            _ => (
+                UNSUPPORTED_ENDPOINT_TYPE,
+                "unsupported endpoint type; use 1 (brokers)",
+            ),
         };
         return DescribeClusterResponse::default()
             .with_error_code(code)
@@ -379,12 +382,13 @@ fn coordinator(
         // the coordinator, so that they get the error from InitProducerId instead.
         TRANSACTION => call.api.cluster.local(),
         _ => {
-            let text = "only groups have coordinators here: share groups and others are not offered";
+            let text = "unsupported coordinator type; only consumer group coordinators are available";
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
     };
     let node = nodes.get(&broker).cloned().ok_or_else(|| {
-        let text = format!("{key}'s coordinator, broker {broker}, serves nobody at this listener now");
+        let text =
+            format!("the coordinator of {key}, broker {broker}, is currently unavailable on this listener");
         Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
     })?;
     Ok(Coordinator::default()
@@ -397,7 +401,8 @@ fn coordinator(
 /// Builds the error for transactional requests. The code is one that clients treat as fatal. With
 /// any other code, some clients would retry until their transaction times out.
 pub(crate) fn no_transactions() -> Refusal {
-    let text = "transactions are not offered: leave transactional.id out (an idempotent producer needs none)";
+    let text =
+        "transactions are not supported; remove transactional.id (an idempotent producer does not need it)";
     Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text)
 }
 

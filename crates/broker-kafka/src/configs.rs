@@ -121,7 +121,9 @@ fn with_group_configs(call: &Call, name: &str, operation: Operation) -> Result<(
 fn check_broker(configs: &BrokerConfigs, name: &str) -> Result<(), Refusal> {
     let id = configs.broker.to_string();
     if name != id {
-        let text = format!("this is broker {id}, and knows the configs of no other: ask that one");
+        let text = format!(
+            "broker {id} can describe only its own configs; send the request to the broker that it names"
+        );
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }
     Ok(())
@@ -208,11 +210,11 @@ fn config_type(config: &EffectiveConfig) -> i8 {
 
 fn no_configs(kind: i8) -> Refusal {
     let what = match kind {
-        16 => "subscriptions to clients' metrics",
+        16 => "client metrics subscriptions",
         GROUP => "groups",
-        _ => "resources of this kind",
+        _ => "this resource type",
     };
-    let text = format!("{what} have no configs here: topics and brokers have");
+    let text = format!("configs are not supported for {what}; only topics and brokers have configs");
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
@@ -313,11 +315,11 @@ fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChan
             }
             (operation, _) => {
                 let what = match operation {
-                    APPEND => "added to",
-                    SUBTRACT => "taken from",
-                    _ => "changed in this way",
+                    APPEND => "APPEND",
+                    SUBTRACT => "SUBTRACT",
+                    _ => "this operation",
                 };
-                let text = format!("{name} is no list that can be {what}: set it, or delete it");
+                let text = format!("{what} is not supported for config {name}; use SET or DELETE");
                 return Err(Refusal::new(ErrorCode::InvalidConfig, text));
             }
         }
@@ -354,7 +356,8 @@ async fn alter_one(
         call.api
             .cluster
             .with_configs(&call.caller, Operation::AlterConfigs)?;
-        let text = "a broker's settings stand in its configuration: change them there, and start it again";
+        let text =
+            "broker configs cannot be changed at runtime; edit the broker's configuration and restart it";
         return Err(match kind {
             BROKER | LOGGERS => Refusal::new(ErrorCode::InvalidRequest, text),
             _ => no_configs(kind),

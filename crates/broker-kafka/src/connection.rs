@@ -156,7 +156,7 @@ impl KafkaProtocol {
             ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
         ) && let Err(reason) = client.identify()
         {
-            tracing::warn!(caller = %client.caller, "a connection is closed: {reason}");
+            tracing::warn!(caller = %client.caller, "closing a Kafka connection: {reason}");
             return (immediate(Response::Close), true);
         }
         let call = Call {
@@ -252,7 +252,7 @@ impl KafkaProtocol {
         let ended = tokio::select! {
             biased;
             () = invalidated => {
-                tracing::info!(%caller, "a connection is closed: its login was revoked or has expired");
+                tracing::info!(%caller, "closing a Kafka connection: its login was revoked or has expired");
                 Ok(())
             }
             ended = serving => ended,
@@ -300,8 +300,8 @@ impl KafkaApi {
         if self.refused_requests.count(refused) {
             tracing::warn!(
                 %caller,
-                "a connection is closed: {refused}; further ones of this kind are not logged, and \
-                 tidelog_kafka_requests_refused_total counts them"
+                "closing a Kafka connection: {refused}; further errors of this kind are only counted in \
+                 tidelog_kafka_requests_refused_total"
             );
         }
         Response::Close

@@ -55,12 +55,12 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
         LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(&call, &request).await,
         0.. => stay(&call, &request).await,
         other => {
-            let message = format!("there is no member epoch {other}");
+            let message = format!("invalid member epoch {other}");
             Err(Refusal::new(ErrorCode::InvalidRequest, message))
         }
     };
     answer.unwrap_or_else(|mut error| {
-        tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "a member is refused");
+        tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "consumer group heartbeat was rejected");
         // KIP-848 has no timeout error. Use COORDINATOR_NOT_AVAILABLE, which makes clients retry
         // with a full heartbeat.
         if error.code == ErrorCode::RequestTimedOut {
@@ -132,7 +132,7 @@ async fn poll(
         }
         None => {
             // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
-            let message = "this connection does not know the member: send a full heartbeat";
+            let message = "the member is unknown on this connection; send a full heartbeat";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
     };
@@ -162,7 +162,9 @@ async fn open(
     let (groups, members) = (&call.api.groups, &call.connection.members);
     members.disconnect(groups, key).await;
     if members.0.lock().len() >= MAX_MEMBERS {
-        let message = format!("a connection serves {MAX_MEMBERS} members: open another one");
+        let message = format!(
+            "this connection has reached its limit of {MAX_MEMBERS} group members; open another connection"
+        );
         return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
     }
     let owned = by_topic(&owned(request).unwrap_or_default()).into_iter();

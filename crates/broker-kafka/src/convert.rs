@@ -22,7 +22,7 @@ pub(crate) fn topic_ref(name: &messages::TopicName, id: uuid::Uuid) -> TopicRef 
 /// Parses a partition index, which is signed on the wire.
 pub(crate) fn partition_index(number: i32) -> DecodeResult<PartitionIndex> {
     u32::try_from(number).map(PartitionIndex).map_err(|_| {
-        let text = format!("there is no partition {number}: they are numbered from 0 on");
+        let text = format!("invalid partition {number}; partitions are numbered from 0");
         Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
     })
 }

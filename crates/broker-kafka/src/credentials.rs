@@ -77,7 +77,7 @@ fn has_password(user: &User) -> bool {
 
 fn find<'a>(security: &'a SecurityImage, name: &str, mentions: usize) -> Result<&'a User, Refusal> {
     if mentions > 1 {
-        let text = "the request names this user twice: name it once";
+        let text = "the request lists this user more than once";
         return Err(Refusal::new(ErrorCode::DuplicateResource, text));
     }
     let user = name.parse().ok().and_then(|name| security.user(&name));

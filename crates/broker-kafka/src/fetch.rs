@@ -91,7 +91,7 @@ fn decode(message: FetchRequest) -> (Vec<TopicKey>, Fetch<PartitionRef>) {
 
 fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> DecodeResult<PartitionFetch<PartitionRef>> {
     let fetch_offset = u64::try_from(fetch.fetch_offset).map(Offset).map_err(|_| {
-        let text = format!("there is no offset {}: they begin at 0", fetch.fetch_offset);
+        let text = format!("invalid fetch offset {}; offsets start at 0", fetch.fetch_offset);
         Refusal::new(ErrorCode::OffsetOutOfRange, text)
     })?;
     Ok(PartitionFetch {

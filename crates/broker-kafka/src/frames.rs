@@ -32,9 +32,9 @@ const LENGTH_BYTES: usize = 4;
 pub(crate) enum ReadError {
     #[error(transparent)]
     Refused(#[from] ProtocolError),
-    #[error("a connection broke: {0}")]
+    #[error("connection failed: {0}")]
     Io(#[from] io::Error),
-    #[error("a request was not complete in time")]
+    #[error("timed out waiting for the rest of a request")]
     TimedOut,
 }
 

@@ -103,7 +103,7 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
         .classic
         .or_else(|| group.members.is_empty().then(Arc::default))
     else {
-        let message = format!("group {id} is none of the classic protocol");
+        let message = format!("group {id} does not use the classic protocol");
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
     };
     let members = classic.members.iter().map(|(id, (member, assignment))| {
@@ -156,7 +156,7 @@ async fn describe_consumer(call: &Call, id: &str) -> Result<consumers::Described
     let id = group_id(id)?;
     let group = call.api.groups.describe(&call.caller, &id).await?;
     if group.protocol_type.is_some() {
-        let message = format!("group {id} is one of the classic protocol, or only has offsets");
+        let message = format!("group {id} uses the classic protocol, or has only committed offsets");
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
     }
     let topics = call.api.groups.topics();

@@ -58,8 +58,12 @@ pub(crate) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
 }
 
 pub(crate) fn known_member(id: &str) -> Result<MemberId, Refusal> {
-    member_id(id)?
-        .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
+    member_id(id)?.ok_or_else(|| {
+        Refusal::new(
+            ErrorCode::UnknownMemberId,
+            "the request has no member id; join the group first",
+        )
+    })
 }
 
 /// Parses the member id and epoch of a request. Returns `None` for a negative epoch, which is sent

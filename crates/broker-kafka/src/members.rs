@@ -51,7 +51,7 @@ impl Call {
 fn unexpected_response(answer: &ClassicResponse) -> Refusal {
     Refusal::new(
         ErrorCode::UnknownServerError,
-        format!("a group's coordinator answered {answer:?}"),
+        format!("unexpected response from the group coordinator: {answer:?}"),
     )
 }
 
@@ -70,7 +70,7 @@ pub(crate) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResp
         Ok(ClassicResponse::Joined(generation)) => joined(&generation),
         other => {
             let error = other.map_or_else(|error| error, |answer| unexpected_response(&answer));
-            tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "a member was not taken");
+            tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "group join was rejected");
             refused(error.code, request.member_id)
         }
     }
@@ -94,7 +94,7 @@ async fn join_one(call: &Call, request: &JoinGroupRequest) -> Result<ClassicResp
     let session_timeout = millis(request.session_timeout_ms);
     let join = ClassicJoin {
         member: member_id(&request.member_id)?,
-        fresh: fresh.parse().expect("a name and a UUID are an id"),
+        fresh: fresh.parse().expect("a name and a UUID form a valid member id"),
         requires_known_id: call.version() >= MEMBER_ID_REQUIRED_FROM,
         may_skip_assignment: call.version() >= SKIP_ASSIGNMENT_FROM,
         instance_id: instance,

@@ -84,7 +84,8 @@ fn at(timestamp: i64) -> DecodeResult<OffsetQuery> {
         0.. => Ok(OffsetQuery::Timestamp(timestamp)),
         _ => {
             let text = format!(
-                "{timestamp} is no time: use milliseconds since 1970, -1 for the end, -2 for the beginning, -3 for the newest record"
+                "invalid timestamp {timestamp}; use milliseconds since 1970, -1 for the latest offset, -2 \
+                 for the earliest, or -3 for the maximum timestamp"
             );
             Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
         }
@@ -196,7 +197,7 @@ fn before(offset: i64) -> DecodeResult<Option<Offset>> {
         Ok(offset) => Ok(Some(Offset(offset))),
         Err(_) if offset == ALL => Ok(None),
         Err(_) => {
-            let text = format!("there is no offset {offset}: they begin at 0, and -1 deletes everything");
+            let text = format!("invalid offset {offset}; use 0 or more, or -1 to delete all records");
             Err(Refusal::new(ErrorCode::OffsetOutOfRange, text))
         }
     }

@@ -248,13 +248,14 @@ fn code(is_preferred: bool, before: Option<&PartitionRegistration>, after: &Part
 fn error_message(code: i16) -> Option<&'static str> {
     match code {
         ELIGIBLE_LEADERS_NOT_AVAILABLE => Some(
-            "no replica that has every acknowledged record is alive: start its broker, or set \
-             unclean.leader.election.enable=true for the topic and lose some",
+            "no replica with all acknowledged records is alive; start a broker that has one, or set \
+             unclean.leader.election.enable=true for the topic and accept data loss",
         ),
         PREFERRED_LEADER_NOT_AVAILABLE => Some(
-            "the first replica is not in sync, or its broker is not alive or slow: it leads once that is over",
+            "the preferred replica is out of sync, or its broker is down or slow; it becomes leader when \
+             it recovers",
         ),
-        ELECTION_NOT_NEEDED => Some("the partition has the leader that was asked for"),
+        ELECTION_NOT_NEEDED => Some("the partition already has the requested leader"),
         _ => None,
     }
 }

@@ -86,7 +86,7 @@ fn acks(number: i16) -> Result<Acks, Refusal> {
         0 => Ok(Acks::None),
         1 => Ok(Acks::Leader),
         _ => {
-            let text = format!("acks = {number}: use all (-1), 1 or 0");
+            let text = format!("invalid acks = {number}; use all (-1), 1 or 0");
             Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text))
         }
     }
@@ -162,7 +162,8 @@ fn decode_one(
         && header.attributes.compression() == Some(Compression::Zstd)
         && version < ZSTD_FROM
     {
-        let text = "zstd is for clients of Kafka 2.1 and later: use another compression, or a newer client";
+        let text = "zstd requires a client for Kafka 2.1 or later; use another compression type, or upgrade the \
+             client";
         return Err(Refusal::new(ErrorCode::UnsupportedCompressionType, text));
     }
     Ok(PartitionProduce {
@@ -269,7 +270,7 @@ pub(crate) async fn init_producer(call: Call, request: InitProducerIdRequest) ->
         Err(refused) => {
             // Log the reason, because the InitProducerId response has no field for an error
             // message.
-            tracing::warn!(caller = %call.caller, error = %refused, "a producer is refused");
+            tracing::warn!(caller = %call.caller, error = %refused, "rejected a producer's request");
             Err(refused)
         }
     };
@@ -308,14 +309,14 @@ async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
 fn check_idempotent(request: &InitProducerIdRequest) -> Result<(), Refusal> {
     match &request.transactional_id {
         Some(id) if id.is_empty() => {
-            let text = "an empty transactional.id: leave it out";
+            let text = "transactional.id is empty; omit it";
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         Some(_) => return Err(no_transactions()),
         None => {}
     }
     if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
-        let text = "a producer id without an epoch, or the other way round: send both or neither";
+        let text = "producer id and producer epoch must be set together";
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }
     Ok(())

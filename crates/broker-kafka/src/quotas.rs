@@ -139,15 +139,13 @@ fn edits(entry: &change::EntryData, seen: &mut BTreeSet<Option<UserName>>) -> Re
         }
         _ => {
             return Err(invalid(
-                "quotas are not offered for client ids or addresses: name only a user",
+                "quotas for client ids or IP addresses are not supported; specify only a user",
             ));
         }
     };
     let user = user.transpose().map_err(|error| invalid(error.to_string()))?;
     if !seen.insert(user.clone()) {
-        return Err(invalid(
-            "the request alters this user's quota twice: name it once",
-        ));
+        return Err(invalid("the request alters this user's quota more than once"));
     }
     let mut keys = BTreeSet::new();
     let edit = |op: &change::OpData| {
@@ -155,7 +153,7 @@ fn edits(entry: &change::EntryData, seen: &mut BTreeSet<Option<UserName>>) -> Re
         let (key, rate) =
             known.ok_or_else(|| invalid("the only quotas are producer_byte_rate and consumer_byte_rate"))?;
         if !keys.insert(key) {
-            return Err(invalid(format!("{key} is altered twice: name it once")));
+            return Err(invalid(format!("the request alters {key} more than once")));
         }
         let is_valid = (1.0..=i64::MAX as f64).contains(&op.value) && op.value.fract() == 0.0;
         if !op.remove && !is_valid {

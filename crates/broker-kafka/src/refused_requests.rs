@@ -25,7 +25,7 @@ impl RefusedRequests {
         let refused = Family::default();
         metrics.register(
             "kafka_requests_refused",
-            "Requests of Kafka's clients that ended their connection, by API, version and reason",
+            "Kafka requests that caused their connection to be closed, by API, version and reason",
             refused.clone(),
         );
         Self { refused }

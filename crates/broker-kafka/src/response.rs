@@ -44,7 +44,7 @@ impl Future for RunToCompletion {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
-        let pending = self.0.as_mut().expect("it is asked once");
+        let pending = self.0.as_mut().expect("the value is taken only once");
         let response = ready!(pending.as_mut().poll(context));
         self.0 = None;
         Poll::Ready(response)

@@ -32,7 +32,10 @@ impl Buf for Rope {
 
     /// Drops the chunks that have been written.
     fn advance(&mut self, mut count: usize) {
-        self.remaining = self.remaining.checked_sub(count).expect("no more than remains");
+        self.remaining = self
+            .remaining
+            .checked_sub(count)
+            .expect("the count does not exceed the remaining bytes");
         while let Some(first) = self.pieces.front_mut() {
             if first.len() > count {
                 first.advance(count);

@@ -30,7 +30,7 @@ use crate::response::Response;
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Longest session lifetime that is announced. Some clients keep it in 32 bits of milliseconds.
 const MAX_LIFETIME: Duration = Duration::from_hours(20 * 24);
-const NO_SASL: &str = "nobody has to say who they are at this listener: set security.protocol=PLAINTEXT";
+const NO_SASL: &str = "authentication is off on this listener; set security.protocol=PLAINTEXT";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mechanism {
@@ -161,14 +161,15 @@ impl Sasl {
     /// Returns the sender of an ordinary request, or the reason for closing the connection.
     pub(crate) fn principal(&self) -> Result<Principal, &'static str> {
         match &*self.login.borrow() {
-            None if self.logins.mode() == SecurityMode::Secure => {
-                Err("it has not logged in; set security.protocol=SASL_SSL, or use a user's certificate")
-            }
+            None if self.logins.mode() == SecurityMode::Secure => Err(
+                "the client has not authenticated; set security.protocol=SASL_SSL, or use a user \
+                 certificate",
+            ),
             None => Ok(Principal::Anonymous),
             Some(login) if !self.logins.is_valid(login) => Err("its login was revoked or has expired"),
             // As in Kafka, an idle client may log in again late, so this is checked per request.
             Some(_) if self.renew_by.is_some_and(|by| Instant::now() > by) => {
-                Err("it did not log in again within kafka.connections_max_reauth_ms")
+                Err("the client did not re-authenticate within kafka.connections_max_reauth_ms")
             }
             Some(login) => Ok(login.principal()),
         }
@@ -204,7 +205,7 @@ impl Sasl {
                 let names: Vec<_> = offered.map(|(name, _)| *name).collect();
                 tracing::warn!(
                     remote = %self.origin.address,
-                    "a login failed: its SASL mechanism is not offered on this connection; use one of {}",
+                    "login failed: the SASL mechanism is not enabled on this connection; use one of {}",
                     names.join(", ")
                 );
                 Reply::last(respond(code(ErrorCode::UnsupportedSaslMechanism)))
@@ -306,7 +307,7 @@ impl Sasl {
             .is_some_and(|earlier| earlier != mechanism || !is_same_user)
         {
             return Err(LoginError::Malformed(
-                "a connection must keep its user and mechanism; open a new one",
+                "re-authentication cannot change the user or mechanism; open a new connection",
             ));
         }
         self.mechanism = Some(mechanism);
@@ -355,9 +356,7 @@ const fn code(code: ErrorCode) -> i16 {
 fn parse_plain(token: &[u8]) -> Result<(&str, &[u8]), LoginError> {
     let mut parts = token.splitn(3, |byte| *byte == 0);
     let (Some(acting_as), Some(user), Some(password)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(LoginError::Malformed(
-            "this is not a token of the mechanism PLAIN",
-        ));
+        return Err(LoginError::Malformed("the SASL PLAIN message is malformed"));
     };
     match std::str::from_utf8(user) {
         Ok(name) if acting_as.is_empty() || acting_as == user => Ok((name, password)),

@@ -55,7 +55,7 @@ pub(crate) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTo
         let made = if twice.contains(&name) {
             Err(Refusal::new(
                 ErrorCode::InvalidRequest,
-                format!("topic {} stands in the request more than once", name.as_str()),
+                format!("the request lists topic {} more than once", name.as_str()),
             ))
         } else {
             create_one(call, topic, validate_only, within).await
@@ -73,7 +73,8 @@ async fn create_one(
     within: Duration,
 ) -> Result<CreatedTopicInfo, Refusal> {
     if !topic.assignments.is_empty() {
-        let text = "brokers choose where replicas lie: say how many partitions and replicas, and assign none";
+        let text = "manual replica assignment is not supported; specify only the partition count and replication \
+             factor";
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
     }
     let configs = topic.configs.iter().filter_map(|config| {
@@ -118,7 +119,10 @@ fn or_default(number: i32, code: ErrorCode) -> Result<Option<u32>, Refusal> {
         Err(_) if number == DEFAULT => Ok(None),
         Err(_) => Err(Refusal::new(
             code,
-            format!("{number} is none: use a number from 1 on, or -1 for the default"),
+            format!(
+                "invalid partition count or replication factor {number}; use 1 or more, or -1 for the \
+                 default"
+            ),
         )),
     }
 }
@@ -214,12 +218,11 @@ async fn add_to_one(
     within: Duration,
 ) -> Result<(), Refusal> {
     if topic.assignments.is_some() {
-        let text =
-            "brokers choose where replicas lie: say how many partitions there are to be, and assign none";
+        let text = "manual replica assignment is not supported; specify only the new partition count";
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
     }
     let total = u32::try_from(topic.count).map_err(|_| {
-        let text = format!("{} partitions are none", topic.count);
+        let text = format!("invalid partition count {}", topic.count);
         Refusal::new(ErrorCode::InvalidPartitions, text)
     })?;
     // Force the change. Adding partitions moves keys to other partitions, which Tidelog normally

@@ -83,7 +83,7 @@ impl Encryption {
             self.log(
                 counts,
                 address,
-                "its address begins more than 200 TLS handshakes a second; reuse connections",
+                "the client's address started more than 200 TLS handshakes per second; reuse connections",
             );
             return None;
         };
@@ -106,7 +106,7 @@ impl Encryption {
             // Port scanners and cancelled dials do this.
             Ok(Err(TlsFailure::Hangup)) => return None,
             Ok(Err(refusal)) => refusal.to_string(),
-            Err(_) => "the TLS handshake did not finish in time".to_owned(),
+            Err(_) => "the TLS handshake timed out".to_owned(),
         };
         counts.refused("tls");
         self.log(counts, address, &problem);
@@ -122,8 +122,8 @@ impl Encryption {
         };
         if !is_allowed {
             counts.refused("plain_text");
-            let problem = "it does not use TLS; a Kafka client needs security.protocol=SASL_SSL or SSL, Tidelog's \
-                           client and commands need TIDELOG_CERTS, and a broker needs --certs";
+            let problem = "the client does not use TLS; Kafka clients need security.protocol=SASL_SSL or SSL, \
+                 Tidelog's client and commands need TIDELOG_CERTS, and brokers need --certs";
             self.log(counts, origin.address, problem);
         }
         !is_allowed
@@ -141,7 +141,7 @@ impl Encryption {
 
     fn log(&self, counts: &ConnectionCounts, remote: SocketAddr, problem: &str) {
         if let Some(others) = self.log_limiter.due() {
-            tracing::warn!(listener = counts.listener(), %remote, others, "a connection is refused: {problem}");
+            tracing::warn!(listener = counts.listener(), %remote, others, "rejected a connection: {problem}");
         }
     }
 }

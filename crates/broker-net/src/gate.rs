@@ -154,8 +154,7 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "a connection is closed: its unfinished requests take more memory than any other's, and all together \
-             take too much"
+            "the memory limit for incomplete requests is reached; closing the connection that uses the most"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);
@@ -166,7 +165,7 @@ impl Gate {
         counts.refused("resources");
         if self.log_limiter.due().is_some() {
             let listener = counts.listener();
-            tracing::error!(listener, %error, "no connection can be taken; trying again");
+            tracing::error!(listener, %error, "cannot accept connections; retrying");
         }
     }
 
@@ -182,8 +181,8 @@ impl Gate {
             reason = reason.name(),
             %remote,
             others,
-            "a connection was turned away, as were others since the last such line; \
-             tidelog_connections_refused_total counts them"
+            "rejected a connection; this line is rate-limited, see tidelog_connections_refused_total for \
+             the total"
         );
     }
 }

@@ -27,7 +27,7 @@ impl Protocol for OrGrpc {
             match shutdown.run_until_cancelled(context.io.is_http2()).await {
                 Some(Ok(true)) => self.grpc.serve(context).await,
                 Some(Ok(false)) => self.protocol.serve(context).await,
-                Some(Err(error)) => tracing::debug!(%error, "a connection failed"),
+                Some(Err(error)) => tracing::debug!(%error, "connection failed"),
                 None => {}
             }
         })
@@ -47,7 +47,7 @@ pub fn not_for_clients(sentence: impl Into<String>) -> Status {
 pub fn with_fallback(services: Routes, hint: &Arc<ListenerHint>, refusal: fn(String) -> Status) -> Router {
     let hint = Arc::clone(hint);
     let other = async move |request: axum::extract::Request| {
-        let text = format!("there is no {}: {}", request.uri().path(), hint.sentence());
+        let text = format!("unknown path {}: {}", request.uri().path(), hint.sentence());
         refusal(text).into_http::<axum::body::Body>()
     };
     services.into_axum_router().fallback(other)

@@ -20,8 +20,9 @@ use crate::http::HttpConnection;
 #[derive(Debug, thiserror::Error)]
 pub enum HeaderLoginError {
     #[error(
-        "this cluster needs a login: use a user's certificate (TIDELOG_CERTS), a token (TIDELOG_TOKEN) or a password \
-         (TIDELOG_USER, TIDELOG_PASSWORD); other programs send an authorization header, Bearer or Basic"
+        "this cluster requires authentication; use a user certificate (TIDELOG_CERTS), a token \
+         (TIDELOG_TOKEN) or a password (TIDELOG_USER, TIDELOG_PASSWORD). Other clients must send a Bearer \
+         or Basic authorization header"
     )]
     Missing,
     #[error("a password or token was sent in plain text from another host; use TLS, and replace the secret")]
@@ -134,7 +135,11 @@ pub fn normalized(value: &HeaderValue) -> Option<HeaderValue> {
 }
 
 async fn by_header(logins: &Logins, value: &[u8], attempt: Attempt<'_>) -> Result<Login, LoginError> {
-    let malformed = || LoginError::Malformed("write `Bearer TOKEN`, or `Basic` and USER:PASSWORD in base64");
+    let malformed = || {
+        LoginError::Malformed(
+            "the authorization header must be `Bearer TOKEN`, or `Basic` with USER:PASSWORD in base64",
+        )
+    };
     match Proof::parse(value).ok_or_else(malformed)? {
         Proof::Token(token) => logins.by_token(token.as_bytes(), attempt),
         Proof::Password(text) => {

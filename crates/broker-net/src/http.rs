@@ -147,7 +147,7 @@ impl Http {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "a connection failed");
+            tracing::debug!(%error, "connection failed");
         }
     }
 }

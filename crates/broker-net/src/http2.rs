@@ -55,7 +55,7 @@ where
                 let (pending, beside) = handle(request);
                 tokio::spawn(async move {
                     if let Err(error) = while_polling(beside, reply(respond, pending)).await {
-                        tracing::debug!(%error, "an answer was not taken");
+                        tracing::debug!(%error, "cannot send a response to the client");
                     }
                 });
             }
@@ -68,7 +68,7 @@ where
                 connection.graceful_shutdown();
             }
             () = silence.as_mut() => {
-                tracing::debug!("a connection is given up: its client answers no probe");
+                tracing::debug!("closing a connection: the client does not respond to pings");
                 return Ok(());
             }
         }
@@ -137,7 +137,7 @@ where
             Err(reset) => return reset.map(|_| ()),
             Ok(None) => return stream.send_data(Bytes::new(), true),
             Ok(Some(Err(error))) => {
-                tracing::debug!(%error, "an answer broke off");
+                tracing::debug!(%error, "the response body failed while it was being sent");
                 stream.send_reset(Reason::INTERNAL_ERROR);
                 return Ok(());
             }

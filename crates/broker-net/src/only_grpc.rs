@@ -25,12 +25,12 @@ fn refusal(headers: &HeaderMap) -> Option<(StatusCode, Status)> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let base = kind.and_then(|kind| kind.split(['+', ';']).next());
     if !base.is_some_and(|base| base.trim().eq_ignore_ascii_case("application/grpc")) {
-        let text = "this listener speaks gRPC, which needs content-type: application/grpc; \
-                    the console and the HTTP API are at the HTTP listener";
+        let text = "this is a gRPC listener and requires content-type: application/grpc; the console and the HTTP \
+             API are on the HTTP listener";
         return Some((StatusCode::UNSUPPORTED_MEDIA_TYPE, Status::invalid_argument(text)));
     }
     headers.contains_key(ORIGIN).then(|| {
-        let text = "the call has an Origin header, and web pages may not call gRPC";
+        let text = "the request has an Origin header; gRPC calls from web pages are not allowed";
         (StatusCode::FORBIDDEN, Status::permission_denied(text))
     })
 }

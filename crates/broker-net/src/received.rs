@@ -60,7 +60,8 @@ impl<B> MeteredBody<B> {
         }
         ready!(deadline.as_mut().poll(context));
         Poll::Ready(Status::deadline_exceeded(format!(
-            "a message began {} s ago, and only {} bytes of it have come: it is given up; send smaller batches, or over a faster network",
+            "receiving a request timed out after {} s with only {} bytes received; send smaller batches, \
+             or use a faster network",
             self.timeout.as_secs_f32(),
             self.unfinished
         )))

@@ -142,7 +142,7 @@ impl ListenerHint {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
             tracing::warn!(
                 remote,
-                "a connection began with {}, and {}; further ones are not logged",
+                "a client connected to the wrong listener using {}: {}; further cases are not logged",
                 kind.name(),
                 self.sentence
             );

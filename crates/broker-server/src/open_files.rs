@@ -33,16 +33,16 @@ pub fn raise_limit() {
         maximum,
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "the limit of open files stays at {current:?}");
+        tracing::warn!(%error, "cannot raise the open file limit; it stays at {current:?}");
     }
 }
 
 /// The open file limit is too low.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this process may hold {has} files open, and needs at least {needs}: raise the limit, to 65536 if you can \
-     (`ulimit -n 65536` in a shell, `LimitNOFILE=65536` in a systemd unit, `ulimits: {{nofile: 65536}}` in a compose \
-     file)"
+    "the open file limit is {has}, but the broker needs at least {needs}; raise the limit, preferably to \
+     65536 (`ulimit -n 65536` in a shell, `LimitNOFILE=65536` in a systemd unit, `ulimits: {{nofile: \
+     65536}}` in a compose file)"
 )]
 pub struct TooFewOpenFiles {
     has: u64,

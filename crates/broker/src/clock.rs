@@ -73,8 +73,8 @@ impl WallClock {
         if is_off && !self.0.is_off.swap(true, Ordering::Relaxed) {
             tracing::error!(
                 ahead_seconds = skew_ms / 1000,
-                "this machine's clock is far from most brokers' clocks, or has jumped: set it, and look why it is not \
-                 synchronized; until then records grow old by the time of the others"
+                "this machine's clock differs from most brokers' clocks, or has jumped; fix its time \
+                 synchronization. Until then, retention uses the other brokers' time"
             );
         }
         // Reset the flag only well below the limit, so that a skew near the limit does not flood

@@ -272,7 +272,7 @@ async fn full_disk_refuses_produces_until_topic_is_deleted() -> Result<()> {
     let health = Program::of(&fixture.cluster).run(&["cluster", "health"])?;
     let report = stderr(&health);
     ensure!(health.status.code() == Some(5), "{:?}: {report}", health.status);
-    ensure!(report.contains("produces are refused"), "{report}");
+    ensure!(report.contains("produce requests are rejected"), "{report}");
     fixture.ensure_all_running()?;
     for topic in [KEPT, DELETED] {
         fixture.check(topic).await?;
@@ -360,7 +360,7 @@ async fn disk_without_free_inodes_counts_as_full() -> Result<()> {
         let health = program.run(&["cluster", "health"])?;
         let report = stderr(&health);
         ensure!(health.status.code() == Some(5), "{:?}: {report}", health.status);
-        ensure!(report.contains("more files"), "{report}");
+        ensure!(report.contains("inodes are free"), "{report}");
         Ok(())
     };
     wait::until("the cluster to say so", TIMEOUT, is_refusing).await?;

@@ -28,7 +28,7 @@ fn messages(lines: &[Value]) -> Vec<&str> {
 fn gains(lines: &[Value]) -> impl Iterator<Item = &Value> {
     lines
         .iter()
-        .filter(|line| line["message"] == "this broker leads more partitions")
+        .filter(|line| line["message"] == "this broker became the leader of partitions")
 }
 
 /// Checks that each line is readable: flat, and without the names of types or modules.
@@ -121,7 +121,7 @@ async fn stopping_broker_does_not_wait_for_stopped_peers() -> Result<()> {
     let last = cluster.broker(3).log_lines()?;
     let alone = messages(&last)
         .iter()
-        .any(|message| message.contains("nobody leads the metadata"));
+        .any(|message| message.contains("there is no metadata leader"));
     ensure!(alone, "it waited for others: {last:#?}");
     Ok(())
 }

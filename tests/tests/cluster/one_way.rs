@@ -27,7 +27,7 @@ fn elections(cluster: &Cluster) -> Result<usize> {
         let lines = broker.log_lines()?;
         let elected = lines.iter().filter(|line| {
             let text = line.to_string();
-            text.contains("this broker leads the metadata")
+            text.contains("this broker is now the metadata leader")
         });
         count += elected.count();
     }

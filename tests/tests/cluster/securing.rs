@@ -48,7 +48,7 @@ async fn each_mistake_gets_one_line_and_no_secret_is_logged() -> Result<()> {
         printed += &String::from_utf8_lossy(&verbose.stderr);
         refused(&produce(program)?, code, words)
     };
-    fails(&plain, NOT_ALLOWED, &["needs a login", "TIDELOG_CERTS"])?;
+    fails(&plain, NOT_ALLOWED, &["requires authentication", "TIDELOG_CERTS"])?;
     fails(&ada(&wrong), NOT_ALLOWED, &["wrong user name or password"])?;
     fails(
         &ada(&password),
@@ -81,7 +81,7 @@ async fn each_mistake_gets_one_line_and_no_secret_is_logged() -> Result<()> {
     )?;
 
     printed += &std::fs::read_to_string(cluster.folder().join("broker-1.log"))?;
-    ensure!(printed.contains("a login failed"));
+    ensure!(printed.contains("login failed"));
     let key = std::fs::read_to_string(certs.join("broker-1/tls.key"))?;
     for secret in [&password, &token, key.lines().nth(2).unwrap_or_default()] {
         ensure!(!printed.contains(secret), "a secret was printed");
@@ -203,7 +203,7 @@ async fn ca_is_replaced_without_a_restart() -> Result<()> {
                 let lines = broker.log_lines()?;
                 let loaded = lines
                     .iter()
-                    .filter(|line| line.to_string().contains("new certificates are in use"));
+                    .filter(|line| line.to_string().contains("loaded new certificates"));
                 ensure!(loaded.count() >= times, "broker {}", broker.id);
             }
             Ok(())

@@ -96,7 +96,11 @@ async fn rules_and_quotas_are_listed_as_they_were_written() -> Result<()> {
     program.ok(&words("acl add * all group:* --deny --host 192.0.2.1"))?;
     program.ok(&words("acl remove ada read cluster"))?;
     let partly_missing = program.run(&words("acl remove ada read,write topic:eu-*"))?;
-    refused(&partly_missing, 4, &["no rule", "allow ada write topic:eu-*"])?;
+    refused(
+        &partly_missing,
+        4,
+        &["does not exist", "allow ada write topic:eu-*"],
+    )?;
     refused(
         &program.run(&words("acl add ada read topic:*-eu"))?,
         2,

@@ -320,7 +320,7 @@ async fn transactions_are_refused_permanently_with_reason() -> Result<()> {
     ] {
         let message = message.as_ref().context("a sentence")?;
         ensure!(
-            code == 0 && message.contains("leave transactional.id out"),
+            code == 0 && message.contains("remove transactional.id"),
             "{code}: {message}"
         );
     }

@@ -35,7 +35,7 @@ pub(super) fn member(id: &str, epoch: u32) -> Result<AsMember, Refusal> {
 
 pub(super) fn join(join: v1::Join) -> Result<JoinRequest, Refusal> {
     if join.member_id.is_empty() && join.member_epoch != 0 {
-        return Err(invalid("a member resumes under its id: it must name it"));
+        return Err(invalid("member_id is required when member_epoch is not 0"));
     }
     let instance_id = join.instance_id.map(|id| id.parse().map_err(invalid));
     Ok(JoinRequest {
@@ -67,7 +67,8 @@ pub(super) fn partitions(named: Vec<v1::TopicPartitions>) -> Result<Vec<NamedPar
     let count: usize = named.iter().map(|topic| topic.partitions.len()).sum();
     if count.max(named.len()) > MAX_PARTITIONS_PER_REQUEST {
         let text = format!(
-            "{count} partitions in one request, at most {MAX_PARTITIONS_PER_REQUEST} are allowed: split it"
+            "the request has {count} partitions, but at most {MAX_PARTITIONS_PER_REQUEST} are allowed; \
+             split it"
         );
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }

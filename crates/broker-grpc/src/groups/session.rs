@@ -56,7 +56,9 @@ impl<L: StateLog> Member<L> {
         requests: Streaming<v1::SessionRequest>,
         tasks: &TaskTracker,
     ) -> Events {
-        let events = stream.take_events().expect("nobody else has taken the events");
+        let events = stream
+            .take_events()
+            .expect("the event receiver is taken only once");
         let (refusals, refused) = mpsc::channel(1);
         // The coordinator's last event ends the stream, even if the client keeps its sending side
         // open.
@@ -124,7 +126,7 @@ impl<L: StateLog> Member<L> {
                     stream.send(command).await
                 }
                 Some(MemberRequest::Join(_)) => {
-                    let message = "a stream joins once: open another one to join again";
+                    let message = "this stream has already joined a group; open a new stream to join again";
                     return Err(Refusal::new(ErrorCode::InvalidRequest, message));
                 }
                 // The request type is unknown to this broker, so it comes from a newer client.

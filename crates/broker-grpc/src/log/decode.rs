@@ -55,7 +55,7 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
         Some(Data::Batch(bytes)) => ProduceData::Batch(bytes),
         Some(Data::Records(records)) => ProduceData::Records(plain_records(records)?),
         None => {
-            let text = "a produce without data: send a batch or plain records";
+            let text = "the produce request has no data; send a batch or plain records";
             return Err(Refusal::new(ErrorCode::InvalidRecord, text));
         }
     };
@@ -94,14 +94,13 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
         ProducerStamp::from_wire(id, epoch, base_sequence)
     };
     if stamp.producer_id == UNSET_ID.0 {
-        let text = "producer id 0 is nobody's, and a second record of it would pass for the first: ask InitProducer for an id, or leave \
-                    the stamp out";
+        let text = "producer id 0 is not valid; get an id from InitProducer, or omit the producer stamp";
         return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
     }
     fields().ok_or_else(|| {
         let text = format!(
-            "producer stamp of id {}, epoch {}, sequence {}, out of their ranges, which end at {}, {} and {}: ask InitProducer for \
-             id and epoch",
+            "producer id {}, epoch {} or sequence {} is out of range (the maximums are {}, {} and {}); get \
+             an id and epoch from InitProducer",
             stamp.producer_id,
             stamp.producer_epoch,
             stamp.base_sequence,
@@ -235,15 +234,15 @@ pub(super) fn producer_identity(
         (id, _) => {
             let only = if id.is_some() { "id" } else { "epoch" };
             let text = format!(
-                "a producer's next epoch needs its id and its epoch, and this request has its {only} only: give both, or neither for \
-                 a new id"
+                "the request has only a producer {only}; set both id and epoch to bump the epoch, or \
+                 neither to get a new id"
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
     };
     let Ok(in_range) = i16::try_from(epoch) else {
         let text = format!(
-            "producer epoch {epoch} is out of its range, which ends at {}",
+            "producer epoch {epoch} is out of range; the maximum is {}",
             i16::MAX
         );
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));

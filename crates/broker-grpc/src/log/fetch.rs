@@ -120,7 +120,6 @@ impl Fetcher {
 }
 
 fn no_memory() -> Refusal {
-    let text = "the broker's memory for responses is held by consumers that read slowly, so these records \
-                were not sent: fetch them again";
+    let text = "the broker's response memory is used up by slow consumers; retry the fetch";
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

@@ -30,7 +30,8 @@ pub(super) fn scope(change: &v1::SecurityChange) -> Scope {
 pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeRequest>, Refusal> {
     let mut requests = Vec::new();
     for change in changes {
-        let unknown = || invalid("a change is empty, or of a kind that this broker does not know");
+        let unknown =
+            || invalid("a security change is empty, or has a type that this broker does not support");
         let request = match change.change.ok_or_else(unknown)? {
             Change::CreateUser(user) => ChangeRequest::CreateUser(name(&user.user)?, password(user)?),
             Change::SetPassword(user) => ChangeRequest::SetPassword(name(&user.user)?, password(user)?),
@@ -96,7 +97,7 @@ fn revocation(revoked: &v1::RevokedCertificate) -> Result<ChangeRequest, Refusal
             revoked.expires_ms,
         )),
         _ => Err(invalid(
-            "a revocation needs the certificate's SHA-256 of 32 bytes, and expires_ms",
+            "a revocation requires expires_ms and the certificate's 32-byte SHA-256 digest",
         )),
     }
 }

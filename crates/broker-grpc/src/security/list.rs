@@ -87,7 +87,7 @@ pub(super) fn page(
             });
         }
         v1::SecurityKind::Unspecified => {
-            return Err(invalid("the request needs a known kind of entry to list"));
+            return Err(invalid("the list request has a missing or unknown entry kind"));
         }
     }
     Ok(page)

@@ -8,12 +8,12 @@ use tidelog_types::{BrokerId, HostPort, InvalidHostPort};
 pub enum InvalidAddress {
     #[error(transparent)]
     HostPort(#[from] InvalidHostPort),
-    #[error("{0:?} names no broker: write ID=HOST:PORT, e.g. 1=127.0.0.1:7172")]
+    #[error("{0:?} is not a valid voter; use ID=HOST:PORT, e.g. 1=127.0.0.1:7172")]
     NotVoter(String),
-    #[error("{0:?} is no host: write a name without scheme and port, e.g. tidelog.example.org")]
+    #[error("{0:?} is not a valid host; use a name without scheme and port, e.g. tidelog.example.org")]
     NotHost(String),
     /// The listener name is invalid.
-    #[error("{0:?} is no listener name: use 1 to 64 of a-z, A-Z, 0-9, '_' and '-'")]
+    #[error("{0:?} is not a valid listener name; use 1 to 64 of a-z, A-Z, 0-9, '_' and '-'")]
     BadName(String),
 }
 

@@ -108,7 +108,7 @@ fn bad_values_are_refused_with_remedy() {
     assert!(refusal(("broker.id".to_owned(), toml::Value::Integer(0))).contains("--node-id"));
     assert!(refusal(flag("broker.data_dir", "")).contains("--data-dir"));
     assert!(refusal(flag("cluster.voters", "1:7172")).contains("ID=HOST:PORT"));
-    assert!(refusal(flag("cluster.voters", "1=a:1,1=b:2")).contains("twice"));
+    assert!(refusal(flag("cluster.voters", "1=a:1,1=b:2")).contains("same id or address"));
     assert!(refusal(flag("listeners.client", "nowhere")).contains("host:port"));
     assert!(refusal(flag("listeners.client", "a=h:1,a=h:2")).contains("two listeners"));
     assert!(refusal(flag("listeners.peer.bind", "h:0")).contains("port 0"));
@@ -247,7 +247,7 @@ fn kafka_listeners_exist_only_if_configured() {
 fn two_listeners_on_one_port_are_refused() {
     let same = refusal(flag("listeners.kafka", "127.0.0.1:7171"));
     assert!(
-        same.contains("listeners.kafka") && same.contains("taken by listeners.client"),
+        same.contains("listeners.kafka") && same.contains("already used by listeners.client"),
         "{same}"
     );
     let all = refusal(flag("listeners.kafka", "0.0.0.0:7173@b:7173"));

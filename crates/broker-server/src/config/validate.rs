@@ -33,16 +33,12 @@ fn invalid(key: &'static str, problem: impl ToString) -> ConfigError {
 }
 
 pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
-    let broker_id = BrokerId::new(raw.broker.id).ok_or_else(|| {
-        invalid(
-            "broker.id",
-            "0, or not set: give this broker a number of 1 or more (--node-id)",
-        )
-    })?;
+    let broker_id = BrokerId::new(raw.broker.id)
+        .ok_or_else(|| invalid("broker.id", "must be set to 1 or more (--node-id)"))?;
     if raw.broker.data_dir.is_empty() {
         return Err(invalid(
             "broker.data_dir",
-            "not set: say where data is kept (--data-dir)",
+            "must be set to the broker's data directory (--data-dir)",
         ));
     }
     let memory_budget_bytes = raw.broker.memory_budget.as_u64();
@@ -55,7 +51,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
     if peer_port == 0 {
         return Err(invalid(
             "listeners.peer.bind",
-            "port 0: other brokers' --cluster names this port, so fix one",
+            "port 0 is not allowed, because other brokers need a fixed port for --cluster",
         ));
     }
     check_bind(&raw.listeners.http.bind).map_err(|error| invalid("listeners.http.bind", error))?;
@@ -73,8 +69,8 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         return Err(invalid(
             "listeners.peer.advertise",
             format!(
-                "other brokers would be told to connect to {peer_advertise}; name this host: in cluster.voters, or here \
-                 (--peer-listen BIND@ADVERTISED)"
+                "other brokers cannot connect to the wildcard address {peer_advertise}; set this host's \
+                 address here or in cluster.voters (--peer-listen BIND@ADVERTISED)"
             ),
         ));
     }
@@ -128,19 +124,25 @@ fn voters(raw: &RawConfig, broker_id: BrokerId) -> Result<Vec<Voter>, ConfigErro
     if voters.len() > MAX_VOTERS {
         return Err(invalid(
             KEY,
-            format!("{} voters, but at most {MAX_VOTERS} may vote", voters.len()),
+            format!(
+                "{} voters are listed, but at most {MAX_VOTERS} are allowed",
+                voters.len()
+            ),
         ));
     }
     if voters.len() > 1
         && let Some(voter) = voters.iter().find(|voter| is_unspecified(&voter.address))
     {
-        let problem = format!("{} is no address to connect to: name the host", voter.address);
+        let problem = format!(
+            "{} is a wildcard address; use the broker's host name or IP address",
+            voter.address
+        );
         return Err(invalid(KEY, problem));
     }
     let ids: HashSet<_> = voters.iter().map(|voter| voter.id).collect();
     let addresses: HashSet<_> = voters.iter().map(|voter| &voter.address).collect();
     if ids.len() < voters.len() || addresses.len() < voters.len() {
-        return Err(invalid(KEY, "an id or an address stands there twice"));
+        return Err(invalid(KEY, "two voters have the same id or address"));
     }
     Ok(voters)
 }
@@ -153,9 +155,7 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
     if clients.is_empty() || clients.len() + kafka.len() > MAX_CLIENT_LISTENERS {
         return Err(invalid(
             KEY,
-            format!(
-                "between 1 and {MAX_CLIENT_LISTENERS} listeners are needed, those for Kafka's clients included"
-            ),
+            format!("between 1 and {MAX_CLIENT_LISTENERS} listeners are required, including Kafka listeners"),
         ));
     }
     let mut names = HashSet::new();
@@ -171,8 +171,8 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
         let advertised = listener.advertise.as_ref().unwrap_or(&listener.bind);
         if is_unspecified(advertised) {
             let problem = format!(
-                "clients of listener {:?} would be told to connect to {advertised}; add an address that they reach \
-                 (advertise, or {flag} {}@HOST:PORT)",
+                "listener {:?} would advertise the wildcard address {advertised}; set an address that \
+                 clients can reach (advertise, or {flag} {}@HOST:PORT)",
                 listener.name, listener.bind
             );
             return Err(invalid(key, problem));
@@ -212,7 +212,7 @@ fn check_port_conflicts(raw: &RawConfig) -> Result<(), ConfigError> {
         };
         if let Some((first, at)) = bound.iter().find(overlaps) {
             let problem =
-                format!("{address} is taken by {first} ({at}): give each listener a port of its own");
+                format!("{address} is already used by {first} ({at}); give each listener its own port");
             return Err(invalid(key, problem));
         }
         bound.push((key, address));
@@ -237,9 +237,9 @@ fn security(raw: &RawConfig) -> Result<SecuritySettings, ConfigError> {
         return Err(invalid(
             "security.allow_open_network",
             format!(
-                "{key} binds {address}: other hosts can connect, and every one that does may read, write and delete everything; bind a \
-                 loopback address, give the broker certificates (tidelog cert, --certs), or allow it where the network lets in only \
-                 those who may (--allow-open-network)"
+                "{key} binds {address}, but authentication is off: any host that can connect would have \
+                 full access. Bind a loopback address, give the broker certificates (tidelog cert, \
+                 --certs), or, on a trusted network, pass --allow-open-network"
             ),
         ));
     }
@@ -274,7 +274,7 @@ fn console(
         "off" => Ok(ConsoleMode::Off),
         other => Err(invalid(
             "listeners.http.console",
-            format!("{other:?} is none of auto, on, read-only and off"),
+            format!("{other:?} is not valid; use auto, on, read-only or off"),
         )),
     }
 }
@@ -331,7 +331,7 @@ fn stall_limit(raw: &RawConfig) -> Result<Duration, ConfigError> {
 fn replication(raw: &RawConfig) -> Result<ReplicationTimes, ConfigError> {
     let times = &raw.replication;
     if times.heartbeat_ms == 0 || times.session_ms < 3 * times.heartbeat_ms {
-        let problem = "must be at least three times replication.heartbeat_ms, and that above 0";
+        let problem = "must be at least three times replication.heartbeat_ms, which must be above 0";
         return Err(invalid("replication.session_ms", problem));
     }
     if times.lag_time_max_ms < 1_000 {
@@ -359,7 +359,7 @@ fn slow_disk(does: &str) -> Result<DiskPace, ConfigError> {
 fn groups(raw: &RawConfig) -> Result<GroupTimes, ConfigError> {
     let times = &raw.groups;
     if times.heartbeat_ms == 0 || times.session_ms < 2 * times.heartbeat_ms {
-        let problem = "must be at least twice groups.heartbeat_ms, and that above 0";
+        let problem = "must be at least twice groups.heartbeat_ms, which must be above 0";
         return Err(invalid("groups.session_ms", problem));
     }
     Ok(GroupTimes {
@@ -375,7 +375,7 @@ fn raft(raw: &RawConfig) -> Result<RaftTimes, ConfigError> {
     if times.heartbeat_ms == 0 || times.election_min_ms < 2 * times.heartbeat_ms {
         return Err(invalid(
             "raft.election_min_ms",
-            "must be at least twice raft.heartbeat_ms, and that above 0",
+            "must be at least twice raft.heartbeat_ms, which must be above 0",
         ));
     }
     if times.election_max_ms <= times.election_min_ms {

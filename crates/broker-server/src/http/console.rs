@@ -94,8 +94,8 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     if logins.depends_on_address(&login.user) {
         let text = format!(
-            "a rule for user {} names an address, and brokers would see this broker's instead of yours; run \
-             `tidelog console` on your own host",
+            "user {} has a host-based rule, which this console cannot apply because brokers would see the \
+             console's address instead of yours; run `tidelog console` on your own host",
             login.user
         );
         return Err(ApiRefusal(
@@ -143,7 +143,8 @@ fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), A
         .and_then(header_login::normalized)
     else {
         let text = format!(
-            "a certificate cannot be passed on to other brokers: POST the JSON body {{}} to {LOGIN}, and send its token as Bearer"
+            "a client certificate cannot be forwarded to other brokers; POST the JSON body {{}} to \
+             {LOGIN}, and send the returned token as a Bearer token"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
     };

@@ -52,7 +52,7 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
                 Ok(()) => tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request))
                     .await
                     .unwrap_or_else(|_| {
-                        (StatusCode::SERVICE_UNAVAILABLE, "there was no answer in time\n").into_response()
+                        (StatusCode::SERVICE_UNAVAILABLE, "the request timed out\n").into_response()
                     }),
                 Err(refusal) => refusal.into_response(),
             };
@@ -95,7 +95,7 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), (StatusCode, String)> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
         return refuse(
             StatusCode::METHOD_NOT_ALLOWED,
-            "only GET and HEAD are answered here\n",
+            "only GET and HEAD are allowed for this path\n",
         );
     }
     let announced = request.headers().get(header::CONTENT_LENGTH);

@@ -44,14 +44,14 @@ impl Hosts {
             (None, None) => None,
         };
         let Some((target, host)) = named else {
-            let text = "a request must name one host, in one header `Host`\n";
+            let text = "the request must have exactly one valid `Host` header\n";
             return Err((StatusCode::BAD_REQUEST, text.to_owned()));
         };
         match [target, host].iter().find(|host| !self.has(host)) {
             None => Ok(()),
             Some(other) => {
                 let text = format!(
-                    "{:?} is not known as a name of this broker: ask by its address, or add the name to \
+                    "host {:?} is not allowed; use the broker's IP address, or add the name to \
                      listeners.http.allowed_hosts\n",
                     other.host()
                 );

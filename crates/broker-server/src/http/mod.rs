@@ -125,7 +125,7 @@ pub fn routes(
 
 /// Responds to an unknown path: with a gRPC status to a gRPC client, otherwise with 404.
 fn not_found(request: &Request, sentence: &str) -> Response {
-    let text = format!("there is no {}: {sentence}", request.uri().path());
+    let text = format!("unknown path {}: {sentence}", request.uri().path());
     if guard::is_grpc(request) {
         return not_for_clients(text).into_http();
     }

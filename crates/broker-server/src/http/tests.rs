@@ -79,7 +79,7 @@ async fn unknown_path_response_describes_listener() {
     assert_eq!(status, 404);
     assert_eq!(
         body,
-        "there is no /topics: this is the HTTP listener of broker 7\n"
+        "unknown path /topics: this is the HTTP listener of broker 7\n"
     );
     for path in [
         "/../../etc/passwd",

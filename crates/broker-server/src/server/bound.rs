@@ -97,10 +97,9 @@ async fn bind(what: &str, address: &str) -> Result<(TcpListener, String), StartE
 /// often published under another number.
 fn for_browsers(http: &str) -> String {
     match http.parse::<SocketAddr>() {
-        Ok(address) if address.ip().is_unspecified() => format!(
-            "port {} of this host, or the port that it is published as",
-            address.port()
-        ),
+        Ok(address) if address.ip().is_unspecified() => {
+            format!("port {} of this host (or its published port)", address.port())
+        }
         _ => format!("http://{http}"),
     }
 }
@@ -124,11 +123,12 @@ impl ListenerHints {
         };
         let client = clients.first().map_or("none", |clients| clients.address.as_str());
         let kafka = kafka.first().map_or_else(
-            || "there is no listener for Kafka's clients (--kafka-listen)".to_owned(),
-            |kafka| format!("Kafka's clients use {}", kafka.address),
+            || "there is no Kafka listener (--kafka-listen)".to_owned(),
+            |kafka| format!("Kafka clients use {}", kafka.address),
         );
         let browsers = for_browsers(http);
-        let others = format!("clients use {client}, and browsers {browsers} (/readyz, /metrics); {kafka}");
+        let others =
+            format!("Tidelog clients use {client}; browsers use {browsers} (/readyz, /metrics); {kafka}");
         let sentence = |what: &str| format!("this is {what} of broker {broker}");
         let client = sentence("a client listener");
         let peer = sentence("the peer listener");
@@ -147,7 +147,7 @@ impl ListenerHints {
             ),
             peer: ListenerHint::new(
                 ListenerKind::Grpc,
-                format!("{peer}, which is for other brokers alone; {others}"),
+                format!("{peer}, which is only for other brokers; {others}"),
             ),
             http: ListenerHint::new(
                 ListenerKind::Http,

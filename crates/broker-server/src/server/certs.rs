@@ -8,6 +8,7 @@ use tidelog_broker::ticks;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::security::Digest;
 use tidelog_tls::{BrokerCerts, CertsError, ChainLink};
+use tidelog_types::plural;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -57,14 +58,14 @@ pub(super) async fn follow_files(certs: Arc<BrokerCerts>, metrics: Arc<Metrics>,
                 if is_new {
                     warned = None;
                     let days = certs.first_to_expire().1.remaining_ms() / DAY_MS;
-                    tracing::info!(days_valid = days, "new certificates are in use");
+                    tracing::info!(days_valid = days, "loaded new certificates");
                 }
             }
             Ok(Err(error)) => {
                 metrics.logins.reload_failures.inc();
                 if logged.as_ref() != Some(&error) {
                     tracing::error!(
-                        "the previous certificates stay in use, because the new ones are refused: {error}"
+                        "cannot load the new certificates; still using the previous ones: {error}"
                     );
                     logged = Some(error);
                 }
@@ -84,14 +85,17 @@ pub(super) async fn follow_files(certs: Arc<BrokerCerts>, metrics: Arc<Metrics>,
                     "has expired, so many clients cannot connect".to_owned()
                 }
                 ..=0 => "has expired, so no client or broker can connect".to_owned(),
-                _ => format!("expires in less than {} day(s)", remaining_ms / DAY_MS + 1),
+                _ => format!(
+                    "expires in less than {}",
+                    plural(remaining_ms / DAY_MS + 1, "day")
+                ),
             };
             let remedy = match link {
                 ChainLink::Own => "renew it with `tidelog cert`",
                 ChainLink::Intermediate => "get a new chain from its CA",
-                ChainLink::Authority => "replace the CA at all brokers and clients",
+                ChainLink::Authority => "replace the CA on all brokers and clients",
             };
-            tracing::warn!("{link} {state}; {remedy}, which needs no restart");
+            tracing::warn!("{link} {state}; {remedy} (no restart is needed)");
         }
     }
 }

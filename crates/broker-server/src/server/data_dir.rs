@@ -44,7 +44,8 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
         return Err(failed(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!(
-                "it belongs to user {owner}, and this broker runs as user {user}, who may not write there: chown -R {user} {}",
+                "it is owned by user {owner} and is not writable by the broker's user {user}; run chown -R \
+                 {user} {}",
                 data_dir.display()
             ),
         )));

@@ -105,11 +105,14 @@ impl DiskHandle {
         let last = passed(self).checked_sub(1)?;
         let free_files = self.stats.free_files.load(Ordering::Relaxed);
         let left = if free_files <= RESERVE_FILES {
-            format!("it can hold {free_files} more files")
+            format!("{free_files} inodes are free")
         } else {
             format!("{} MiB are free", self.free_bytes() / (1024 * 1024))
         };
-        Some(format!("{} ({left}); delete topics, or make room", MARKS[last].1))
+        Some(format!(
+            "{} ({left}); delete topics, or free disk space",
+            MARKS[last].1
+        ))
     }
 
     fn room_bytes(&self) -> u64 {
@@ -218,19 +221,19 @@ impl DiskWatch {
 const MARKS: [(DiskUse, &str); 4] = [
     (
         DiskUse::Produce,
-        "the disk is filled up to its reserve: produces are refused",
+        "free disk space is below the reserve: produce requests are rejected",
     ),
     (
         DiskUse::Replication,
-        "the disk is filled up to half of its reserve: replicas of topics stop fetching here",
+        "free disk space is below half of the reserve: replication of topics to this broker is paused",
     ),
     (
         DiskUse::Coordinator,
-        "the disk is filled up to three eighths of its reserve: groups' commits and joins are refused",
+        "free disk space is below three eighths of the reserve: offset commits and group joins are rejected",
     ),
     (
         DiskUse::CoordinatorReplication,
-        "the disk is filled up to a quarter of its reserve: no replica here fetches any more",
+        "free disk space is below a quarter of the reserve: all replication to this broker is paused",
     ),
 ];
 
@@ -247,7 +250,7 @@ fn log_threshold(passed: usize, handle: &DiskHandle) {
     let (room_bytes, reserve_bytes) = (handle.room_bytes(), handle.reserve_bytes);
     let what = match handle.refusal() {
         Some(refusal) if passed > 0 => refusal,
-        _ => "the disk has room: produces are taken again".to_owned(),
+        _ => "free disk space is above the reserve again: produce requests are accepted".to_owned(),
     };
     tracing::warn!(room_bytes, reserve_bytes, "{what}");
 }
@@ -258,7 +261,7 @@ async fn measure(probe: &Probe) -> Option<Space> {
     let measured = tokio::task::spawn_blocking(move || probe()).await;
     measured
         .unwrap_or_else(|error| Err(io::Error::other(error)))
-        .inspect_err(|error| tracing::warn!(%error, "the disk does not say how much of it is free"))
+        .inspect_err(|error| tracing::warn!(%error, "cannot determine free disk space"))
         .ok()
 }
 
@@ -375,7 +378,7 @@ mod tests {
         };
         assert_eq!([300, 257, 256, 128, 96, 64, 0].map(passed), [0, 0, 1, 2, 3, 4, 4]);
         let refusal = handle.refusal().unwrap();
-        assert!(refusal.contains("can hold 0 more files"), "{refusal}");
+        assert!(refusal.contains("0 inodes are free"), "{refusal}");
     }
 
     #[tokio::test]

@@ -88,7 +88,7 @@ impl BringUp {
         adopted
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;
-        tracing::info!(%cluster, "part of a cluster");
+        tracing::info!(%cluster, "joined the cluster");
         Ok(())
     }
 
@@ -124,10 +124,13 @@ impl BringUp {
         let store = Arc::clone(&self.store);
         let changed = tokio::task::spawn_blocking(move || store.use_log_files()).await;
         match changed.map_err(|error| error.to_string())? {
-            Ok(()) => tracing::info!("the data directory has format 2 from now on: records are written once"),
+            Ok(()) => tracing::info!(
+                "upgraded the data directory to format 2, which writes each record to disk only once"
+            ),
             Err(error @ OpenError::Io { .. }) => {
                 if !std::mem::replace(has_warned, true) {
-                    tracing::warn!(%error, "records are still written twice; mend what the error names");
+                    tracing::warn!(%error, "cannot upgrade the data directory to format 2, so records are still written \
+                         twice; fix the reported error");
                 }
             }
             Err(error) => return Err(error.to_string()),
@@ -141,14 +144,17 @@ impl BringUp {
         }
         match epoch {
             Some(epoch) => {
-                tracing::debug!(%epoch, "the replicas know of the registration");
+                tracing::debug!(%epoch, "passed the new broker epoch to the replicas");
                 self.replicas.registered(epoch);
             }
             None => {
                 if self.stopping.is_cancelled() {
-                    tracing::info!("not registered any more: the broker is being stopped");
+                    tracing::info!("this broker is no longer registered because it is shutting down");
                 } else {
-                    tracing::warn!("not registered any more: serving nothing until it is");
+                    tracing::warn!(
+                        "this broker is no longer registered, and cannot serve requests until it registers \
+                         again"
+                    );
                 }
                 self.replicas.fence();
             }

@@ -61,10 +61,10 @@ impl Health for HealthChecker {
             Some(status) if status.epoch.is_none() => {
                 reasons.push("not registered with the cluster".to_owned());
             }
-            Some(status) if status.draining => reasons.push("about to stop".to_owned()),
+            Some(status) if status.draining => reasons.push("shutting down".to_owned()),
             Some(status) if status.fenced => reasons.push("catching up with the metadata".to_owned()),
             Some(_) if self.replicas.is_fenced() => {
-                reasons.push("its session with the cluster ran out".to_owned());
+                reasons.push("the broker's session with the cluster has expired".to_owned());
             }
             Some(_) => {}
         }

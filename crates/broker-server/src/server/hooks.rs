@@ -37,7 +37,7 @@ impl Fatal {
         self.0.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {
-                tracing::error!(reason, "the broker must stop");
+                tracing::error!(reason, "fatal error; stopping the broker");
                 *first = Some(reason);
             }
             is_first
@@ -125,7 +125,7 @@ async fn propose_isr(
         .find(|(broker, _)| *broker == local)
         .map(incarnation)
     else {
-        tracing::error!(%partition, "an ISR was proposed without its leader");
+        tracing::error!(%partition, "the proposed ISR does not contain the leader");
         return IsrChangeOutcome::Unknown;
     };
     let command = proposal::alter_partition(AlterPartition {
@@ -143,11 +143,11 @@ async fn propose_isr(
         Ok(Outcome {
             result: Err(refused), ..
         }) => {
-            tracing::debug!(%partition, %refused, "an ISR change was refused");
+            tracing::debug!(%partition, %refused, "ISR update was rejected");
             IsrChangeOutcome::Rejected(refused.code)
         }
         Err(error) => {
-            tracing::debug!(%partition, %error, "an ISR change has an unknown fate");
+            tracing::debug!(%partition, %error, "ISR update failed or timed out; result unknown");
             IsrChangeOutcome::Unknown
         }
     }

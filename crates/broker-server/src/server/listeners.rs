@@ -63,7 +63,7 @@ impl Listeners<'_> {
             address,
             socket,
         } = clients;
-        tracing::info!(listener = name, address, "serving clients");
+        tracing::info!(listener = name, address, "listening for clients");
         let peers = self.metadata.peers().clone();
         let routes = client_routes(self.services, (&name, &address), hint, peers);
         let listener = self.factory.for_clients(&name, socket, Arc::clone(hint), routes);
@@ -76,7 +76,7 @@ impl Listeners<'_> {
             address,
             socket,
         } = clients;
-        tracing::info!(listener = name, address, "serving Kafka's clients");
+        tracing::info!(listener = name, address, "listening for Kafka clients");
         let at = (socket, Arc::clone(hint));
         let listener = self.factory.for_protocol(&name, at, kafka.protocol(&name));
         listener.start(self.services.stop.clone());

@@ -108,7 +108,8 @@ pub enum StartError {
     Store(#[from] StoreError),
     /// A listener cannot be bound.
     #[error(
-        "cannot listen on {address} ({what}): {source}; is another broker running, or the address of another host?"
+        "cannot listen on {address} ({what}): {source}; check that the port is free and that the address \
+         belongs to this host"
     )]
     Bind {
         what: String,
@@ -119,7 +120,7 @@ pub enum StartError {
     #[error(transparent)]
     Metadata(#[from] tidelog_metadata::StartError),
     /// A blocking task panicked or was cancelled.
-    #[error("starting: {0}")]
+    #[error("startup failed: {0}")]
     Internal(String),
 }
 
@@ -361,10 +362,14 @@ impl Server {
             let drain = registration.drain(DRAIN_TIMEOUT);
             match readiness::while_led(&*self.health, self.heartbeat, drain).await {
                 Some(Ok(_)) => {}
-                Some(Err(error)) => tracing::warn!(%error, "leaderships were not handed over"),
+                Some(Err(error)) => {
+                    tracing::warn!(%error, "cannot transfer partition leaderships before shutdown")
+                }
                 None => {
                     is_led = false;
-                    tracing::warn!("nobody leads the metadata: leaderships are not handed over");
+                    tracing::warn!(
+                        "cannot transfer partition leaderships before shutdown: there is no metadata leader"
+                    );
                 }
             }
         }
@@ -374,7 +379,7 @@ impl Server {
             && let Err(error) = registration.leave(timeout).await
             && is_led
         {
-            tracing::warn!(%error, "the cluster was not told; it will notice");
+            tracing::warn!(%error, "cannot notify the cluster of this shutdown; it will detect the stopped broker and fence it");
         }
         self.stop().await;
     }
@@ -419,7 +424,7 @@ impl Server {
             self.replicas.drained().await;
         };
         if tokio::time::timeout(CLOSE_TIMEOUT, settled).await.is_err() {
-            tracing::debug!("some streams did not end by themselves");
+            tracing::debug!("some streams were still open at shutdown");
         }
         close_store(Arc::clone(&self.store)).await;
         tracing::info!("broker stopped");
@@ -430,8 +435,8 @@ impl Server {
 async fn close_store(store: Arc<RocksStore>) {
     match tokio::task::spawn_blocking(move || store.close()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!(%error, "the store did not close in order"),
-        Err(error) => tracing::error!(%error, "the store did not close in order"),
+        Ok(Err(error)) => tracing::error!(%error, "the store did not close cleanly"),
+        Err(error) => tracing::error!(%error, "the store did not close cleanly"),
     }
 }
 
@@ -486,10 +491,7 @@ fn log_start(config: &Config) {
         "starting"
     );
     if config.security.open_network {
-        tracing::warn!(
-            "other hosts can connect, and nobody has to say who they are: every host that the network lets in may read, \
-             write and delete everything"
-        );
+        tracing::warn!("authentication is off: any host that can connect has full access");
     }
 }
 

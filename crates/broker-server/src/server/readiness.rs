@@ -27,7 +27,7 @@ pub(super) async fn log_changes(health: Arc<dyn Health>, started: Instant, stopp
             let after_ms = started.elapsed().as_millis() as u64;
             tracing::info!(after_ms, "ready");
         } else if was_ready && !is_ready && !stopping.is_cancelled() {
-            tracing::warn!(why = reasons.join("; "), "not ready any more");
+            tracing::warn!(why = reasons.join("; "), "this broker is no longer ready");
         }
         was_ready = is_ready;
         let pause = async {

@@ -63,7 +63,7 @@ impl fmt::Display for Oldest<'_> {
         let seconds = wait.since.elapsed().as_secs();
         write!(
             f,
-            "{} of {} in {} has not ended for {seconds} s",
+            "{} of {} in {} has been blocked for {seconds} s",
             wait.what,
             database.name,
             database.path.display()
@@ -95,8 +95,8 @@ impl StallWatch {
                     self.come_back();
                 }
                 Some(StallEvent::HangsForGood) => self.fatal.fail(format!(
-                    "{}: the disk hangs. Look for its errors in the kernel's log (dmesg), mend or replace it, and start this broker \
-                     again; the others go on without it",
+                    "{}: the disk hangs. Check the kernel log (dmesg), repair or replace the disk, and \
+                     restart this broker",
                     what()
                 )),
             }
@@ -115,7 +115,7 @@ impl StallWatch {
     /// Makes this broker stop leading and stop acknowledging writes, and asks the other voters to
     /// fence it. Dropping the returned guard cancels that request.
     fn step_aside(&self, what: String, stop: &CancellationToken) -> DropGuard {
-        tracing::error!("{what}: the disk hangs, and this broker steps aside until it works again");
+        tracing::error!("{what}: the disk hangs; this broker stops serving until the disk recovers");
         self.hanging.send_replace(Some(what));
         let registered = self.registration.get().and_then(Registration::suspend);
         self.metadata.abdicate("its disk hangs");
@@ -137,7 +137,7 @@ impl StallWatch {
     }
 
     fn come_back(&self) {
-        tracing::warn!("the disk works again: this broker comes back");
+        tracing::warn!("the disk has recovered; this broker is rejoining the cluster");
         self.hanging.send_replace(None);
         if let Some(registration) = self.registration.get() {
             registration.resume();
@@ -148,7 +148,11 @@ impl StallWatch {
 async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
     let command = Command::FenceBroker(registered);
     match metadata.propose_elsewhere(&command, FENCE_TIMEOUT).await {
-        Ok(_) => tracing::info!("fenced by its own wish: others lead its partitions"),
-        Err(error) => tracing::warn!(%error, "nobody fenced this broker: its silence will do it"),
+        Ok(_) => {
+            tracing::info!("this broker was fenced at its own request; other brokers now lead its partitions")
+        }
+        Err(error) => {
+            tracing::warn!(%error, "this broker's request to be fenced failed; it will be fenced when its session times out")
+        }
     }
 }

@@ -60,7 +60,7 @@ impl Disks {
             // A metadata leader with a slow disk steps down, unless it is the only voter. In that
             // case it stays leader and keeps checking the other brokers.
             if is_slow && metadata.voters().len() > 1 {
-                metadata.abdicate("its disk is slower than the others'");
+                metadata.abdicate("its disk is slower than the other brokers' disks");
                 continue;
             }
             let verdict = self.times.lock().check(&image, self.origin.elapsed());
@@ -82,10 +82,11 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
     if let Verdict::Slow { median, others, .. } = verdict {
         let (median_ms, others_ms) = (median.as_millis(), others.as_millis());
         tracing::warn!(
-            "the disk of broker {broker} takes {median_ms} ms for a sync, the others' {others_ms} ms: it leads nothing until it is as fast"
+            "broker {broker} has a slow disk: a sync takes {median_ms} ms, compared with {others_ms} ms on \
+             other brokers; moving its leaderships away until the disk recovers"
         );
     } else {
-        tracing::warn!("the disk of broker {broker} is as fast as the others' again");
+        tracing::warn!("the disk of broker {broker} is no longer slow");
     }
     let command = Command::MarkBroker(MarkBroker {
         broker: BrokerIncarnation { broker, epoch },
@@ -95,6 +96,8 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
         Ok(outcome) => {
             metadata.wait_for_index(outcome.index).await;
         }
-        Err(error) => tracing::warn!(%error, %broker, "the broker was not marked; it is tried again"),
+        Err(error) => {
+            tracing::warn!(%error, %broker, "cannot update the slow-disk mark of broker {broker}; retrying")
+        }
     }
 }

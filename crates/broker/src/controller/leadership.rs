@@ -38,7 +38,7 @@ pub(super) async fn run(
     loop {
         let leader = *leaders.borrow_and_update();
         if let Some(leader) = leader.filter(|leader| leader.broker == metadata.broker()) {
-            tracing::info!(term = leader.term, "this broker leads the metadata");
+            tracing::info!(term = leader.term, "this broker is now the metadata leader");
             metadata.clear_supported_levels();
             let ended = stop.child_token();
             let leadership = Leadership {
@@ -158,18 +158,19 @@ impl Leadership {
 }
 
 async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason: FenceReason) {
+    let id = broker.broker;
     let why = match reason {
-        FenceReason::Silent => "it was silent, or could not be reached, for a whole session",
-        FenceReason::Refuses => "its process is gone: connections are refused",
-        FenceReason::Gone => "it is gone: its connection was closed, and it cannot be dialled",
+        FenceReason::Silent => "its session timed out: it sent no heartbeats or was unreachable",
+        FenceReason::Refuses => "it refuses connections, so its process has stopped",
+        FenceReason::Gone => "its connection closed, and it is unreachable",
     };
-    tracing::warn!(broker = %broker.broker, epoch = %broker.epoch, why, "fencing a broker");
+    tracing::warn!(broker = %id, epoch = %broker.epoch, why, "fencing broker {id}");
     match metadata
         .propose(Command::FenceBroker(broker), PROPOSE_TIMEOUT)
         .await
     {
         // If the command is refused, the broker has registered again in the meantime and is alive.
         Ok(outcome) => tracing::debug!(?outcome, "fenced"),
-        Err(error) => tracing::warn!(%error, broker = %broker.broker, "fencing failed"),
+        Err(error) => tracing::warn!(%error, broker = %id, "cannot fence broker {id}"),
     }
 }

@@ -48,7 +48,7 @@ pub struct RegistrationConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LeaveError {
     /// The broker is not currently registered.
-    #[error("the broker is not registered at this moment")]
+    #[error("the broker is not currently registered")]
     NotRegistered,
     /// The metadata leader could not be reached in time.
     #[error(transparent)]
@@ -281,10 +281,10 @@ impl SessionTask {
                 self.fence.end();
                 self.publish_status();
                 if self.status.borrow().draining {
-                    tracing::info!(%epoch, %why, "the session is lost while the broker is being stopped");
+                    tracing::info!(%epoch, %why, "this broker lost its session during shutdown");
                     return Flow::Stop;
                 }
-                tracing::warn!(%epoch, %why, "the session is lost: registering anew");
+                tracing::warn!(%epoch, %why, "this broker lost its session with the metadata leader; registering again");
             }
         }
         Flow::Continue
@@ -322,23 +322,23 @@ impl SessionTask {
                     self.session.registered(epoch, index, now);
                 }
                 Err(refusal) => {
-                    tracing::error!(%refusal, "this broker may not register");
+                    tracing::error!(%refusal, "this broker's registration was rejected");
                     self.session.not_registered(now);
                 }
             },
             ProposalOutcome::Registration(Err(error)) => {
-                tracing::warn!(%error, "not registered yet");
+                tracing::warn!(%error, "broker registration failed; retrying");
                 self.session.not_registered(now);
             }
             ProposalOutcome::Unfencing(incarnation, Ok(Outcome { index, result })) => match result {
                 Ok(()) => self.session.unfenced(incarnation, index),
                 Err(refusal) => {
-                    tracing::warn!(%refusal, "not unfenced");
+                    tracing::warn!(%refusal, "the request to unfence this broker was rejected");
                     return self.session.unfencing_refused(incarnation);
                 }
             },
             ProposalOutcome::Unfencing(incarnation, Err(error)) => {
-                tracing::warn!(%error, "not unfenced yet");
+                tracing::warn!(%error, "the request to unfence this broker failed; retrying");
                 self.session.unfencing_failed(incarnation, now);
             }
         }
@@ -389,7 +389,7 @@ impl SessionTask {
     /// Ends the session after the metadata service has stopped. The broker can no longer keep up
     /// with the metadata, so any new registration would be lost immediately.
     fn metadata_stopped(&self) {
-        tracing::info!(epoch = ?self.session.epoch(), "the session ends: the metadata stopped");
+        tracing::info!(epoch = ?self.session.epoch(), "this broker's session ended because its metadata service stopped");
         self.fence.end();
         self.status.send_modify(|status| {
             *status = BrokerStatus {

@@ -142,14 +142,14 @@ impl Session {
     async fn answer(&mut self, heartbeat: pb::SessionRequest) -> Result<pb::SessionResponse, Status> {
         if !self.metadata.is_leader() {
             return Err(Status::failed_precondition(format!(
-                "broker {} does not lead the metadata",
+                "broker {} is not the metadata leader",
                 self.metadata.broker()
             )));
         }
         let since_quorum_ack = self.metadata.since_quorum_ack();
         if !answers_heartbeats(since_quorum_ack, self.metadata.election_max()) {
             return Err(Status::unavailable(format!(
-                "broker {} leads the metadata, as far as it knows, but no majority of the voters answers it",
+                "broker {} was the metadata leader, but has lost contact with a majority of the voters",
                 self.metadata.broker()
             )));
         }

@@ -56,12 +56,14 @@ impl UnreachableReason {
                 known.is_logged = true;
                 tracing::warn!(
                     why,
-                    "other brokers do not reach this one, so its session does not last"
+                    "other brokers cannot connect to this broker, so it keeps losing its session"
                 );
             }
             None if known.is_logged => {
                 known.is_logged = false;
-                tracing::info!("other brokers reach this one again, or another one leads the metadata");
+                tracing::info!(
+                    "other brokers can connect to this broker again, or the metadata leader has changed"
+                );
             }
             _ => {}
         }

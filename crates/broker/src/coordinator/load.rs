@@ -33,7 +33,7 @@ pub(super) async fn load<K: Kind, L: StateLog>(
             LoadStep::Damaged(end) => {
                 let topic = K::state_topic();
                 return Err(damaged(format!(
-                    "{topic}-{partition} ends at {end} and should end at {}",
+                    "{topic}-{partition} ends at offset {end}, expected {}",
                     loader.end()
                 )));
             }
@@ -69,7 +69,7 @@ fn replay<K: Kind>(
                 machine.replay(&record);
             }
             None => {
-                tracing::warn!(offset = %record.offset, "skipped a record that only newer brokers know");
+                tracing::warn!(offset = %record.offset, "skipped a coordinator record written by a newer version");
                 replayed_bytes = None;
             }
         }

@@ -124,7 +124,7 @@ impl StateLog for ReplicaLog {
             .unwrap_or_else(|| {
                 Err(Refusal::new(
                     ErrorCode::UnknownServerError,
-                    "a fetch of one partition answered none",
+                    "a single-partition fetch returned no result",
                 ))
             })?;
         Ok(ReadRecords {

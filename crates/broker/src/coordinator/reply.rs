@@ -43,7 +43,8 @@ impl<R> PendingReply<R> {
         let reply = tokio::time::timeout_at(self.since + timeout, self.wait()).await;
         reply.unwrap_or_else(|_| {
             let message = format!(
-                "not replicated within {} ms; it may or may not have happened: ask again",
+                "the group change was not replicated within {} ms and may or may not have been applied; \
+                 retry",
                 timeout.as_millis()
             );
             Err(Refusal::new(ErrorCode::RequestTimedOut, message))

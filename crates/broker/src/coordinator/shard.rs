@@ -101,7 +101,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
                         tracing::error!(
                             %topic, %partition, %epoch, %error,
-                            "cannot load what this partition coordinates"
+                            "the coordinator cannot load its partition"
                         );
                         break;
                     }
@@ -131,9 +131,9 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             };
             let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
             if pause < MAX_PAUSE {
-                tracing::debug!(%topic, %partition, %epoch, %error, "cannot load this partition yet");
+                tracing::debug!(%topic, %partition, %epoch, %error, "the coordinator cannot load its partition yet; retrying");
             } else {
-                tracing::warn!(%topic, %partition, %epoch, %error, "still cannot load this partition");
+                tracing::warn!(%topic, %partition, %epoch, %error, "the coordinator still cannot load its partition; retrying");
             }
             tokio::time::sleep(pause).await;
         }
@@ -150,7 +150,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         } else {
             tracing::info!(
                 %topic, %partition, %epoch, coordinated, elapsed_ms,
-                "coordinating, after a long time of loading"
+                "the coordinator finished loading its partition, which took unusually long"
             );
         }
         self.phase.set(Phase::Serving);
@@ -190,7 +190,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             Shutdown::Resigned => NotServed::NotHere,
             Shutdown::Refused(error) => NotServed::Log(error),
         });
-        tracing::debug!(%topic, %partition, %epoch, %why, ?next, "coordinating no more");
+        tracing::debug!(%topic, %partition, %epoch, %why, ?next, "the coordinator unloaded its partition");
         while let Ok(request) = self.requests.try_recv() {
             request.refuse(&mut replies, &why);
         }
@@ -339,8 +339,10 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     fn trim(&self, log_start: Offset) {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
         match self.log.trim(partition, epoch, log_start) {
-            Ok(()) => tracing::debug!(%topic, %partition, %log_start, "what was copied is cut off"),
-            Err(error) => tracing::debug!(%topic, %partition, %error, "the log could not be cut"),
+            Ok(()) => {
+                tracing::debug!(%topic, %partition, %log_start, "trimmed the coordinator's log after a snapshot")
+            }
+            Err(error) => tracing::debug!(%topic, %partition, %error, "cannot trim the coordinator's log"),
         }
     }
 
@@ -352,12 +354,12 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         if self.executor.is_due() {
             tracing::warn!(
                 %topic, %partition, %epoch, %why,
-                "what is due could not be appended; it is tried again"
+                "the coordinator cannot append its scheduled records; retrying"
             );
         } else {
             tracing::debug!(
                 %topic, %partition, %epoch, %why,
-                "a command's records could not be appended"
+                "the coordinator cannot append a command's records"
             );
         }
     }
@@ -378,7 +380,7 @@ fn batch<K: Kind>(
             if as_one {
                 let count = records.len();
                 return Err(format!(
-                    "its {count} records do not fit a batch of {BATCH_BYTES} bytes"
+                    "{count} records do not fit in a batch of {BATCH_BYTES} bytes"
                 ));
             }
             break;

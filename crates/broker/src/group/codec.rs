@@ -34,7 +34,10 @@ pub(super) enum CodecError {
     Damaged(String),
     /// The value has a newer format version than this broker can read. Such a record must not be
     /// skipped.
-    #[error("a record of __consumer_offsets has version {0}, this broker reads up to {VERSION}: upgrade it")]
+    #[error(
+        "a record of __consumer_offsets has version {0}, but this broker supports only up to {VERSION}; \
+         upgrade the broker"
+    )]
     Newer(u32),
 }
 
@@ -99,7 +102,7 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>,
             if value.version > VERSION {
                 return Err(CodecError::Newer(value.version));
             }
-            Some(value.kind.ok_or_else(|| damaged("a value without a kind"))?)
+            Some(value.kind.ok_or_else(|| damaged("the value has no type"))?)
         }
     };
     record(group, kind, value).map(Some)
@@ -156,7 +159,7 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
             let value = match value {
                 None => None,
                 Some(Value::Offset(v)) => Some(read_offset(v)),
-                Some(_) => return Err(damaged("a value of another kind than its key")),
+                Some(_) => return Err(damaged("the value's type does not match its key")),
             };
             Record::Offset {
                 group,
@@ -164,7 +167,7 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
                 value,
             }
         }
-        _ => return Err(damaged("a value of another kind than its key")),
+        _ => return Err(damaged("the value's type does not match its key")),
     })
 }
 
@@ -291,7 +294,12 @@ fn read_partitions(value: Option<stored::OffsetsPartitions>) -> Result<Partition
 }
 
 fn topic_id(bytes: &[u8]) -> Result<TopicId, CodecError> {
-    TopicId::from_slice(bytes).ok_or_else(|| damaged(format!("a topic id of {} bytes", bytes.len())))
+    TopicId::from_slice(bytes).ok_or_else(|| {
+        damaged(format!(
+            "the topic id has an invalid length of {} bytes",
+            bytes.len()
+        ))
+    })
 }
 
 fn damaged(what: impl ToString) -> CodecError {

@@ -175,11 +175,11 @@ fn progress(mut stats: GroupStats, coordinator: &Coordinator) -> GroupStats {
 /// sense.
 fn incomplete_list_error(partition: PartitionIndex, error: &Refusal) -> Refusal {
     let why = match error.code {
-        ErrorCode::CoordinatorLoadInProgress => "this broker is still reading",
-        _ => "this broker has just ceased to coordinate",
+        ErrorCode::CoordinatorLoadInProgress => "the coordinator is still loading",
+        _ => "the coordinator has just moved to another broker",
     };
     let message = format!(
-        "the groups of {}-{partition}, which {why}, cannot be listed: ask again in a moment",
+        "cannot list the groups in {}-{partition}: {why}; retry shortly",
         TopicName::CONSUMER_OFFSETS
     );
     Refusal::new(error.code, message)

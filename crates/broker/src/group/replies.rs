@@ -80,7 +80,7 @@ impl Replies<Coordinator> for GroupReplies {
             // return, so the stream stays registered until then.
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
             Err(TrySendError::Full(effect)) => {
-                tracing::warn!(%stream, "a member's stream does not read its events and is cut off");
+                tracing::warn!(%stream, "closing a group member's stream because the member is not reading its events");
                 self.streams.remove(&stream);
                 Err(effect)
             }

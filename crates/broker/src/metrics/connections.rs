@@ -19,7 +19,7 @@ impl Connections {
         registry.register("connections", "Open connections", self.open.clone());
         registry.register(
             "connections_refused",
-            "Connections that the broker turned away or closed, by reason",
+            "Connections that the broker rejected or closed, by reason",
             self.refused.clone(),
         );
     }

@@ -140,7 +140,7 @@ impl GroupStats {
         let lags = series(
             registry,
             "consumergroup_lag_sum",
-            "Records that a consumer group is behind in a topic",
+            "Lag of a consumer group in a topic, in records",
         );
         let lost = series(
             registry,
@@ -165,7 +165,7 @@ impl GroupStats {
         left_out.set(self.left_out as u64);
         registry.register(
             "consumergroup_partitions_left_out",
-            "Partitions of consumer groups that are too many to tell of",
+            "Consumer group partitions omitted from these metrics because of the size limit",
             left_out,
         );
     }
@@ -179,7 +179,7 @@ impl GroupStats {
         let lags = series(
             registry,
             "consumergroup_lag",
-            "Records that a consumer group is behind in a partition",
+            "Lag of a consumer group in a partition, in records",
         );
         for group in &self.groups {
             let labels = |partition| [vec![label(&group.group)], of_partition(partition)].concat();
@@ -195,7 +195,7 @@ impl GroupStats {
         let ends = series(
             registry,
             "topic_partition_current_offset",
-            "Where a partition that a consumer group reads ends for consumers",
+            "High watermark of a partition that a consumer group reads",
         );
         for (partition, readable) in &self.readable {
             set(&ends, of_partition(partition), readable.end.0);

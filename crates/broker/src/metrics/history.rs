@@ -120,7 +120,7 @@ impl History {
 
     /// Like [`Self::values`], for the sum of a group's lag in the topics that `is_shown` accepts.
     pub fn lag(&self, group: &GroupId, span: Span, is_shown: impl Fn(&TopicName) -> bool) -> Vec<f32> {
-        let lowest = "-".parse().expect("it is the valid name that sorts first");
+        let lowest = "-".parse().expect("the name is a valid topic name");
         let mut sums = Vec::new();
         for (subject, _) in self.series.range(Subject::Lag(group.clone(), lowest)..) {
             match subject {

@@ -21,17 +21,17 @@ impl LoginMetrics {
         let metrics = Self::default();
         registry.register(
             "security_open",
-            "1 if callers need no login at this broker",
+            "1 if authentication is off on this broker",
             metrics.open.clone(),
         );
         registry.register(
             "tls_certificate_expiry_timestamp_seconds",
-            "When this broker's certificate expires; 0 without one",
+            "Expiry time of this broker's certificate; 0 if it has none",
             metrics.certificate_expiry.clone(),
         );
         registry.register(
             "tls_reload_failures",
-            "Times that the certificate files were found unusable",
+            "Failed attempts to load the certificate files",
             metrics.reload_failures.clone(),
         );
         registry.register(

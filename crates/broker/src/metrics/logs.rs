@@ -63,7 +63,11 @@ impl LogStats {
             }
             Detail::Partitions => {
                 let starts = Series::default();
-                registry.register("log_start_offset", "Where a log begins", starts.clone());
+                registry.register(
+                    "log_start_offset",
+                    "Log start offset of a partition",
+                    starts.clone(),
+                );
                 for (partition, log) in &self.logs {
                     set(&sizes, of_partition(partition), log.size_bytes);
                     set(&starts, of_partition(partition), log.log_start.0);
@@ -85,7 +89,7 @@ impl LogStats {
         compacted.inc_by(self.compacted_bytes);
         registry.register(
             "compaction_removed_bytes",
-            "Bytes that compaction took out of the logs on this broker's disk",
+            "Bytes that compaction removed from the logs on this broker's disk",
             compacted,
         );
         self.register_gauges(&mut registry);
@@ -108,17 +112,17 @@ impl LogStats {
             ),
             (
                 "erasure_pending_partitions",
-                "Partitions whose removed records are still to be erased from this broker's disk",
+                "Partitions with deleted records that are not yet erased from this broker's disk",
                 self.erasure.partitions,
             ),
             (
                 "erasure_pending_bytes",
-                "Live data that the current step of the erasure must still rewrite",
+                "Live data that the current erasure step must still rewrite",
                 self.erasure.bytes,
             ),
             (
                 "erasure_pending_seconds",
-                "Age of the oldest erasure that is not done",
+                "Age of the oldest unfinished erasure",
                 self.erasure.age.as_secs(),
             ),
         ] {

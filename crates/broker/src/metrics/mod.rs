@@ -117,33 +117,37 @@ impl Metrics {
         let counters = [
             (
                 "produced_bytes",
-                "Bytes of record batches taken from producers",
+                "Bytes of record batches accepted from producers",
                 &produced_bytes,
             ),
             (
                 "produced_batches",
-                "Record batches taken from producers",
+                "Record batches accepted from producers",
                 &produced_batches,
             ),
             ("produce_errors", "Record batches refused", &produce_errors),
             (
                 "fetched_bytes",
-                "Bytes of record batches handed to consumers",
+                "Bytes of record batches sent to consumers",
                 &fetched_bytes,
             ),
-            ("denials", "Checks that found a right missing", &denials),
+            (
+                "denials",
+                "Authorization checks that found a missing right",
+                &denials,
+            ),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());
         }
         registry.register(
             "produce_duration_seconds",
-            "From a batch's arrival to its acknowledgement",
+            "Time from a batch's arrival to its acknowledgement",
             produce_seconds.clone(),
         );
         registry.register(
             "quota_throttle_seconds",
-            "Time for which users were over their quotas",
+            "Time that users spent over their quotas",
             throttle_seconds.clone(),
         );
         let connections = Connections::default();
@@ -253,7 +257,7 @@ impl Gauges {
             ),
             (
                 "disk_free_bytes",
-                "Free space where the data lies",
+                "Free space on the data directory's disk",
                 &self.disk_free,
             ),
             (
@@ -268,7 +272,7 @@ impl Gauges {
             ),
             (
                 "slow_disk_brokers",
-                "Brokers that are marked for their slow disks",
+                "Brokers marked as having a slow disk",
                 &self.slow_disks,
             ),
         ];

@@ -98,7 +98,7 @@ impl KeyHasher {
 enum PassError {
     #[error(transparent)]
     Unreadable(#[from] StoreError),
-    #[error("the disk has no room for what is left of a log beside all of it")]
+    #[error("not enough free disk space for the compacted copy of the log")]
     NoRoom,
 }
 
@@ -173,7 +173,7 @@ impl ReplicaManager {
                 Err(error) => {
                     log.is_damaged |= error.is_damage();
                     let partition = partition.name();
-                    tracing::warn!(%partition, %error, "compaction is tried again in ten minutes");
+                    tracing::warn!(%partition, %error, "compaction failed; retrying in ten minutes");
                     Some(RETRY)
                 }
             };

@@ -227,8 +227,8 @@ impl Context {
 
     pub(crate) fn check_serving(&self) -> Result<(), Refusal> {
         if self.is_fenced() {
-            let message =
-                "this broker is cut off from the cluster and serves nothing until it is registered anew";
+            let message = "this broker has lost contact with the cluster and cannot serve requests until it \
+                 registers again";
             return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
         }
         Ok(())

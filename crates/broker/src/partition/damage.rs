@@ -17,7 +17,7 @@ impl Partition {
         match error {
             StoreError::Corrupt { .. } if self.context.hooks.has_successor(self.id()) => Refusal::new(
                 ErrorCode::StorageError,
-                format!("{error}; another replica takes over, so try again"),
+                format!("{error}; another replica is taking over as leader, so try again"),
             ),
             StoreError::Corrupt { .. } => Refusal::new(ErrorCode::CorruptMessage, error.to_string()),
             StoreError::Failed(_) | StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. } => {

@@ -46,7 +46,7 @@ impl Partition {
                 Ok(Ok(outcome)) => outcome?,
                 Ok(Err(_)) => return Err(outcome_unknown("the broker is stopping")),
                 Err(_) => {
-                    let text = format!("not every in-sync replica has deleted them within {timeout:?}");
+                    let text = format!("not all in-sync replicas confirmed the deletion within {timeout:?}");
                     return Err(outcome_unknown(&text));
                 }
             }
@@ -111,6 +111,6 @@ impl Partition {
 }
 
 fn outcome_unknown(what: &str) -> Refusal {
-    let text = format!("{what}: the records may be gone or not; delete them again");
+    let text = format!("{what}; the records may or may not have been deleted, so retry the deletion");
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

@@ -66,10 +66,10 @@ impl Partition {
             Effect::CommittedStart(log_start) => state.start_committed(log_start),
             Effect::FailProduces(why) => {
                 let error = indeterminate(match why {
-                    LostProduces::LeadershipLost => "the leadership moved before the answer",
-                    LostProduces::NotEnoughReplicas => {
-                        "the in-sync replicas became fewer than min.insync.replicas"
+                    LostProduces::LeadershipLost => {
+                        "the partition leader changed before the write was acknowledged"
                     }
+                    LostProduces::NotEnoughReplicas => "the ISR shrank below min.insync.replicas",
                 });
                 let (leader, epoch) = state.replica().leader();
                 state.lost(why, &error.with_leader(leader.map(|leader| (leader, epoch))));
@@ -94,7 +94,7 @@ impl Partition {
                 state.trimmed();
             }
             Effect::ResetLog { start, producers } => {
-                tracing::debug!(partition = %self.id(), %start, "beginning anew");
+                tracing::debug!(partition = %self.id(), %start, "resetting the log to a new start offset");
                 state.truncated(start);
                 store.reset_log(ResetLog {
                     partition: self.local,
@@ -110,14 +110,14 @@ impl Partition {
             } => {
                 tracing::error!(
                     partition = %self.name(), %new_end, %high_watermark,
-                    "committed records were cut off"
+                    "truncation removed committed records"
                 );
             }
         }
     }
 
     fn role_changed(&self, state: &mut State, role: Role) {
-        tracing::debug!(partition = %self.id(), ?role, "role changed");
+        tracing::debug!(partition = %self.id(), ?role, "replica role changed");
         let leads = matches!(role, Role::Leader { .. });
         {
             let mut schedule = self.context.retention.schedule.lock();
@@ -149,20 +149,20 @@ impl Partition {
     }
 
     fn propose(self: &Arc<Self>, proposal: IsrProposal) {
-        tracing::debug!(partition = %self.id(), isr = ?proposal.isr, "proposing an ISR");
+        tracing::debug!(partition = %self.id(), isr = ?proposal.isr, "proposing an ISR update");
         self.context.note(PartitionEvent::IsrProposed, self.id());
         let partition = Arc::clone(self);
         let answer = self.context.hooks.propose_isr(self.id(), proposal.clone());
         let task = async move {
             let outcome = answer.await;
-            tracing::debug!(partition = %partition.id(), ?outcome, "ISR proposal answered");
+            tracing::debug!(partition = %partition.id(), ?outcome, "ISR update finished");
             partition.drive(|replica, now| replica.isr_changed(&proposal, &outcome, now));
         };
         self.context.tasks.spawn_on(task, &self.context.runtime);
     }
 
     fn rebuild_producers(self: &Arc<Self>, from: Offset, until: Offset) {
-        tracing::debug!(partition = %self.id(), %from, %until, "rebuilding producers from the log");
+        tracing::debug!(partition = %self.id(), %from, %until, "rebuilding producer state from the log");
         let partition = Arc::clone(self);
         let task = async move {
             let (store, local) = (Arc::clone(&partition.context.store), partition.local);
@@ -178,7 +178,7 @@ impl Partition {
                 // The follower stays stuck. Its log is unreadable, so every other read of the log
                 // also returns an error.
                 Err(error) => {
-                    tracing::error!(partition = %partition.name(), %error, "cannot rebuild producers");
+                    tracing::error!(partition = %partition.name(), %error, "cannot rebuild producer state from the log");
                 }
             }
         };

@@ -37,10 +37,10 @@ impl PartitionEvent {
 
     const fn sentence(self) -> &'static str {
         match self {
-            Self::BecameLeader => "this broker leads more partitions",
-            Self::LostLeadership => "this broker leads partitions no more",
-            Self::IsrProposed => "the in-sync replicas of partitions led here change",
-            Self::Deleted => "replicas were deleted with their topics",
+            Self::BecameLeader => "this broker became the leader of partitions",
+            Self::LostLeadership => "this broker lost leadership of partitions",
+            Self::IsrProposed => "this broker proposed ISR changes for partitions that it leads",
+            Self::Deleted => "deleted the local replicas of deleted topics",
         }
     }
 }

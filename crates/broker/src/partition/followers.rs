@@ -258,7 +258,7 @@ impl Partition {
 #[derive(Debug, thiserror::Error)]
 pub enum FetchResponseError {
     /// A batch is corrupt, or is not in the form in which a log stores it.
-    #[error("a replicated batch is refused: {0}")]
+    #[error("a batch from the leader is invalid: {0}")]
     Batch(#[from] tidelog_record::BatchError),
     /// The response does not match the follower's log or epoch.
     #[error(transparent)]

@@ -62,7 +62,11 @@ impl ReplicaManager {
     pub async fn apply_image_on(self: &Arc<Self>, image: Arc<ClusterImage>) -> Result<(), StoreError> {
         let manager = Arc::clone(self);
         let applied = tokio::task::spawn_blocking(move || manager.apply_image(&image)).await;
-        applied.unwrap_or_else(|error| Err(StoreError::Failed(format!("metadata was not applied: {error}"))))
+        applied.unwrap_or_else(|error| {
+            Err(StoreError::Failed(format!(
+                "cannot apply the metadata update: {error}"
+            )))
+        })
     }
 
     /// Returns the partitions on this disk that are neither assigned to this broker nor part of a

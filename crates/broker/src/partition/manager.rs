@@ -94,7 +94,7 @@ impl ReplicaManager {
     /// first image.
     pub fn connect(&self, links: Arc<dyn FollowerLinks>) {
         if self.context.links.set(links).is_err() {
-            tracing::error!("the replicas have their links already");
+            tracing::error!("internal error: the replication links were set twice");
         }
     }
 
@@ -196,7 +196,7 @@ impl ReplicaManager {
         let max = self.context.limits.unwritten_produce_bytes;
         let bytes = u32::try_from(bytes).unwrap_or(max).min(max);
         let permit = Arc::clone(budget).acquire_many_owned(bytes).await;
-        AppendPermit(permit.expect("the budget is never closed"))
+        AppendPermit(permit.expect("the semaphore is never closed"))
     }
 
     /// True if the partition has state for this idempotent producer.

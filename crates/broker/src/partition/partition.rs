@@ -136,7 +136,7 @@ impl Partition {
     /// Fails all pending produce requests with an unknown outcome, because the broker is fenced
     /// (R3).
     pub(super) fn fence(&self) {
-        let message = "this broker was cut off from the cluster before the answer";
+        let message = "this broker lost contact with the cluster before the request completed";
         self.state.lock().fenced(&indeterminate(message));
     }
 
@@ -156,6 +156,6 @@ impl Partition {
 }
 
 fn deleted_meanwhile() -> Refusal {
-    let message = "the topic was deleted while the request was under way";
+    let message = "the topic was deleted while the request was in progress";
     Refusal::new(ErrorCode::UnknownTopicOrPartition, message)
 }

@@ -51,7 +51,7 @@ pub struct AppendInfo {
 
 /// The pending acknowledgement of an appended batch. Dropping it does not undo the append.
 #[derive(Debug)]
-#[must_use = "the batch is acknowledged only by what this resolves to"]
+#[must_use = "await this to learn whether the batch was acknowledged"]
 pub struct ProduceCompletion {
     produced: AppendInfo,
     done: Option<Acknowledgement>,
@@ -105,7 +105,8 @@ impl Partition {
         // A duplicate batch needs no space, so a full disk is no reason to refuse it.
         if !disk.admits(produce.purpose, size_bytes) && !state.replica().is_duplicate(&request.batch) {
             let message = format!(
-                "the disk of broker {} is filled up to its reserve: delete topics at once or enlarge it; reads go on",
+                "the disk of broker {} is full (free space is below the reserve); permanently delete \
+                 topics, or enlarge the disk. Reads still work",
                 self.context.local
             );
             return Err(Refusal::new(ErrorCode::DiskFull, message));

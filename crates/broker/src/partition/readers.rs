@@ -33,6 +33,6 @@ impl Readers {
             result
         });
         task.await
-            .unwrap_or_else(|error| Err(StoreError::Failed(format!("a read was cut short: {error}"))))
+            .unwrap_or_else(|error| Err(StoreError::Failed(format!("the read task failed: {error}"))))
     }
 }

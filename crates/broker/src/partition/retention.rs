@@ -95,7 +95,7 @@ impl ReplicaManager {
             let Plan { expired, next } = match partition.apply_retention(self.retention_of(id), moment) {
                 Ok(plan) => plan,
                 Err(error) => {
-                    tracing::debug!(partition = %id, %error, "retention is tried again later");
+                    tracing::debug!(partition = %id, %error, "retention check failed; retrying later");
                     retry_later(now_ms)
                 }
             };
@@ -185,7 +185,7 @@ impl DeletionLog {
             return;
         }
         let (partitions, bytes) = (self.partitions.len(), self.size_bytes);
-        tracing::info!(partitions, bytes, "old records were deleted, as their topics ask");
+        tracing::info!(partitions, bytes, "retention deleted old records");
         *self = Self {
             last_logged: Some(Instant::now()),
             ..Self::default()

@@ -32,7 +32,7 @@ impl StoreEvents {
     pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
-                "the store's reports are taken by another broker".to_owned(),
+                "the store is already in use by another broker".to_owned(),
             ));
         }
         self.failed.get().map_or(Ok(()), |error| Err(error.clone()))

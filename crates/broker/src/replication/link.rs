@@ -76,7 +76,9 @@ impl Link {
                     let jitter_per_mille = rand::random_range(0..1000);
                     self.machine.lock().closed(self.now(), jitter_per_mille);
                 }
-                Some(Step::Close(_) | Step::Heartbeat) => unreachable!("there is no stream"),
+                Some(Step::Close(_) | Step::Heartbeat) => {
+                    unreachable!("close and heartbeat steps require an open stream")
+                }
                 None => self.changed(&mut registration).await,
             }
         }
@@ -102,7 +104,7 @@ impl Link {
             ..Default::default()
         };
         if outbound.try_send(first).is_err() {
-            return Status::internal("a new stream has no room");
+            return Status::internal("the send queue of the new stream is full");
         }
         let opened = tokio::select! {
             opened = client.fetch(ReceiverStream::new(messages)) => opened,
@@ -165,7 +167,7 @@ impl Link {
                 Step::Heartbeat => {
                     let _ = outbound.try_send(proto::ReplicaFetchRequest::default());
                 }
-                Step::CheckMembers(_) | Step::Open(_) => unreachable!("a link with a stream opens no other"),
+                Step::CheckMembers(_) | Step::Open(_) => unreachable!("a link never opens a second stream"),
             }
         }
         None
@@ -225,7 +227,7 @@ impl Link {
             let outcome = match wire::fetched(answer.result) {
                 Ok(fetched) => self.append_fetched(&partition, LeaderEpoch(answer.leader_epoch), fetched),
                 Err(code) => {
-                    tracing::debug!(partition = %partition.id(), leader = %self.leader, code, "fetch refused");
+                    tracing::debug!(partition = %partition.id(), leader = %self.leader, code, "the leader rejected a replica fetch");
                     FetchOutcome::Refused
                 }
             };
@@ -260,7 +262,7 @@ impl Link {
             FetchResponseError::Batch(_) => FetchOutcome::Refused,
         };
         if outcome == FetchOutcome::Refused {
-            tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "answer not taken");
+            tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "rejected an invalid fetch response from the leader");
         }
         outcome
     }

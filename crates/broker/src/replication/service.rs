@@ -55,10 +55,9 @@ impl ReplicationService {
     }
 
     fn check_hello(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
-        let hello = first
-            .hello
-            .as_ref()
-            .ok_or_else(|| Status::invalid_argument("a replication stream begins with a hello"))?;
+        let hello = first.hello.as_ref().ok_or_else(|| {
+            Status::invalid_argument("a replication stream must begin with a hello message")
+        })?;
         let local = self.manager.local();
         if hello.leader_id != local.get() {
             let message = format!("this is broker {local}, not broker {}", hello.leader_id);
@@ -66,7 +65,9 @@ impl ReplicationService {
         }
         let broker = BrokerId::new(hello.broker_id)
             .filter(|broker| *broker != local)
-            .ok_or_else(|| Status::invalid_argument("no broker follows itself or has the id 0"))?;
+            .ok_or_else(|| {
+                Status::invalid_argument("the follower's broker id must not be 0 or the leader's id")
+            })?;
         if broker != from {
             let message = format!("broker {from} cannot fetch as broker {broker}");
             return Err(Status::permission_denied(message));
@@ -88,10 +89,9 @@ impl Replication for ReplicationService {
     ) -> Result<Response<Self::FetchStream>, Status> {
         let from = PeerRequest::of(&request)?.from;
         let mut inbound = request.into_inner();
-        let first = inbound
-            .message()
-            .await?
-            .ok_or_else(|| Status::invalid_argument("an empty stream"))?;
+        let first = inbound.message().await?.ok_or_else(|| {
+            Status::invalid_argument("the replication stream ended before its first message")
+        })?;
         let peer = self.check_hello(&first, from)?;
         if let Some(what) = &*self.hanging.borrow() {
             return Err(Status::unavailable(format!("the disk hangs: {what}")));

@@ -135,7 +135,7 @@ async fn log_files_on_own_disk_are_watched() -> Result<()> {
 
     disk.shrink_to_leave(32 << 20)?;
     let text = health(&cluster, 5).await?;
-    ensure!(text.contains("the disk is filled"), "{text}");
+    ensure!(text.contains("free disk space is below"), "{text}");
     cluster.broker(1).stop().await
 }
 

@@ -24,8 +24,12 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         checks.tick().await;
         let found = replicas.damage();
         match (&found, was_damaged) {
-            (Some(what), false) => tracing::error!("{what}; other replicas lead where they can"),
-            (None, true) => tracing::warn!("the damaged data was deleted: this broker leads again"),
+            (Some(what), false) => {
+                tracing::error!("{what}; moving leaderships to other replicas where possible")
+            }
+            (None, true) => {
+                tracing::warn!("the damaged data was deleted; this broker can lead partitions again")
+            }
             _ => {}
         }
         was_damaged = found.is_some();

@@ -114,7 +114,7 @@ async fn call_needs_certificate_password_or_token() {
             // The connection's earlier login does not cover a call without a header.
             let (code, message) = describe(&channel, None).await;
             assert!(
-                code == Code::Unauthenticated && message.contains("needs a login"),
+                code == Code::Unauthenticated && message.contains("requires authentication"),
                 "{message}"
             );
         }
@@ -139,7 +139,7 @@ async fn call_needs_certificate_password_or_token() {
     let own = broker.channel(&broker.ca().join("broker-1"));
     let (code, message) = describe(&own, None).await;
     assert!(
-        code == Code::Unauthenticated && message.contains("is a broker's"),
+        code == Code::Unauthenticated && message.contains("is a broker certificate"),
         "{message}"
     );
 }

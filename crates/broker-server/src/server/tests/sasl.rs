@@ -258,12 +258,12 @@ async fn second_login_must_keep_user_and_mechanism() {
     assert!(kafka.is_served().await);
     assert_eq!(kafka.authenticate(&token).await.code, 0);
     let outcome = kafka.plain(&format!("\0bob\0{bob}")).await;
-    kafka.was_refused(outcome, "must keep its user").await;
+    kafka.was_refused(outcome, "cannot change the user").await;
 
     let mut kafka = Kafka::connect(&broker).await;
     kafka.plain(&token).await;
     let outcome = kafka.scram(SCRAMS[0], "ada", &ada).await;
-    kafka.was_refused(outcome, "must keep its user").await;
+    kafka.was_refused(outcome, "cannot change the user").await;
 }
 
 #[tokio::test]

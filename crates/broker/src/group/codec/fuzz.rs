@@ -16,7 +16,7 @@ pub(crate) fn target(data: &[u8]) {
         assert_eq!(
             decode(&key, value.as_deref()),
             Ok(Some(record)),
-            "what was read can be written and read"
+            "a decoded record must survive encoding and decoding"
         );
     }
 }

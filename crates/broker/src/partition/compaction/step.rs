@@ -91,7 +91,8 @@ impl Step {
 
     fn empty(&mut self, emptied: Option<MergedHeader>) {
         if let Some(MergedHeader { header, replaced }) = emptied {
-            let header = Batch::header_only(header.into()).expect("these offsets stand in the log");
+            let header =
+                Batch::header_only(header.into()).expect("the offsets come from the log, so they are valid");
             self.replace(header, replaced);
         }
     }

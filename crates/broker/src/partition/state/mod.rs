@@ -291,7 +291,8 @@ impl State {
         let mut error = error.clone();
         if error.code == ErrorCode::NotEnoughReplicasAfterAppend {
             error.code = ErrorCode::NotLeaderOrFollower;
-            "this broker stopped leading before every in-sync replica had deleted the records; delete them again"
+            "this broker lost leadership before all in-sync replicas had deleted the records; retry the \
+             deletion"
                 .clone_into(&mut error.message);
         }
         self.deletions.refuse(&error);

@@ -116,7 +116,7 @@ impl Authorizer {
                 count,
                 address,
                 %client_id,
-                "a secure broker would refuse: {sentence}"
+                "allowed only because authentication is off: {sentence}"
             );
         }
     }

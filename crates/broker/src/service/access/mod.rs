@@ -91,8 +91,8 @@ impl Caller {
             }
         }
         if matches!(self.principal, Principal::ConsoleUser(_)) && operations.contains(&Operation::Alter) {
-            let text = "the token of a console login cannot change users, tokens or rules: log in with a password, a \
-                        certificate or a token from `tidelog token create`";
+            let text = "a console login token cannot change users, tokens or rules; log in with a password, a \
+                 certificate or a token from `tidelog token create`";
             return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text));
         }
         Ok(())
@@ -216,16 +216,18 @@ impl Caller {
             _ if !topic.is_internal() => return Ok(()),
             Read | Describe | DescribeConfigs if self.sees_internal_topics => return Ok(()),
             Read | Describe | DescribeConfigs | AlterConfigs if !self.sees_internal_topics => {
-                let text =
-                    format!("{topic} is not shown to Kafka's clients: ask for groups and their offsets");
+                let text = format!(
+                    "internal topic {topic} is hidden from Kafka clients; use the consumer group APIs to \
+                     read offsets"
+                );
                 return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
             }
-            Write => "produce to a topic of your own",
+            Write => "clients cannot produce to it",
             Create => "choose another name",
-            _ => "it is looked after without you",
+            _ => "it cannot be altered or deleted",
         };
-        tracing::debug!(caller = %self, ?operation, %topic, "refused: the topic is internal");
-        let text = format!("{topic} belongs to the cluster itself; {what}");
+        tracing::debug!(caller = %self, ?operation, %topic, "rejected an operation on an internal topic");
+        let text = format!("{topic} is an internal topic; {what}");
         Err(Refusal::new(ErrorCode::InvalidTopicException, text))
     }
 }

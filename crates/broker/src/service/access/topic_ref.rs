@@ -97,7 +97,8 @@ impl TopicRef {
             Self::Id(id) => {
                 let found = image.topic(*id).ok_or_else(|| {
                     let text = format!(
-                        "no topic with id {id} is known here: it was deleted, or this broker has not heard of it yet"
+                        "topic id {id} is unknown to this broker; the topic was deleted, or the broker's \
+                         metadata is behind"
                     );
                     Refusal::new(ErrorCode::UnknownTopicId, text)
                 })?;
@@ -138,7 +139,8 @@ impl TopicRef {
         };
         let Some(topic) = found else {
             let text = format!(
-                "no deleted topic {self} can be restored: its time is over, it was deleted at once, or there never was one"
+                "cannot restore topic {self}: its restore period has expired, it was deleted permanently, \
+                 or it never existed"
             );
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
@@ -156,7 +158,7 @@ const MAX_NAMED: usize = 4;
 fn several(name: &str, topics: &[&Arc<TopicImage>]) -> Refusal {
     let ids: Vec<_> = topics.iter().map(|topic| topic.id.to_string()).collect();
     let text = format!(
-        "several deleted topics had the name {name}: say which by its id, e.g. {}",
+        "several deleted topics have the name {name}; specify one by its id, e.g. {}",
         ids.join(", ")
     );
     Refusal::new(ErrorCode::InvalidRequest, text)

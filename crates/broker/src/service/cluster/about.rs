@@ -56,7 +56,8 @@ impl BrokerHealth {
     #[must_use]
     pub fn shown_to(mut self, caller: &Caller) -> Self {
         if !self.unready_reasons.is_empty() && !caller.may_describe_cluster() {
-            self.unready_reasons = vec!["not ready; the reasons need describe on the cluster".to_owned()];
+            self.unready_reasons =
+                vec!["not ready; the details require the right describe on the cluster".to_owned()];
         }
         self
     }

@@ -34,7 +34,7 @@ impl ClusterService {
         )
         .await?;
         outcome.result?;
-        tracing::info!(%caller, %level, "the cluster was raised to a feature level");
+        tracing::info!(%caller, %level, "raised the cluster's feature level");
         Ok((level, outcome.index))
     }
 
@@ -59,7 +59,7 @@ impl ClusterService {
             .map_or_else(proposal::elect_preferred_leaders, proposal::elect_leaders_of);
         let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         let moved = outcome.result?;
-        tracing::info!(%caller, moved, "leaderships went back to the preferred leaders");
+        tracing::info!(%caller, moved, "moved leaderships back to the preferred leaders");
         self.image_at(outcome.index).await
     }
 
@@ -77,7 +77,7 @@ impl ClusterService {
         if names_current {
             return Ok(());
         }
-        let text = "feature versions cannot change: group.version is always 1, and there are no others";
+        let text = "feature versions cannot be changed; the only feature is group.version, which is always 1";
         Err(Refusal::new(ErrorCode::InvalidRequest, text))
     }
 
@@ -88,7 +88,8 @@ impl ClusterService {
 
     /// Refuses a reassignment: for a missing right, or else with INVALID_REPLICA_ASSIGNMENT.
     pub fn reassign(&self, caller: &Caller) -> Refusal {
-        let text = "reassignments are not offered: brokers place replicas when a partition is created";
+        let text =
+            "partition reassignments are not supported; replicas are placed when a partition is created";
         let denied = caller.authorize_cluster(Operation::Alter).err();
         denied.unwrap_or_else(|| Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
     }

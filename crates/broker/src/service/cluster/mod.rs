@@ -142,7 +142,8 @@ impl ClusterService {
             return Ok(self.metadata.image());
         }
         let text = format!(
-            "this broker has read the metadata up to {} only, {index} was asked for; ask again or ask another",
+            "this broker's metadata is at index {}, but the request requires index {index}; retry, or use \
+             another broker",
             self.metadata.applied_index()
         );
         Err(Refusal::new(ErrorCode::RequestTimedOut, text))

@@ -126,7 +126,7 @@ fn check_printable(what: &str, id: &str) -> Result<(), Refusal> {
     if id.chars().all(is_printable) {
         return Ok(());
     }
-    let message = format!("{what} id {id:?} is not allowed: it holds control characters");
+    let message = format!("{what} id {id:?} is not allowed: it contains control characters");
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
@@ -141,10 +141,10 @@ impl<L: StateLog> GroupService<L> {
 
     /// Returns a group's coordinator and its leader epoch.
     pub fn coordinator(&self, caller: &Caller, group: &GroupId) -> Result<(BrokerId, LeaderEpoch), Refusal> {
-        tracing::trace!(%caller, %group, "asks for its coordinator");
+        tracing::trace!(%caller, %group, "find coordinator request");
         caller.authorize_group(Operation::Describe, group)?;
         leader::<GroupKind>(&self.image(), coordinator_partition(group)).ok_or_else(|| {
-            let message = format!("group {group} has no coordinator at this moment: ask again");
+            let message = format!("group {group} currently has no coordinator; retry");
             Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
         })
     }
@@ -223,7 +223,7 @@ impl<L: StateLog> GroupService<L> {
         stream: Option<StreamId>,
         keep_instance: bool,
     ) -> Result<(), Refusal> {
-        tracing::trace!(%caller, %group, %member, "removes a member");
+        tracing::trace!(%caller, %group, %member, "remove member request");
         caller.authorize_group(Operation::Read, group)?;
         let command = |request| Command::Remove {
             request,
@@ -249,7 +249,7 @@ impl<L: StateLog> GroupService<L> {
                 .await?
             {
                 Reply::Polled(result) => result,
-                other => unreachable!("{other:?} for a heartbeat"),
+                other => unreachable!("unexpected reply to a heartbeat: {other:?}"),
             }
         })
         .await
@@ -270,7 +270,7 @@ impl<L: StateLog> GroupService<L> {
                 .await?
             {
                 Reply::Deleted(result) => result,
-                other => unreachable!("{other:?} for a deletion"),
+                other => unreachable!("unexpected reply to a deletion: {other:?}"),
             }
         })
         .await
@@ -307,7 +307,7 @@ impl<L: StateLog> GroupService<L> {
         group: &GroupId,
         classic: ClassicRequest,
     ) -> Result<ClassicResponse, Refusal> {
-        tracing::trace!(%caller, %group, "asks as a member of a classic group");
+        tracing::trace!(%caller, %group, "classic group request");
         caller.authorize_group(Operation::Read, group)?;
         check_printable("group", group.as_str())?;
         if let ClassicRequest::Join(join) = &classic {
@@ -324,7 +324,7 @@ impl<L: StateLog> GroupService<L> {
         self.redirecting(group, async {
             match self.groups.request(group, command).await?.wait().await? {
                 Reply::Classic(result) => result,
-                other => unreachable!("{other:?} for a classic request"),
+                other => unreachable!("unexpected reply to a classic request: {other:?}"),
             }
         })
         .await
@@ -396,7 +396,7 @@ impl<L: StateLog> GroupService<L> {
         let committed = self.redirecting(group, async {
             match reply.wait_for(within.min(MAX_REPLICATION_WAIT)).await? {
                 Reply::Committed(result) => result,
-                other => unreachable!("{other:?} for a commit"),
+                other => unreachable!("unexpected reply to a commit: {other:?}"),
             }
         });
         failures.extend(committed.await?);
@@ -413,7 +413,7 @@ impl<L: StateLog> GroupService<L> {
         member: AsMember,
         wanted: Option<Vec<NamedPartitions>>,
     ) -> Result<GroupOffsets, Refusal> {
-        tracing::trace!(%caller, %group, "asks for committed offsets");
+        tracing::trace!(%caller, %group, "offset fetch request");
         caller.authorize_group(Operation::Describe, &group)?;
         let named = wanted.iter().flatten().map(|named| &named.topic);
         let refused_topics = rights::undescribable(caller, named);
@@ -442,7 +442,7 @@ impl<L: StateLog> GroupService<L> {
         mut after: Option<GroupId>,
         size: Option<usize>,
     ) -> Result<(Vec<GroupSummary>, bool), Refusal> {
-        tracing::trace!(%caller, "lists groups");
+        tracing::trace!(%caller, "list groups request");
         caller.authorize_any_user()?;
         let caller = caller.by_cluster_right(Operation::Describe);
         let max = MAX_PAGE_SIZE as usize;
@@ -467,7 +467,7 @@ impl<L: StateLog> GroupService<L> {
 
     /// Returns a group's description, without the topics that the caller may not describe.
     pub async fn describe(&self, caller: &Caller, group: &GroupId) -> Result<GroupDescription, Refusal> {
-        tracing::trace!(%caller, %group, "describes a group");
+        tracing::trace!(%caller, %group, "describe group request");
         caller.authorize_group(Operation::Describe, group)?;
         let read = self.groups.read(group, Coordinator::describe);
         let mut description = self.redirecting(group, read).await?;
@@ -494,7 +494,7 @@ impl<L: StateLog> GroupService<L> {
         };
         let pending = self.queue(group, command, is_empty, failures).await?;
         let failures = self.committed(group, pending, within).await?;
-        tracing::info!(%caller, %group, "offsets of the group deleted");
+        tracing::info!(%caller, %group, "group offsets deleted");
         Ok(failures)
     }
 
@@ -585,6 +585,6 @@ pub fn new_member_id() -> MemberId {
 }
 
 fn too_many(what: &str, count: usize, max: usize) -> Refusal {
-    let text = format!("{count} {what}, at most {max} are allowed: split it");
+    let text = format!("too many {what} ({count}); at most {max} are allowed, so split the request");
     Refusal::new(ErrorCode::InvalidRequest, text)
 }

@@ -40,8 +40,8 @@ impl LogService {
             level::check_record_deletion(&self.image())?;
             if !target.topic.configs.expires() {
                 let text = format!(
-                    "topic {} keeps the newest record of each key (cleanup.policy=compact): write records without a \
-                     value for the keys that are to go, or let it expire, too (compact,delete)",
+                    "cannot delete records from topic {}, which has cleanup.policy=compact; produce \
+                     tombstones (null values) for the keys to delete, or set cleanup.policy=compact,delete",
                     target.topic.name
                 );
                 return Err(Refusal::new(ErrorCode::PolicyViolation, text));

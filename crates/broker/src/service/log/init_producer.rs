@@ -34,11 +34,11 @@ impl LogService {
         if let Some(current) = current
             && let Some(raised) = raised(current, shared.metadata.image().next_producer_id.0)?
         {
-            tracing::debug!(%caller, id = %raised.id, epoch = %raised.epoch, "a producer's epoch is raised");
+            tracing::debug!(%caller, id = %raised.id, epoch = %raised.epoch, "bumped a producer's epoch");
             return Ok(raised);
         }
         let Some(epoch) = shared.replicas.broker_epoch() else {
-            let text = "this broker is not registered with the cluster yet; ask again or ask another";
+            let text = "this broker is not registered with the cluster yet; retry, or use another broker";
             return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
         };
         let broker = BrokerIncarnation {
@@ -46,7 +46,7 @@ impl LogService {
             epoch,
         };
         let id = shared.producer_ids.next(broker, within.min(TIMEOUT)).await?;
-        tracing::debug!(%caller, %id, "a new producer");
+        tracing::debug!(%caller, %id, "assigned a new producer id");
         Ok(ProducerIdentity {
             id,
             epoch: ProducerEpoch(0),
@@ -71,7 +71,7 @@ fn raised(
     }
     if id >= next_unallocated {
         let text = format!(
-            "producer id {id} was never given out, as far as this broker knows: ask without an id for a new one"
+            "producer id {id} is unknown to this broker; send the request without an id to get a new one"
         );
         return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
     }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_metadata::Metadata;
-use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition};
+use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
 use self::batch_check::BatchValidator;
 use self::producer_ids::ProducerIds;
@@ -106,16 +106,19 @@ impl LogService {
         let found = topic.find_authorized(&self.shared.metadata.image(), caller, operation)?;
         let Some(registration) = found.partition(index) else {
             let text = format!(
-                "topic {} has {} partitions, so none numbered {index}",
+                "topic {} has no partition {index}; it has {}, numbered from 0",
                 found.name,
-                found.partitions.len()
+                plural(found.partitions.len(), "partition")
             );
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
         if let Some(leader) = registration.leader
             && leader != self.shared.replicas.local()
         {
-            let text = format!("this broker does not lead {}-{index}; ask its leader", found.name);
+            let text = format!(
+                "this broker is not the leader of {}-{index}; send the request to the leader",
+                found.name
+            );
             let leader = Some((leader, registration.leader_epoch));
             return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, text).with_leader(leader));
         }

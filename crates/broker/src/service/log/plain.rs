@@ -57,7 +57,7 @@ pub struct PlainRecord {
 /// `now_ms`.
 pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result<Batch, Refusal> {
     if plain.records.is_empty() {
-        let text = "a produce of no records: send at least one";
+        let text = "the produce request has no records; send at least one";
         return Err(Refusal::new(ErrorCode::InvalidRecord, text));
     }
     let mut builder = BatchBuilder::new(Compression::None);
@@ -74,10 +74,12 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
         if !builder.would_fit(&new, max_bytes as usize) {
             let text = match plain.records.len() {
                 1 => format!(
-                    "the record makes a batch of more than {max_bytes} bytes (max.message.bytes): raise it, or send a smaller one"
+                    "the record exceeds max.message.bytes ({max_bytes} bytes, including the batch header); \
+                     raise the limit, or send a smaller record"
                 ),
                 count => format!(
-                    "{count} records make a batch of more than {max_bytes} bytes (max.message.bytes): send fewer at a time, or raise it"
+                    "the batch of {count} records exceeds max.message.bytes ({max_bytes} bytes); send \
+                     fewer records per request, or raise the limit"
                 ),
             };
             return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
@@ -168,7 +170,7 @@ fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut DecodedRecords<R>) -> 
         }
         Err(error) => {
             let text = format!(
-                "the batch at offset {} is not opened: {error}",
+                "cannot decode the batch at offset {}: {error}",
                 batch.info().base_offset
             );
             return Err(Refusal::new(error.code(), text));

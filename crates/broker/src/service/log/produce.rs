@@ -72,7 +72,7 @@ impl ProduceData {
 }
 
 /// A request whose batches have been appended or refused. Dropping it does not undo the appends.
-#[must_use = "the batches are acknowledged only by what this is answered with"]
+#[must_use = "await the response to learn whether the batches were acknowledged"]
 pub struct PendingProduce {
     timeout: Duration,
     began: Instant,

@@ -55,7 +55,8 @@ impl ProducerIds {
             .map_err(refused_proposal)?;
         *block = reserved.result?;
         next_of(&mut block).ok_or_else(|| {
-            let text = "the metadata leader reserved no producer ids; the brokers differ in version";
+            let text = "the metadata leader did not reserve producer ids; check that all brokers run the same \
+                 version";
             Refusal::new(ErrorCode::UnknownServerError, text)
         })
     }

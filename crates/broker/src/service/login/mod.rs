@@ -35,19 +35,20 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 pub enum LoginError {
     #[error("wrong user name or password")]
     Password,
-    #[error("the token is wrong, revoked or expired; make a new one with `tidelog token create`")]
+    #[error("the token is invalid, revoked or expired; create a new one with `tidelog token create`")]
     Token,
     /// The caller has proved that it holds this certificate, so the text may be specific.
     #[error("the client certificate {0}")]
     Certificate(String),
     #[error("the login is malformed: {0}")]
     Malformed(&'static str),
-    #[error("too many passwords are being checked; try again")]
+    #[error("too many password logins are in progress; try again")]
     Busy,
-    #[error("this broker is starting and does not know its users yet; try again, or ask another")]
+    #[error("this broker is starting and has not loaded its users yet; try again, or use another broker")]
     Starting,
     #[error(
-        "this broker is out of touch with its cluster and may not know this login yet; try again, or ask another"
+        "this broker has lost contact with the cluster, so its user list may be out of date; try again, or \
+         use another broker"
     )]
     OutOfTouch,
 }
@@ -130,9 +131,14 @@ impl Logins {
             Some(Holder::User(user)) => (user.as_str(), self.admit(user, Credential::Certificate, attempt)),
             Some(Holder::Broker(_)) => (
                 "",
-                refusal("is a broker's; make a user's with `tidelog cert DIR --user NAME`"),
+                refusal(
+                    "is a broker certificate; create a user certificate with `tidelog cert DIR --user NAME`",
+                ),
             ),
-            None => ("", refusal("names no user: it needs the URI tidelog://user/NAME")),
+            None => (
+                "",
+                refusal("does not name a user; it needs the URI tidelog://user/NAME"),
+            ),
         };
         self.record("certificate", name, attempt, result)
     }
@@ -280,7 +286,7 @@ impl Logins {
             if is_revoked || certificate.remaining_ms() <= 0 {
                 let state = if is_revoked { "is revoked" } else { "has expired" };
                 return Err(LoginError::Certificate(format!(
-                    "{state}; make a new one with `tidelog cert`"
+                    "{state}; create a new one with `tidelog cert`"
                 )));
             }
         }
@@ -297,7 +303,7 @@ impl Logins {
                 user.map(|_| ()).ok_or_else(|| {
                     let name = &login.user;
                     LoginError::Certificate(format!(
-                        "names {name}, who is not a user; run `tidelog user create {name}`"
+                        "names user {name}, which does not exist; run `tidelog user create {name}`"
                     ))
                 })
             }
@@ -401,7 +407,7 @@ impl Logins {
                 .parse()
                 .is_ok_and(|name| self.security().user(&name).is_some());
             let user = Printable(if is_known { name } else { "(unknown)" });
-            tracing::warn!(%user, method, remote = %attempt.address, "a login failed: {error}");
+            tracing::warn!(%user, method, remote = %attempt.address, "login failed: {error}");
         }
         // Clients give up after a refusal, so only a broker with current metadata may refuse.
         result.map_err(|error| match error {

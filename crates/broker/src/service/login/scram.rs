@@ -34,7 +34,7 @@ pub(crate) struct ClientFirst {
 impl ClientFirst {
     pub(crate) fn parse(message: &[u8]) -> Result<Self, ScramError> {
         let message = text(message)?;
-        let malformed = ScramError::Malformed("this is not the first message of SCRAM");
+        let malformed = ScramError::Malformed("the SCRAM client-first message is malformed");
         let mut parts = message.splitn(3, ',');
         let (Some(binding), Some(acting_as), Some(bare)) = (parts.next(), parts.next(), parts.next()) else {
             return Err(malformed);
@@ -103,7 +103,7 @@ impl Exchange {
 
     /// Checks the client's final message, and returns the server's.
     pub(crate) fn finish(&self, message: &[u8]) -> Result<String, ScramError> {
-        let malformed = ScramError::Malformed("this is not the final message of SCRAM");
+        let malformed = ScramError::Malformed("the SCRAM client-final message is malformed");
         let (signed, proof) = text(message)?.rsplit_once(",p=").ok_or(malformed)?;
         let proof = BASE64.decode(proof).map_err(|_| malformed)?;
         let mut attributes = signed.split(',');

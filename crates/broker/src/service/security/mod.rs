@@ -229,8 +229,8 @@ impl Editor<'_> {
     pub async fn latest(&self) -> Result<Arc<SecurityImage>, Refusal> {
         let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
         let lags = || {
-            let text =
-                "this broker is behind with the metadata, so nothing was changed: try again, or ask another";
+            let text = "this broker's metadata is out of date, so nothing was changed; try again, or use another \
+                 broker";
             Refusal::new(ErrorCode::NotController, text)
         };
         // A command without edits changes nothing, and has an index.
@@ -375,6 +375,7 @@ fn oldest_logins(security: &SecurityImage, user: &UserName, new: Option<Digest>)
 }
 
 fn stopping() -> Refusal {
-    let text = "the broker is stopping, and the change may or may not be applied: ask another broker";
+    let text =
+        "the broker is stopping, and the change may or may not have been applied; check on another broker";
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

@@ -170,7 +170,7 @@ impl Plan<'_> {
             ChangeRequest::RemoveRule(rule) => {
                 self.require(self.current.has_rule(&rule), || {
                     not_found(format!(
-                        "there is no rule \"{rule}\"; `tidelog acl list` shows the rules"
+                        "rule \"{rule}\" does not exist; `tidelog acl list` shows the rules"
                     ))
                 })?;
                 Edit::RemoveRule(rule)
@@ -223,9 +223,7 @@ impl Plan<'_> {
     ) -> Result<Edit, Refusal> {
         let lifetime = lifetime.unwrap_or(Duration::from_hours(24 * DEFAULT_TOKEN_DAYS));
         if lifetime > Duration::from_hours(24 * MAX_TOKEN_DAYS) {
-            return Err(invalid(
-                "a token lasts at most ten years: choose a shorter lifetime",
-            ));
+            return Err(invalid("a token's lifetime must be at most ten years"));
         }
         let (secret, digest) = credentials::new_token();
         let token = Token {
@@ -244,7 +242,7 @@ impl Plan<'_> {
     fn revoke_token(&mut self, id: &str) -> Result<(), Refusal> {
         let Some(start) = parse_token_id(id) else {
             return Err(invalid(format!(
-                "a token's id has {TOKEN_ID_DIGITS} hex digits, and does not start with {TOKEN_PREFIX}; \
+                "a token id has {TOKEN_ID_DIGITS} hex digits, and does not start with {TOKEN_PREFIX}; \
                  `tidelog token list` shows the ids"
             )));
         };

@@ -7,7 +7,7 @@ use tidelog_cluster::command::{AddPartitions, DeleteTopic, RestoreTopic};
 use tidelog_cluster::image::{MetadataIndex, TopicImage};
 use tidelog_cluster::level;
 use tidelog_cluster::proposal::{self, Proposal};
-use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName};
+use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName, plural};
 use tokio::time::Instant;
 
 use super::{MAX_CREATE_WAIT, TopicService, served, topic_name};
@@ -182,8 +182,9 @@ impl TopicService {
         let found = self.to_change(caller, topic, Operation::Alter)?;
         if found.is_compacted() && !new.force {
             let text = format!(
-                "topic {} is compacted, and with more partitions keys go to others: the last record of such a key stays \
-                 readable where it is, beside newer ones elsewhere; to add them anyway, use the command line's --force",
+                "topic {} is compacted: adding partitions moves keys to other partitions, and their old \
+                 records stay readable in the original partition; to add partitions anyway, use the \
+                 command line's --force",
                 found.name
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));
@@ -209,7 +210,9 @@ impl TopicService {
             return Ok(());
         }
         let text = format!(
-            "it is done, but {missing} of the topic's partitions have no serving leader yet; its description says which"
+            "the change was applied, but the topic still has {} without a ready leader; describe the topic \
+             for details",
+            plural(missing, "partition")
         );
         Err(Refusal::new(ErrorCode::RequestTimedOut, text))
     }

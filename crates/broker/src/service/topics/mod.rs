@@ -18,7 +18,7 @@ use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::proposal::{self, CreatedTopic, Proposal};
 use tidelog_metadata::Metadata;
-use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicName};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicName, plural};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -158,9 +158,10 @@ impl TopicService {
         .await;
         if missing > 0 {
             let text = format!(
-                "the topic was created, but after {} ms {missing} of its partitions have no serving leader yet; its description \
-                 says which",
-                began.elapsed().as_millis()
+                "the topic was created, but after {} ms it still has {} without a ready leader; describe \
+                 the topic for details",
+                began.elapsed().as_millis(),
+                plural(missing, "partition")
             );
             return Err(Refusal::new(ErrorCode::RequestTimedOut, text));
         }
@@ -299,7 +300,7 @@ impl TopicService {
         let image = self.metadata.image();
         let (_, outcome) = tidelog_cluster::decide(&image, image.index, proposal.command());
         let read = proposal.read(outcome);
-        read.expect("a command is decided with its own answer").result
+        read.expect("each command returns its own output type").result
     }
 }
 
@@ -332,8 +333,8 @@ fn replication_factor(
     };
     if registered < min {
         let text = format!(
-            "the cluster is starting: {registered} of its {voters} voters are registered, and the topic needs {min} for its \
-             replicas; ask again in a moment, or for fewer replicas"
+            "the cluster is starting: only {registered} of its {voters} voters are registered, but the \
+             topic needs {min}; retry shortly, or lower the replication factor"
         );
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
     }

@@ -123,26 +123,28 @@ impl Right<&str> {
         let (operation, resource) = (self.operation(), self.resource());
         let Some(user) = user else {
             return format!(
-                "a client that has not logged in lacks the right {operation} on {resource}; log in with a \
+                "an unauthenticated client lacks the right {operation} on {resource}; log in with a \
                  certificate, a password or a token"
             );
         };
         let lacks = match self {
-            Self::Login => return format!("there is no user {user}; create it: tidelog user create {user}"),
+            Self::Login => {
+                return format!("user {user} does not exist; create it with: tidelog user create {user}");
+            }
             Self::ProducerId => {
                 return format!(
-                    "user {user} gets no producer id, because it lacks the right write on every topic; unless a \
-                     rule denies it, this gives it: tidelog acl add {user} write topic:NAME"
+                    "user {user} cannot get a producer id without the right write on at least one topic; \
+                     unless a rule denies it, grant it with: tidelog acl add {user} write topic:NAME"
                 );
             }
-            Self::Pattern(_) => ", which a subscription by this pattern needs",
-            Self::Topic(Operation::Describe, _) => ", which read and write include",
-            Self::Group(Operation::Describe, _) => ", which read includes",
+            Self::Pattern(_) => " (required by the subscription pattern)",
+            Self::Topic(Operation::Describe, _) => " (implied by read or write)",
+            Self::Group(Operation::Describe, _) => " (implied by read)",
             _ => "",
         };
         format!(
-            "user {user} lacks the right {operation} on {resource}{lacks}; unless a rule denies it, this gives it: \
-             tidelog acl add {user} {operation} {}",
+            "user {user} lacks the right {operation} on {resource}{lacks}; unless a rule denies it, grant \
+             it with: tidelog acl add {user} {operation} {}",
             self.argument()
         )
     }

@@ -22,7 +22,7 @@ pub fn round_trip(plain: &PlainRecords) {
     assert_eq!(
         count.ok(),
         Some(plain.records.len()),
-        "what was taken can be read"
+        "an accepted batch can be decoded"
     );
 }
 
