@@ -7,7 +7,7 @@ use tidelog_log::{LogStore, ResetLog, StoreError, Truncate};
 use tidelog_record::BatchView;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerTable};
-use tidelog_types::{LocalPartition, Offset, ProducerState};
+use tidelog_types::{BrokerId, LocalPartition, Offset, ProducerState};
 
 use super::context::{Role, RoleChange};
 use super::event_log::PartitionEvent;
@@ -74,7 +74,7 @@ impl Partition {
                 let (leader, epoch) = state.replica().leader();
                 state.lost(why, &error.with_leader(leader.map(|leader| (leader, epoch))));
             }
-            Effect::ProposeIsr(proposal) => self.propose(proposal),
+            Effect::ProposeIsr(proposal) => self.propose(proposal, &state.replica().maximal_isr()),
             Effect::Truncate {
                 to,
                 producers,
@@ -148,9 +148,15 @@ impl Partition {
         }
     }
 
-    fn propose(self: &Arc<Self>, proposal: IsrProposal) {
+    /// Sends an ISR proposal. `maximal_isr` holds the members of the current and the proposed ISR.
+    fn propose(self: &Arc<Self>, proposal: IsrProposal, maximal_isr: &[BrokerId]) {
         tracing::debug!(partition = %self.id(), isr = ?proposal.isr, "proposing an ISR update");
-        self.context.note(PartitionEvent::IsrProposed, self.id());
+        let event = if proposal.isr.len() < maximal_isr.len() {
+            PartitionEvent::IsrShrinking
+        } else {
+            PartitionEvent::IsrExpanding
+        };
+        self.context.note(event, self.id());
         let partition = Arc::clone(self);
         let answer = self.context.hooks.propose_isr(self.id(), proposal.clone());
         let task = async move {

@@ -21,17 +21,20 @@ pub(crate) enum PartitionEvent {
     BecameLeader,
     /// This broker is no longer the leader.
     LostLeadership,
-    /// The local leader proposed an ISR change.
-    IsrProposed,
+    /// The local leader proposed to remove replicas from the ISR.
+    IsrShrinking,
+    /// The local leader proposed to add replicas to the ISR.
+    IsrExpanding,
     /// The partition's topic was deleted.
     Deleted,
 }
 
 impl PartitionEvent {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 5] = [
         Self::BecameLeader,
         Self::LostLeadership,
-        Self::IsrProposed,
+        Self::IsrShrinking,
+        Self::IsrExpanding,
         Self::Deleted,
     ];
 
@@ -39,7 +42,8 @@ impl PartitionEvent {
         match self {
             Self::BecameLeader => "this broker became the leader of partitions",
             Self::LostLeadership => "this broker lost leadership of partitions",
-            Self::IsrProposed => "this broker proposed ISR changes for partitions that it leads",
+            Self::IsrShrinking => "shrinking the ISR of partitions that this broker leads",
+            Self::IsrExpanding => "expanding the ISR of partitions that this broker leads",
             Self::Deleted => "deleted the local replicas of deleted topics",
         }
     }
