@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::prerequisites;
 use crate::run::cargo;
-use crate::{cycles, deny, languages, layering, messages, numbers, places, prose, sizes};
+use crate::{cycles, deny, languages, layering, messages, numbers, places, prose, sizes, texts};
 
 /// Runs every check, the quick ones first.
 pub(crate) fn check() -> Result<()> {
@@ -13,6 +13,7 @@ pub(crate) fn check() -> Result<()> {
     step("import cycles", cycles::check)?;
     step("file sizes", sizes::check)?;
     step("comments and pages", prose::check)?;
+    step("messages and help texts", texts::check)?;
     step("paths in pages", places::check)?;
     step("error messages for clients", messages::check)?;
     step("numbers of rules and invariants", numbers::check)?;

@@ -22,6 +22,7 @@ mod releases;
 mod run;
 mod sizes;
 mod testing;
+mod texts;
 mod tools;
 mod words;
 

@@ -3,6 +3,34 @@
 /// Refused anywhere in comments and pages, because they hide who acts or what happens.
 const REFUSED: &[&str] = &["told", "said", "heard", "somebody", "whoever", "what became of"];
 
+/// Refused in messages and help texts, each with what to write instead.
+const REFUSED_IN_MESSAGES: &[(&str, &str)] = &[
+    ("all the same", "\"anyway\""),
+    ("anew", "\"again\""),
+    ("any more", "\"no longer\""),
+    ("are whole", "\"are intact\""),
+    ("ask again", "\"retry\""),
+    ("at this moment", "\"currently\""),
+    ("by itself", "\"automatically\""),
+    ("by themselves", "\"automatically\""),
+    ("cut short", "\"truncated\""),
+    ("for good", "\"permanently\""),
+    ("is gone", "\"is missing\""),
+    ("is no", "\"is not a valid\""),
+    ("is none", "\"must be one of\""),
+    ("is whole", "\"is intact\""),
+    ("leads the metadata", "\"is the metadata leader\""),
+    ("mend", "\"fix\""),
+    ("mended", "\"fixed\""),
+    ("no more", "\"no longer\""),
+    ("nobody", "what is missing, such as \"no broker\""),
+    ("tried again", "\"retrying\""),
+    ("wants", "\"requires\""),
+];
+
+/// Plain phrases that contain a phrase of `REFUSED_IN_MESSAGES`.
+const PLAIN_IN_MESSAGES: &[&str] = &["there is no", "is no longer", "auto_offset_reset is none"];
+
 /// Refused as the first words of a comment, which then has no subject.
 const REFUSED_OPENINGS: &[&str] = &["What", "Who", "Whom", "Whose", "Of", "The same"];
 
@@ -17,15 +45,43 @@ const NOUNS: &[&str] = &[
 
 /// Returns the refused words in a line of prose. Code in backticks is ignored.
 pub(crate) fn refused_words(line: &str) -> Vec<&'static str> {
-    let prose = line.split('`').step_by(2).collect::<Vec<_>>().join(" ");
-    let prose = prose
-        .to_lowercase()
-        .replace(|char: char| !char.is_alphanumeric() && char != '_', " ");
-    let prose = format!(" {prose} ");
+    let prose = spaced_words(line);
     let refused = REFUSED
         .iter()
         .filter(|words| prose.contains(&format!(" {words} ")));
     refused.copied().collect()
+}
+
+/// Returns the refused phrases in a message or help text, each with what to write instead. Code in
+/// backticks and placeholders in braces are ignored.
+pub(crate) fn refused_in_message(text: &str) -> Vec<(&'static str, &'static str)> {
+    // A single word is a name or a key, not a message.
+    if !text.contains(' ') {
+        return Vec::new();
+    }
+    let prose = PLAIN_IN_MESSAGES
+        .iter()
+        .fold(spaced_words(&text.replace('{', "{_")), |prose, plain| {
+            prose.replace(&format!(" {plain} "), " _ ")
+        });
+    let vague = REFUSED.iter().map(|words| (*words, "who acts, or what happens"));
+    let mut refused: Vec<_> = vague
+        .chain(REFUSED_IN_MESSAGES.iter().copied())
+        .filter(|(words, _)| prose.contains(&format!(" {words} ")))
+        .collect();
+    if text.contains("(s)") {
+        refused.push(("(s)", "a call of `tidelog_types::plural`"));
+    }
+    refused
+}
+
+/// Returns the words outside backticks in lower case, with a space before and after each.
+fn spaced_words(text: &str) -> String {
+    let prose = text.split('`').step_by(2).collect::<Vec<_>>().join(" ");
+    let prose = prose
+        .to_lowercase()
+        .replace(|char: char| !char.is_alphanumeric() && char != '_', " ");
+    format!(" {prose} ")
 }
 
 /// Returns the refused opening of a comment's first line, if it has one.
@@ -59,6 +115,30 @@ mod tests {
         assert_eq!(refused_words("Whoever waits is told."), ["told", "whoever"]);
         assert_eq!(refused_words("It reports what became of it."), ["what became of"]);
         assert!(refused_words("Unheard of: `told`, and is_told.").is_empty());
+    }
+
+    #[test]
+    fn quaint_phrases_are_refused_in_messages() {
+        let phrases = |text| -> Vec<_> { refused_in_message(text).iter().map(|found| found.0).collect() };
+        assert_eq!(
+            phrases("Nobody was told; it is tried again"),
+            ["told", "nobody", "tried again"]
+        );
+        assert_eq!(phrases("{text:?} is no filter"), ["is no"]);
+        assert_eq!(phrases("{count} record(s) failed"), ["(s)"]);
+    }
+
+    #[test]
+    fn plain_phrases_code_and_placeholders_pass_in_messages() {
+        for text in [
+            "there is no metadata leader",
+            "this broker is no longer the leader",
+            "{text:?} is not a filter; amend it",
+            "user {nobody} ran `mend`",
+            "crash:storage/sync/told",
+        ] {
+            assert_eq!(refused_in_message(text), [], "{text}");
+        }
     }
 
     #[test]
