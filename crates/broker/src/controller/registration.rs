@@ -48,7 +48,7 @@ pub struct RegistrationConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LeaveError {
     /// The broker is not currently registered.
-    #[error("the broker is not currently registered")]
+    #[error("the broker is not currently registered with the cluster")]
     NotRegistered,
     /// The metadata leader could not be reached in time.
     #[error(transparent)]
@@ -281,7 +281,7 @@ impl SessionTask {
                 self.fence.end();
                 self.publish_status();
                 if self.status.borrow().draining {
-                    tracing::info!(%epoch, %why, "this broker lost its session during shutdown");
+                    tracing::info!(%epoch, %why, "this broker lost its session with the metadata leader during shutdown");
                     return Flow::Stop;
                 }
                 tracing::warn!(%epoch, %why, "this broker lost its session with the metadata leader; registering again");
@@ -389,7 +389,10 @@ impl SessionTask {
     /// Ends the session after the metadata service has stopped. The broker can no longer keep up
     /// with the metadata, so any new registration would be lost immediately.
     fn metadata_stopped(&self) {
-        tracing::info!(epoch = ?self.session.epoch(), "this broker's session ended because its metadata service stopped");
+        tracing::info!(
+            epoch = ?self.session.epoch(),
+            "this broker's session with the metadata leader ended because the local metadata service stopped"
+        );
         self.fence.end();
         self.status.send_modify(|status| {
             *status = BrokerStatus {

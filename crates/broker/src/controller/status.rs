@@ -56,7 +56,8 @@ impl UnreachableReason {
                 known.is_logged = true;
                 tracing::warn!(
                     why,
-                    "other brokers cannot connect to this broker, so it keeps losing its session"
+                    "other brokers cannot connect to this broker, so it keeps losing its session with the \
+                     metadata leader"
                 );
             }
             None if known.is_logged => {

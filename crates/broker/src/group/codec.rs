@@ -102,7 +102,11 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>,
             if value.version > VERSION {
                 return Err(CodecError::Newer(value.version));
             }
-            Some(value.kind.ok_or_else(|| damaged("the value has no type"))?)
+            Some(
+                value
+                    .kind
+                    .ok_or_else(|| damaged("the record's value has no type"))?,
+            )
         }
     };
     record(group, kind, value).map(Some)
@@ -159,7 +163,11 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
             let value = match value {
                 None => None,
                 Some(Value::Offset(v)) => Some(read_offset(v)),
-                Some(_) => return Err(damaged("the value's type does not match its key")),
+                Some(_) => {
+                    return Err(damaged(
+                        "the record's key and value are of different record types",
+                    ));
+                }
             };
             Record::Offset {
                 group,
@@ -167,7 +175,11 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
                 value,
             }
         }
-        _ => return Err(damaged("the value's type does not match its key")),
+        _ => {
+            return Err(damaged(
+                "the record's key and value are of different record types",
+            ));
+        }
     })
 }
 
@@ -296,7 +308,7 @@ fn read_partitions(value: Option<stored::OffsetsPartitions>) -> Result<Partition
 fn topic_id(bytes: &[u8]) -> Result<TopicId, CodecError> {
     TopicId::from_slice(bytes).ok_or_else(|| {
         damaged(format!(
-            "the topic id has an invalid length of {} bytes",
+            "the record's topic id has {} bytes instead of 16",
             bytes.len()
         ))
     })

@@ -175,7 +175,7 @@ fn progress(mut stats: GroupStats, coordinator: &Coordinator) -> GroupStats {
 /// sense.
 fn incomplete_list_error(partition: PartitionIndex, error: &Refusal) -> Refusal {
     let why = match error.code {
-        ErrorCode::CoordinatorLoadInProgress => "the coordinator is still loading",
+        ErrorCode::CoordinatorLoadInProgress => "the group coordinator is still loading",
         _ => "the coordinator has just moved to another broker",
     };
     let message = format!(

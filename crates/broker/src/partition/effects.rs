@@ -110,7 +110,7 @@ impl Partition {
             } => {
                 tracing::error!(
                     partition = %self.name(), %new_end, %high_watermark,
-                    "truncation removed committed records"
+                    "log truncation removed committed records from this replica"
                 );
             }
         }

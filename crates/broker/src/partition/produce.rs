@@ -77,7 +77,8 @@ impl ProduceCompletion {
             Ok(Err(_)) => Err(indeterminate("the broker is stopping")),
             Err(_) => {
                 let message = format!(
-                    "not acknowledged within {} ms; the records may or may not have been written",
+                    "the write was not acknowledged within {} ms; the records may or may not have been \
+                     written",
                     timeout.as_millis()
                 );
                 Err(Refusal::new(ErrorCode::RequestTimedOut, message))

@@ -32,7 +32,7 @@ impl StoreEvents {
     pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
-                "the store is already in use by another broker".to_owned(),
+                "the record database is already in use by another broker".to_owned(),
             ));
         }
         self.failed.get().map_or(Ok(()), |error| Err(error.clone()))
@@ -79,7 +79,7 @@ impl StoreListener for StoreEvents {
     }
 
     fn failed(&self, error: &StoreError) {
-        tracing::error!(%error, "the store failed");
+        tracing::error!(%error, "the record database failed");
         if self.failed.set(error.clone()).is_ok()
             && let Some(hooks) = self.hooks.get().and_then(Weak::upgrade)
         {

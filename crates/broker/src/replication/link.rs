@@ -104,7 +104,7 @@ impl Link {
             ..Default::default()
         };
         if outbound.try_send(first).is_err() {
-            return Status::internal("the send queue of the new stream is full");
+            return Status::internal("the send queue of the new replication stream is full");
         }
         let opened = tokio::select! {
             opened = client.fetch(ReceiverStream::new(messages)) => opened,
@@ -128,7 +128,7 @@ impl Link {
             let has_pending = self.machine.lock().has_pending();
             tokio::select! {
                 room = outbound.reserve(), if has_pending => {
-                    let Ok(room) = room else { return Status::cancelled("the stream was closed") };
+                    let Ok(room) = room else { return Status::cancelled("the replication stream was closed") };
                     let request = self.request();
                     if !request.is_empty() {
                         room.send(wire::request(&request));
@@ -136,7 +136,7 @@ impl Link {
                 }
                 answer = inbound.message() => match answer {
                     Ok(Some(answer)) => self.receive(answer),
-                    Ok(None) => return Status::unavailable("the leader closed the stream"),
+                    Ok(None) => return Status::unavailable("the leader closed the replication stream"),
                     Err(status) => return status,
                 },
                 () = self.changed(&mut registration) => {}

@@ -60,7 +60,10 @@ impl ReplicationService {
         })?;
         let local = self.manager.local();
         if hello.leader_id != local.get() {
-            let message = format!("this is broker {local}, not broker {}", hello.leader_id);
+            let message = format!(
+                "the follower connected to the wrong address: this is broker {local}, not broker {}",
+                hello.leader_id
+            );
             return Err(Status::failed_precondition(message));
         }
         let broker = BrokerId::new(hello.broker_id)
@@ -69,7 +72,9 @@ impl ReplicationService {
                 Status::invalid_argument("the follower's broker id must not be 0 or the leader's id")
             })?;
         if broker != from {
-            let message = format!("broker {from} cannot fetch as broker {broker}");
+            let message = format!(
+                "broker {from} cannot fetch as broker {broker}: a follower must use its own broker id"
+            );
             return Err(Status::permission_denied(message));
         }
         Ok(Peer {

@@ -181,8 +181,9 @@ impl LoadService {
     ) -> Result<Histories, Refusal> {
         caller.authorize_any_user()?;
         if topics.len().max(groups.len()) > MAX_SUBJECTS {
-            let text =
-                format!("a history request may name at most {MAX_SUBJECTS} topics and {MAX_SUBJECTS} groups");
+            let text = format!(
+                "a metrics history request may name at most {MAX_SUBJECTS} topics and {MAX_SUBJECTS} groups"
+            );
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         let (image, past) = (self.metadata.image(), self.past.lock());

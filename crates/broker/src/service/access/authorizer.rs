@@ -116,7 +116,7 @@ impl Authorizer {
                 count,
                 address,
                 %client_id,
-                "allowed only because authentication is off: {sentence}"
+                "a request was allowed only because authentication is off: {sentence}"
             );
         }
     }

@@ -134,7 +134,7 @@ impl SecurityService {
         let refusal = || {
             Refusal::new(
                 ErrorCode::InvalidRequest,
-                "log in with a password or a certificate, not with a token",
+                "cannot create a login token; log in with a password or a certificate, not with a token",
             )
         };
         let end_ms = self.now_ms() + LOGIN_LIFETIME.as_millis() as i64;

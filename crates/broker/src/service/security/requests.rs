@@ -125,8 +125,8 @@ fn check_counts(requests: &[ChangeRequest]) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(invalid(format!(
-        "the request has {count} changes, {passwords} of them with a password: send 1 to {MAX_EDITS} changes, \
-         and at most {MAX_PASSWORDS} passwords"
+        "the request has {count} security changes, {passwords} of them with a password: send 1 to \
+         {MAX_EDITS} changes, and at most {MAX_PASSWORDS} passwords"
     )))
 }
 
@@ -170,7 +170,7 @@ impl Plan<'_> {
             ChangeRequest::RemoveRule(rule) => {
                 self.require(self.current.has_rule(&rule), || {
                     not_found(format!(
-                        "rule \"{rule}\" does not exist; `tidelog acl list` shows the rules"
+                        "ACL rule \"{rule}\" does not exist; `tidelog acl list` shows the rules"
                     ))
                 })?;
                 Edit::RemoveRule(rule)
@@ -242,8 +242,8 @@ impl Plan<'_> {
     fn revoke_token(&mut self, id: &str) -> Result<(), Refusal> {
         let Some(start) = parse_token_id(id) else {
             return Err(invalid(format!(
-                "a token id has {TOKEN_ID_DIGITS} hex digits, and does not start with {TOKEN_PREFIX}; \
-                 `tidelog token list` shows the ids"
+                "invalid token id: a token id has {TOKEN_ID_DIGITS} hex digits, and does not start with \
+                 {TOKEN_PREFIX}; `tidelog token list` shows the ids"
             )));
         };
         let mut before = Digest([0; 32]);

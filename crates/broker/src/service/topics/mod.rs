@@ -334,7 +334,7 @@ fn replication_factor(
     if registered < min {
         let text = format!(
             "the cluster is starting: only {registered} of its {voters} voters are registered, but the \
-             topic needs {min}; retry shortly, or lower the replication factor"
+             topic needs {min} brokers; retry shortly, or lower the replication factor"
         );
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
     }
