@@ -13,7 +13,8 @@ pub(crate) struct OffsetsForBrokers(pub(crate) LogApi);
 
 fn not_for_brokers() -> Status {
     Status::unimplemented(
-        "the peer listener supports only offset lookups of the Log service; use a client listener",
+        "the peer listener serves only offset lookups from the Log service; send other requests to a \
+         client listener",
     )
 }
 

@@ -178,7 +178,9 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         let mut requests = request.into_inner();
         let first = requests.message().await?.and_then(|message| message.request);
         let Some(v1::session_request::Request::Join(join)) = first else {
-            return Err(malformed("the first request of a session must be a Join"));
+            return Err(malformed(
+                "the first request on a group session stream must be a Join",
+            ));
         };
         if !join.client_id.is_empty() {
             caller.client_id = client_id(&join.client_id);

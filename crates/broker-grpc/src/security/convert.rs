@@ -97,14 +97,15 @@ fn revocation(revoked: &v1::RevokedCertificate) -> Result<ChangeRequest, Refusal
             revoked.expires_ms,
         )),
         _ => Err(invalid(
-            "a revocation requires expires_ms and the certificate's 32-byte SHA-256 digest",
+            "a certificate revocation requires expires_ms and the certificate's 32-byte SHA-256 digest",
         )),
     }
 }
 
 pub(super) fn rule_from(rule: &v1::AccessRule) -> Result<Rule, Refusal> {
     let resource_type = ResourceType::from_code(rule.resource_type);
-    let resource_type = resource_type.ok_or_else(|| invalid("a rule needs a known resource_type"))?;
+    let resource_type =
+        resource_type.ok_or_else(|| invalid("the ACL rule has a missing or unknown resource_type"))?;
     let host = match (rule.host.as_str(), rule.prefix_length) {
         ("", None) => None,
         (host, None) => Some(host.parse::<AclHost>()),
@@ -124,7 +125,7 @@ pub(super) fn rule_from(rule: &v1::AccessRule) -> Result<Rule, Refusal> {
             PatternType::Literal
         },
         operation: Operation::from_code(rule.operation)
-            .ok_or_else(|| invalid("a rule needs a known operation"))?,
+            .ok_or_else(|| invalid("the ACL rule has a missing or unknown operation"))?,
         permission: if rule.deny {
             Permission::Deny
         } else {

@@ -87,7 +87,9 @@ pub(super) fn page(
             });
         }
         v1::SecurityKind::Unspecified => {
-            return Err(invalid("the list request has a missing or unknown entry kind"));
+            return Err(invalid(
+                "the request to list security entries has a missing or unknown kind",
+            ));
         }
     }
     Ok(page)
