@@ -122,7 +122,8 @@ fn check_broker(configs: &BrokerConfigs, name: &str) -> Result<(), Refusal> {
     let id = configs.broker.to_string();
     if name != id {
         let text = format!(
-            "broker {id} can describe only its own configs; send the request to the broker that it names"
+            "broker {id} can describe only its own configs; send the request to the broker whose configs \
+             you want"
         );
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }

@@ -55,7 +55,8 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
         LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(&call, &request).await,
         0.. => stay(&call, &request).await,
         other => {
-            let message = format!("invalid member epoch {other}");
+            let message =
+                format!("invalid member epoch {other}; use 0 or more, or -1 or -2 to leave the group");
             Err(Refusal::new(ErrorCode::InvalidRequest, message))
         }
     };
@@ -132,7 +133,7 @@ async fn poll(
         }
         None => {
             // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
-            let message = "the member is unknown on this connection; send a full heartbeat";
+            let message = "the group member is unknown on this connection; send a full heartbeat";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
     };

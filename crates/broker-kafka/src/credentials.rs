@@ -148,7 +148,8 @@ fn edits(security: &SecurityImage, name: &str, changes: &UserChanges) -> Result<
             return Err(Refusal::new(ErrorCode::UnsupportedSaslMechanism, text));
         };
         if is_mixed || !seen.insert(mechanism) {
-            let text = format!("the credentials of user {name} are altered twice: send separate requests");
+            let text =
+                format!("the request alters the credentials of user {name} twice; send separate requests");
             return Err(Refusal::new(ErrorCode::DuplicateResource, text));
         }
         Ok(mechanism)
@@ -171,7 +172,7 @@ fn edits(security: &SecurityImage, name: &str, changes: &UserChanges) -> Result<
         let (salted, bytes) = (&upsertion.salted_password, mechanism.key_bytes());
         if salted.len() != bytes {
             return Err(unacceptable(format!(
-                "a salted {mechanism} password needs {bytes} bytes"
+                "the salted password for {mechanism} must be {bytes} bytes long"
             )));
         }
         let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);

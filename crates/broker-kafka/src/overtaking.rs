@@ -73,7 +73,10 @@ impl RefusedBatches<ErrorCode> {
             && error.code == ErrorCode::OutOfOrderSequenceNumber
             && let Some(code) = self.refusal_before(&sent)
         {
-            *error = Refusal::new(code, "the previous batch failed; resend both batches");
+            *error = Refusal::new(
+                code,
+                "the producer's previous batch for this partition failed; resend both batches",
+            );
         }
         let code = result.as_ref().err().map(|error| error.code);
         self.record(sent, code.filter(|code| code.is_retriable()));

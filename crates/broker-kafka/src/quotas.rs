@@ -65,7 +65,7 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
         let entity_type = component.entity_type.as_str();
         if entity_type.is_empty() || !types.insert(entity_type) {
             return Err(invalid(
-                "each component of a quota filter needs its own entity type",
+                "each component of a quota filter must have a different, non-empty entity type",
             ));
         }
         if !ENTITY_TYPES.contains(&entity_type) {
@@ -76,7 +76,8 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
             (EXACT_NAME, Some(_)) | (DEFAULT_NAME | ANY_NAME, None) => {}
             _ => {
                 return Err(invalid(
-                    "a quota filter needs a known match type, and a name only for an exact match",
+                    "the quota filter has an invalid match: an exact match requires a name, and a default \
+                     or any match must have none",
                 ));
             }
         }
@@ -158,7 +159,7 @@ fn edits(entry: &change::EntryData, seen: &mut BTreeSet<Option<UserName>>) -> Re
         let is_valid = (1.0..=i64::MAX as f64).contains(&op.value) && op.value.fract() == 0.0;
         if !op.remove && !is_valid {
             return Err(invalid(format!(
-                "{key} cannot be {}: use a whole number above 0",
+                "quota {key} cannot be {}: use a whole number above 0",
                 op.value
             )));
         }

@@ -236,7 +236,10 @@ impl Sasl {
             return Reply::then_continue(refusal(ErrorCode::IllegalSaslState, NO_SASL));
         }
         let Some(step) = self.step.take() else {
-            return Reply::last(refusal(ErrorCode::IllegalSaslState, "send SaslHandshake first"));
+            return Reply::last(refusal(
+                ErrorCode::IllegalSaslState,
+                "unexpected SaslAuthenticate request; send SaslHandshake first",
+            ));
         };
         match self.advance(step, &request.auth_bytes).await {
             Ok(token) => {

@@ -222,7 +222,10 @@ async fn add_to_one(
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
     }
     let total = u32::try_from(topic.count).map_err(|_| {
-        let text = format!("invalid partition count {}", topic.count);
+        let text = format!(
+            "invalid partition count {}; use a number above the topic's current partition count",
+            topic.count
+        );
         Refusal::new(ErrorCode::InvalidPartitions, text)
     })?;
     // Force the change. Adding partitions moves keys to other partitions, which Tidelog normally
