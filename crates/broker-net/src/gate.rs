@@ -154,7 +154,8 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "the memory limit for incomplete requests is reached; closing the connection that uses the most"
+            "the memory limit for incomplete requests is reached; closing the connection that uses the \
+             most memory"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);
