@@ -33,7 +33,7 @@ pub fn raise_limit() {
         maximum,
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "cannot raise the open file limit; it stays at {current:?}");
+        tracing::warn!(%error, "cannot raise the open file limit; it stays at {}", current.unwrap_or(u64::MAX));
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
             "listeners.peer.advertise",
             format!(
                 "other brokers cannot connect to the wildcard address {peer_advertise}; set this host's \
-                 address here or in cluster.voters (--peer-listen BIND@ADVERTISED)"
+                 address in this setting (--peer-listen BIND@ADVERTISED) or in cluster.voters"
             ),
         ));
     }
@@ -155,7 +155,10 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
     if clients.is_empty() || clients.len() + kafka.len() > MAX_CLIENT_LISTENERS {
         return Err(invalid(
             KEY,
-            format!("between 1 and {MAX_CLIENT_LISTENERS} listeners are required, including Kafka listeners"),
+            format!(
+                "at least 1 client listener is required, and at most {MAX_CLIENT_LISTENERS} client and \
+                 Kafka listeners are allowed in total"
+            ),
         ));
     }
     let mut names = HashSet::new();
@@ -274,7 +277,7 @@ fn console(
         "off" => Ok(ConsoleMode::Off),
         other => Err(invalid(
             "listeners.http.console",
-            format!("{other:?} is not valid; use auto, on, read-only or off"),
+            format!("{other:?} is not a console mode; use auto, on, read-only or off"),
         )),
     }
 }

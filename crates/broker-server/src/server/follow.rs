@@ -81,7 +81,7 @@ impl BringUp {
         let mut images = self.metadata.subscribe();
         let named = images.wait_for(|image| image.cluster_id.is_some()).await;
         let Some(cluster) = named.ok().and_then(|image| image.cluster_id) else {
-            return Err("the metadata log ended before the cluster had an id".to_owned());
+            return Err("the metadata service stopped before the cluster id was assigned".to_owned());
         };
         let store = Arc::clone(&self.store);
         let adopted = tokio::task::spawn_blocking(move || store.adopt_cluster(cluster)).await;
@@ -130,7 +130,7 @@ impl BringUp {
             Err(error @ OpenError::Io { .. }) => {
                 if !std::mem::replace(has_warned, true) {
                     tracing::warn!(%error, "cannot upgrade the data directory to format 2, so records are still written \
-                         twice; fix the reported error");
+                         twice; fix the reported I/O error");
                 }
             }
             Err(error) => return Err(error.to_string()),

@@ -341,7 +341,7 @@ impl Server {
         reason
             .ok()
             .and_then(|reason| reason.clone())
-            .unwrap_or_else(|| "the broker's tasks ended".to_owned())
+            .unwrap_or_else(|| "the broker's background tasks ended".to_owned())
     }
 
     /// If this broker's disk is stalled, returns a description of the stalled operation. In that
@@ -435,8 +435,8 @@ impl Server {
 async fn close_store(store: Arc<RocksStore>) {
     match tokio::task::spawn_blocking(move || store.close()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!(%error, "the store did not close cleanly"),
-        Err(error) => tracing::error!(%error, "the store did not close cleanly"),
+        Ok(Err(error)) => tracing::error!(%error, "the record database did not close cleanly"),
+        Err(error) => tracing::error!(%error, "the record database did not close cleanly"),
     }
 }
 
