@@ -150,8 +150,8 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
     Err(Refusal::new(
         ErrorCode::UnsupportedVersion,
         format!(
-            "{what} needs feature level {needed}, but the cluster is at {at}; finalize the upgrade, or \
-             wait until one hour after the last broker was upgraded"
+            "{what} needs feature level {needed}, but the cluster is at level {at}; finalize the upgrade, \
+             or wait until one hour after the last broker was upgraded"
         ),
     ))
 }
@@ -174,7 +174,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
             return Some((FOURTH, "leader election for selected partitions".to_owned()));
         }
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {
-            return Some((FOURTH, "a rule with a network as its host".to_owned()));
+            return Some((FOURTH, "an ACL rule with a network as its host".to_owned()));
         }
         Command::AlterSecurity(_) => return Some((THIRD, "changing users, rules or quotas".to_owned())),
         // No wildcard arm, so that a new command is not treated as level 1 by accident.

@@ -121,7 +121,10 @@ fn check_eligible(
         let why = match image.broker(id) {
             None => "is not registered".to_owned(),
             Some(broker) if broker.epoch != member.epoch => {
-                format!("has broker epoch {}, not {}", broker.epoch, member.epoch)
+                format!(
+                    "has broker epoch {}, but the ISR update has broker epoch {}",
+                    broker.epoch, member.epoch
+                )
             }
             Some(broker) if broker.fenced => "is fenced".to_owned(),
             Some(broker) if broker.draining && !old.isr.contains(&id) => "is shutting down".to_owned(),

@@ -134,7 +134,7 @@ impl Draft {
             Key::Revocation(_) => (
                 MAX_ENTRIES,
                 "revoked certificates",
-                "delete the user, or replace the CA",
+                "to block a certificate, delete its user or replace the CA",
             ),
         };
         if self.security.count_like(key) < limit {

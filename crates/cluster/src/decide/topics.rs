@@ -164,8 +164,9 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
     refuse(
         ErrorCode::InvalidPartitions,
         format!(
-            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER}, and \
-             {present} exist ({deleted} of them in deleted topics that can still be restored)",
+            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} \
+             partitions, and {present} exist ({deleted} of them in deleted topics that can still be \
+             restored)",
             plural(more, "partition")
         ),
     )
@@ -227,8 +228,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             ErrorCode::InvalidPartitions,
             format!(
-                "topic {name} now has {}, not {}, because another request added partitions; check the \
-                 topic and retry",
+                "another request changed the partition count of topic {name}: it now has {} instead of \
+                 the expected {}; check the topic and retry",
                 plural(present, "partition"),
                 add.expected
             ),
@@ -252,8 +253,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             too_few_brokers(image, replication_factor),
             format!(
-                "topic {name} has replication factor {replication_factor}, but the number of live brokers \
-                 is {}; start more brokers",
+                "cannot add partitions: topic {name} has replication factor {replication_factor}, but the \
+                 number of live brokers is {}; start more brokers",
                 active.len()
             ),
         );

@@ -58,7 +58,8 @@ impl Edit {
             )),
             Self::AddRule(rule) => validate_rule(rule).or_else(invalid),
             Self::SetRate(_, rate, Some(0)) => invalid(format!(
-                "a {rate} rate of 0 is not allowed: use at least 1 byte per second, or remove the rate"
+                "a {rate} rate of 0 is not allowed: use at least 1 byte per second, or remove the rate \
+                 from the quota"
             )),
             _ => Ok(()),
         }
@@ -83,7 +84,7 @@ fn validate_verifier(mechanism: Mechanism, verifier: &Verifier) -> Result<(), Re
 fn validate_rule(rule: &Rule) -> Result<(), String> {
     if !(1..=Rule::MAX_NAME_BYTES).contains(&rule.name.len()) {
         return Err(format!(
-            "a rule's resource name has {} bytes; it must have 1 to {}",
+            "the ACL rule's resource name has {} bytes; it must have 1 to {}",
             rule.name.len(),
             Rule::MAX_NAME_BYTES
         ));
@@ -91,7 +92,7 @@ fn validate_rule(rule: &Rule) -> Result<(), String> {
     let is_cluster_name = &*rule.name == Rule::CLUSTER_NAME && rule.pattern_type == PatternType::Literal;
     if rule.resource_type == ResourceType::Cluster && !is_cluster_name {
         return Err(format!(
-            "the only valid name for the cluster resource is the literal {}",
+            "an ACL rule for the cluster resource must use the literal name {}",
             Rule::CLUSTER_NAME
         ));
     }
