@@ -51,7 +51,7 @@ pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
 
 /// Returns an error whose code makes the client send a full heartbeat next.
 pub(crate) fn unknown_stream(member: &MemberId) -> Refusal {
-    let message = format!("the coordinator has no session state of member {member}: send a full heartbeat");
+    let message = format!("the group coordinator has no session for member {member}; send a full heartbeat");
     Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
 }
 

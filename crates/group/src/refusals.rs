@@ -18,7 +18,7 @@ pub(crate) fn refusal(why: NotServed) -> Refusal {
         ),
         NotServed::TooLarge(why) => (
             ErrorCode::InvalidRequest,
-            format!("the group's state is too large for one batch: {why}"),
+            format!("the group's state is too large to be written to __consumer_offsets in one batch: {why}"),
         ),
         NotServed::Log(error) => return log_refused(error),
     };

@@ -204,7 +204,7 @@ fn check_offset<'a>(
     }
     if let Some(offset) = wanted.offset.filter(|offset| *offset > Offset::MAX) {
         let message = format!(
-            "offset {offset} of {}-{} is too large",
+            "offset {offset} of {}-{} is too large; the maximum is 2^63 - 1",
             wanted.topic, wanted.partition
         );
         return Err(errors::invalid_request(message));

@@ -150,7 +150,8 @@ fn check_identity(group: &Group, join: &Join) -> Result<(), Refusal> {
     };
     if member.instance_id != join.instance_id {
         let message = format!(
-            "member {} resumed with a different instance id than it joined with; leave and rejoin the group",
+            "member {} reconnected with a different instance id than it joined with; leave and rejoin the \
+             group",
             join.member
         );
         return Err(errors::invalid_request(message));
