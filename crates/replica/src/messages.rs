@@ -251,7 +251,9 @@ pub enum InvalidFetch {
     },
     /// A batch's leader epoch is lower than the one before it, or higher than the leader's (P21).
     #[error(
-        "the fetched batch at offset {base_offset} has leader epoch {epoch}, which cannot follow {after:?}"
+        "the fetched batch at offset {base_offset} has leader epoch {epoch}, which is below the previous \
+         batch's epoch ({}) or above the leader's epoch",
+        .after.map_or_else(|| "none".to_owned(), |previous| previous.to_string())
     )]
     EpochOutOfOrder {
         /// The batch's base offset.
