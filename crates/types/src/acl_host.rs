@@ -20,7 +20,7 @@ pub struct AclHost {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum InvalidAclHost {
     /// The text is neither an address nor a network.
-    #[error("a rule's host must be an IP address such as 10.0.0.7, or a network such as 10.0.0.0/8")]
+    #[error("an ACL rule's host must be an IP address such as 10.0.0.7, or a network such as 10.0.0.0/8")]
     Syntax,
     /// The prefix is longer than the address. Holds the address's length in bits.
     #[error("the network prefix is too long for the address; use a length from 0 to {0}")]
