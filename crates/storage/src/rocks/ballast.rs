@@ -84,7 +84,7 @@ impl Ballast {
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(%error, "the disk is full, and the file `ballast` could not be deleted")
+                tracing::error!(%error, "the disk is full, and the reserve file `ballast` could not be deleted")
             }
         }
     }
@@ -103,7 +103,8 @@ impl Ballast {
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(%error, "the disk is out of inodes, and the folder `{FOLDER}` could not be deleted")
+                tracing::error!(%error, "the disk is out of inodes, and the folder of reserved inodes, `{FOLDER}`, could not \
+                     be deleted")
             }
         }
     }

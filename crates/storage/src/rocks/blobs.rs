@@ -78,7 +78,7 @@ impl BlobGc {
             let Some(files) = blobs.files_for_a_pass(free_bytes, self.pass_bytes) else {
                 tracing::warn!(
                     free_bytes,
-                    "not enough free disk space for blob file garbage collection; retrying later"
+                    "not enough free disk space for RocksDB blob file garbage collection; retrying later"
                 );
                 break;
             };

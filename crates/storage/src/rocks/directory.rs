@@ -146,8 +146,8 @@ pub enum OpenError {
     },
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
-        "{dir} lost synced writes: it ends at sequence {found}, but {marked} was synced; check the disk \
-         and {REMEDY}"
+        "{dir} lost synced writes: its database ends at sequence {found}, but writes up to sequence \
+         {marked} were synced to disk; check the disk and {REMEDY}"
     )]
     LostWrites {
         dir: PathBuf,
@@ -165,7 +165,8 @@ pub enum OpenError {
     },
     /// A partition's log has a hole or a damaged batch at its end, or its state cannot be read.
     #[error(
-        "{dir} is damaged in {partition} ({local}) at offset {offset}: {what}; check the disk and {REMEDY}"
+        "{dir} is damaged in {partition} (storage id {local}) at offset {offset}: {what}; check the disk \
+         and {REMEDY}"
     )]
     Damaged {
         dir: PathBuf,
@@ -386,7 +387,7 @@ impl Layout {
     fn meta_error(&self, error: DecodeError) -> OpenError {
         OpenError::Incomplete {
             dir: self.dir.clone(),
-            what: format!("its directory entry is damaged ({error})"),
+            what: format!("its database has a damaged entry ({error})"),
         }
     }
 
@@ -411,10 +412,11 @@ impl Layout {
             dir: self.dir.clone(),
             what: what.to_owned(),
         };
-        let identity = get(MetaKind::Directory)?.ok_or_else(|| missing("its broker id entry is missing"))?;
+        let identity =
+            get(MetaKind::Directory)?.ok_or_else(|| missing("the broker id is missing from its database"))?;
         let identity = codec::decode_directory(&identity).map_err(|error| self.meta_error(error))?;
-        let next =
-            get(MetaKind::NextLocalPartition)?.ok_or_else(|| missing("its partition counter is missing"))?;
+        let next = get(MetaKind::NextLocalPartition)?
+            .ok_or_else(|| missing("the partition counter is missing from its database"))?;
         let next = codec::decode_next_local(&next).map_err(|error| self.meta_error(error))?;
         let was_clean = get(MetaKind::CleanShutdown)?.is_some();
         let DirectoryIdentity {

@@ -68,7 +68,7 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
                 error = cause(error),
-                "erasure failed, so deleted records are still on the disk; retrying"
+                "cannot erase deleted records, so they are still on the disk; retrying"
             ),
         }
     }
@@ -321,7 +321,9 @@ fn runs(partitions: &BTreeSet<LocalPartition>) -> Vec<RangeInclusive<LocalPartit
 }
 
 fn no_room() -> StoreError {
-    StoreError::Failed("not enough free disk space to copy the remaining records".to_owned())
+    StoreError::Failed(
+        "not enough free disk space to rewrite the log files without the deleted records".to_owned(),
+    )
 }
 
 #[cfg(test)]

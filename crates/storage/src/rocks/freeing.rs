@@ -75,8 +75,8 @@ impl GradualDeleter {
     pub(crate) fn new(layout: &Layout) -> Self {
         let names = layout.deleted();
         if let Err(error) = std::fs::create_dir_all(&names) {
-            tracing::warn!(%error, "cannot create the folder `deleted`; disk space of deleted files is freed without \
-                 throttling");
+            tracing::warn!(%error, "cannot create the folder `deleted` in the data directory; file deletion is not \
+                 throttled, and may delay writes");
         }
         Self {
             dir: layout.dir.clone(),
@@ -137,8 +137,8 @@ impl GradualDeleter {
             // There is no pause while deleted files remain, because `free` limits its own rate.
             Ok(()) => Some(Duration::ZERO),
             Err(error) => is_whole().then(|| {
-                tracing::warn!(%error, "throttled file deletion failed; disk space of deleted files is freed without \
-                     throttling for one minute");
+                tracing::warn!(%error, "throttled file deletion failed; for one minute, files are deleted at full speed, \
+                     which may delay writes");
                 self.remove(|_| true);
                 self.forget();
                 RETRY

@@ -72,7 +72,7 @@ pub(crate) fn read(
     }
     if found.last.is_none() {
         // The log's bounds include this offset, so finding no batch means corruption.
-        let what = format!("no batch is stored between this offset and {until}");
+        let what = format!("no batch is stored between this offset and offset {until}");
         return Err(corrupt_at(local, from, what));
     }
     Ok(found)
@@ -158,9 +158,9 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
         }
         iterator.next();
     }
-    iterator
-        .status()
-        .map_err(|error| StoreError::Failed(format!("reading the state of {local} failed: {error}")))?;
+    iterator.status().map_err(|error| {
+        StoreError::Failed(format!("reading the state of partition {local} failed: {error}"))
+    })?;
     log.normalize();
     Ok(log)
 }

@@ -122,7 +122,7 @@ pub(crate) fn check_before_opening(
         .then(|| SyncMark::open(&layout.log_mark()));
     let log_mark = log_mark
         .transpose()
-        .map_err(|error| layout.io("reading the sync mark of the log files", error))?;
+        .map_err(|error| layout.io("reading the sync checkpoint file `batches/mark`", error))?;
     let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
     // If nothing was ever synced, missing database files only mean that the directory's creation
     // was interrupted.
@@ -133,7 +133,9 @@ pub(crate) fn check_before_opening(
     };
     if !layout.has_database() {
         return if was_synced {
-            Err(incomplete("the database's CURRENT file is missing"))
+            Err(incomplete(
+                "RocksDB's CURRENT file is missing from the folder `db`",
+            ))
         } else {
             Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
@@ -145,7 +147,7 @@ pub(crate) fn check_before_opening(
         .all(|family| known.iter().any(|name| name == family.name()));
     if !whole {
         return if was_synced {
-            Err(incomplete("a column family is missing"))
+            Err(incomplete("a RocksDB column family is missing"))
         } else {
             Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
@@ -175,11 +177,15 @@ pub(crate) fn check_before_opening(
     };
     let Some(DirectoryMeta { directory, .. }) = meta.filter(|meta| meta.format_version > FORMAT_WAL) else {
         if marked_frame > 0 {
-            return Err(lost("its database is older than its log files"));
+            return Err(lost(
+                "the database in `db` is older than the log files in `batches`",
+            ));
         }
         return find_partitions(layout, &db).map(CheckResult::Wal);
     };
-    let mark = log_mark.ok_or_else(|| incomplete("the file `batches/mark` is missing"))?;
+    let mark = log_mark.ok_or_else(|| {
+        incomplete("the file `batches/mark` is missing, so the broker cannot check for lost writes")
+    })?;
     integrity::restore(&db, &layout.deleted(), directory).map_err(|error| layout.store_error(error))?;
     if let Some(what) = integrity::flaw(&db).map_err(|error| layout.store_error(error))? {
         return Err(incomplete(&what));
@@ -285,12 +291,24 @@ fn registered(layout: &Layout, db: &Db) -> Result<Vec<(LocalPartition, TopicIdPa
         };
         let (local, partition) = match keys::parse_state_key(key) {
             Some((local, keys::StateId::Partition)) => (local, codec::decode_partition(value)),
-            Some((local, _)) => return Err(incomplete(format!("the entry of {local} is missing"))),
-            None => return Err(incomplete(format!("it has an unknown state key {key:?}"))),
+            Some((local, _)) => {
+                return Err(incomplete(format!(
+                    "the database entry of partition {local} is missing"
+                )));
+            }
+            None => {
+                return Err(incomplete(format!(
+                    "its database has an unknown partition state key {key:?}"
+                )));
+            }
         };
         found.push((
             local,
-            partition.map_err(|error| incomplete(format!("the entry of {local}: {error}")))?,
+            partition.map_err(|error| {
+                incomplete(format!(
+                    "the database entry of partition {local} is damaged: {error}"
+                ))
+            })?,
         ));
         iterator.seek(keys::partition_end(local));
     }

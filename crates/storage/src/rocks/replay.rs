@@ -35,7 +35,7 @@ pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
         failure.map_or(Ok(()), |error| Err(unread(error)))?;
         let changes = changes.ok_or_else(|| {
             StoreError::Failed(format!(
-                "frame {} contains changes that this version does not support",
+                "write number {} in the log files contains changes that this version does not support",
                 at.frame
             ))
         })?;

@@ -29,7 +29,8 @@ pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
             background.check(&shared.engine.db.inner)
         });
         let done = checked.map_err(StoreError::Failed).and_then(|()| {
-            keep_marks(shared, &mut mark).map_err(|error| io_failed("writing the sync mark", &error))
+            keep_marks(shared, &mut mark)
+                .map_err(|error| io_failed("writing the sync checkpoint file `mark`", &error))
         });
         if let Err(error) = done {
             shared.health.poison(error);

@@ -185,7 +185,7 @@ impl Writer {
         for batch in &append.batches {
             if !batch.info.continues(log.start, log.end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to {local} begins at offset {}, but the log ends at {}",
+                    "an append to partition {local} begins at offset {}, but the log ends at {}",
                     batch.info.base_offset, log.end
                 )));
             }
@@ -568,7 +568,7 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
         } else {
             new.check()
         };
-        fits.map_err(|what| StoreError::Failed(format!("compacting {local}: {what}")))?;
+        fits.map_err(|what| StoreError::Failed(format!("cannot compact partition {local}: {what}")))?;
         from = info.end_offset();
     }
     let first = replace.batches.first();

@@ -75,7 +75,8 @@ impl Ledger {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "log file {} {what}; it holds records, so exclude the data directory from clean-up jobs",
+            "log file {} {what}; its records may be lost on this broker. Exclude the data directory from \
+             clean-up jobs",
             path.display()
         )))
     }

@@ -178,7 +178,8 @@ impl Scan {
     fn stops_before(&self, expected: u64) -> String {
         let Position { frame, file, offset } = self.end;
         format!(
-            "{} is intact only up to byte {offset} (frame {}), but frame {} was synced",
+            "{} is intact only up to byte {offset} (write number {}), but writes up to number {} were \
+             synced to disk",
             file_name(file),
             frame - 1,
             expected.saturating_sub(1)
