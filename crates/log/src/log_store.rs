@@ -345,10 +345,10 @@ pub enum StoreError {
         what: String,
     },
     /// No such partition in this directory.
-    #[error("{0} is not in this data directory")]
+    #[error("the partition with storage id {0} is not in this data directory")]
     UnknownPartition(LocalPartition),
     /// The directory already holds a replica of this partition.
-    #[error("{partition} already exists in this data directory as {local}")]
+    #[error("partition {partition} already exists in this data directory (storage id {local})")]
     AlreadyExists {
         /// The partition that was to be created.
         partition: TopicIdPartition,
