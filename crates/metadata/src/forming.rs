@@ -73,9 +73,9 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 pub enum FormError {
     /// This broker's data directory has been replaced in the cluster by another data directory.
     #[error(
-        "the data directory of broker {broker} (node {found}) has been replaced by a newer directory (node \
-         {known}). Start the broker on the newer directory, or move this directory aside and start on an \
-         empty one"
+        "the data directory of broker {broker} (raft node {found}) has been replaced by a newer \
+         directory (raft node {known}). Start the broker on the newer directory, or move this directory \
+         aside and start on an empty one"
     )]
     Replaced {
         broker: BrokerId,
@@ -269,7 +269,7 @@ impl Bootstrap {
         let mut client = RaftClient::new(channel);
         match tokio::time::timeout(JOIN_TIMEOUT, client.join(join)).await {
             Ok(Ok(answer)) if answer.get_ref().accepted => Ok(()),
-            Ok(Ok(_)) => Err("it is no longer the leader".to_owned()),
+            Ok(Ok(_)) => Err("that broker is no longer the leader".to_owned()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("the join request timed out".to_owned()),
         }
@@ -385,7 +385,7 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
     } else {
         Step::Wait(format!(
             "more voters to respond: one voter has this broker registered with another data directory \
-             (node {known})"
+             (raft node {known})"
         ))
     })
 }

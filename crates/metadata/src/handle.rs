@@ -57,8 +57,8 @@ pub enum StartError {
     Database(#[from] DbError),
     /// The configured timings are inconsistent.
     #[error(
-        "raft timings: {0}; the heartbeat interval must be below the minimum election timeout, which must \
-         be below the maximum"
+        "invalid raft timings: {0}; the heartbeat interval must be below the minimum election timeout, \
+         and the minimum below the maximum"
     )]
     Timings(String),
     /// The runtime or Raft failed to start.

@@ -96,7 +96,7 @@ fn membership(metadata: &Metadata) -> Membership {
 
 fn not_taken(node: RaftNodeId, error: &dyn std::fmt::Display) -> Status {
     Status::unavailable(format!(
-        "node {node} could not be added to the metadata quorum: {error}"
+        "raft node {node} could not be added to the metadata quorum: {error}"
     ))
 }
 
@@ -153,8 +153,8 @@ async fn others_are_gone(
 ) -> Result<(), Status> {
     let alive = |how: String| {
         Status::failed_precondition(format!(
-            "broker id {broker} is already in use by a process with another data directory, which {how}. \
-             Stop that process, or use a different broker id"
+            "broker id {broker} is already in use by a process with another data directory; that process \
+             {how}. Stop that process, or use a different broker id"
         ))
     };
     if broker == metadata.broker() {
@@ -164,7 +164,8 @@ async fn others_are_gone(
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
     if let Some(old) = registered.filter(|registered| RaftNodeId::new(broker, registered.directory) != node) {
         return Err(alive(format!(
-            "still has a session (directory {}; sessions expire a few seconds after a broker stops)",
+            "still has a session with the metadata leader (directory id {}; sessions expire a few \
+             seconds after a broker stops)",
             old.directory
         )));
     }
@@ -173,11 +174,12 @@ async fn others_are_gone(
         Ok(found) if found == node => Ok(()),
         Ok(found) if others.contains(&found.0) => Err(alive(format!("is running at {place}"))),
         Ok(found) => Err(Status::failed_precondition(format!(
-            "expected node {node} at {place}, the address of broker {broker}, but found node {found}"
+            "the address of broker {broker}, {place}, is served by raft node {found}, not by the joining \
+             raft node {node}; check that only one process uses this broker id"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "node {node} is not responding at {place}, the address of broker {broker}: {why}; check the \
-             addresses in --cluster"
+            "broker {broker} (raft node {node}) is not responding at {place}: {why}; check the addresses \
+             in --cluster"
         ))),
     }
 }

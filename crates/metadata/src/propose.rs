@@ -258,8 +258,8 @@ impl Metadata {
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {} is registered with a data directory other than {}; each broker can have \
-                     only one data directory",
+                    "broker {} is registered with a different data directory than the one with id {}; \
+                     each broker can have only one data directory",
                     register.broker, register.directory
                 ),
             )),
@@ -358,7 +358,7 @@ impl Metadata {
             }
             Ok(Err(status)) => {
                 return LocalProposal::Indeterminate(format!(
-                    "broker {to} responded with {}",
+                    "broker {to} responded with an error: {}",
                     status.message()
                 ));
             }

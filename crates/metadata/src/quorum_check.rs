@@ -60,8 +60,8 @@ pub(crate) async fn run(
             {
                 leadership.stand_aside();
                 leadership.resign(
-                    "the other voters cannot connect to it; check the peer listener's advertised address \
-                     and the firewall",
+                    "the other voters cannot connect to this broker; check the peer listener's \
+                     advertised address and the firewall",
                 );
             }
         }

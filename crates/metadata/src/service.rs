@@ -92,7 +92,7 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "broker {from} sent a request as node {node}, which belongs to another broker"
+        "broker {from} sent a request as raft node {node}, but that node id belongs to another broker"
     )))
 }
 
@@ -277,7 +277,7 @@ impl raft_server::Raft for RaftCalls {
         let node = RaftNodeId(join.node_id);
         if node.broker() != Some(from) {
             return Err(Status::invalid_argument(format!(
-                "broker {from} cannot join as node {node}"
+                "broker {from} cannot join as raft node {node}: that node id belongs to another broker"
             )));
         }
         if !self.metadata.is_leader() {
@@ -288,7 +288,11 @@ impl raft_server::Raft for RaftCalls {
         }
         tokio::time::timeout(JOIN_TIMEOUT, admit(&self.metadata, node, &join.address))
             .await
-            .map_err(|_| Status::deadline_exceeded(format!("node {node} has not caught up yet; retry")))??;
+            .map_err(|_| {
+                Status::deadline_exceeded(format!(
+                    "raft node {node} has not caught up with the metadata log yet; retry"
+                ))
+            })??;
         Ok(Response::new(pb::JoinResponse {
             accepted: true,
             leader: self.leader(),

@@ -40,7 +40,7 @@ pub enum DecodeError {
     )]
     Version(u32),
     /// Valid protobuf, but a field is missing or out of range.
-    #[error("metadata value has a missing or invalid {0}")]
+    #[error("metadata value has a missing or invalid field: {0}")]
     Field(&'static str),
 }
 

@@ -132,8 +132,8 @@ fn broker(metadata: &MetadataMap, key: &'static str) -> Result<BrokerId, Status>
         .and_then(BrokerId::new)
         .ok_or_else(|| {
             Status::failed_precondition(format!(
-                "the call has no valid {key}: this listener is only for brokers; clients must use a client \
-                 listener"
+                "the call has no valid {key} header: this listener is only for brokers; clients must use \
+                 a client listener"
             ))
         })
 }
@@ -144,7 +144,7 @@ fn cluster(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
     };
     let id = value.to_str().ok().and_then(|text| Uuid::parse_str(text).ok());
     id.map(|id| Some(ClusterId(id)))
-        .ok_or_else(|| Status::failed_precondition(format!("the call has no valid {CLUSTER_ID}")))
+        .ok_or_else(|| Status::failed_precondition(format!("the call has no valid {CLUSTER_ID} header")))
 }
 
 #[cfg(test)]

@@ -43,8 +43,8 @@ const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
-const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one, which rejoins the cluster \
-     if a majority of the voters is running";
+const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one. The broker then rejoins \
+     the cluster if a majority of the voters is running";
 
 /// Error from the metadata database.
 #[derive(Debug, Error)]
@@ -72,8 +72,8 @@ pub enum DbError {
     /// The metadata database belongs to a different broker or data directory than the record
     /// database next to it.
     #[error(
-        "metadata database {path} {found}, but this is broker {broker} on directory {directory}. Part of \
-         the data directory was swapped or lost; restore the matching folders, or {REMEDY}"
+        "metadata database {path} {found}, but this is broker {broker} with directory id {directory}. \
+         Part of the data directory was swapped or lost; restore the matching folders, or {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.
@@ -98,8 +98,8 @@ pub enum DbError {
     },
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
-        "metadata database {path} lost synced writes: it ends at sequence {found}, but {marked} was \
-         synced; check the disk and {REMEDY}"
+        "metadata database {path} lost synced writes: it ends at sequence {found}, but writes up to \
+         sequence {marked} were synced to disk; check the disk and {REMEDY}"
     )]
     LostWrites {
         /// The metadata folder.
@@ -110,7 +110,10 @@ pub enum DbError {
         marked: u64,
     },
     /// The sync mark file is missing.
-    #[error("metadata database {0}: the file `mark` is missing; restore it, or {REMEDY}")]
+    #[error(
+        "metadata database {0}: the file `mark` is missing, so the broker cannot check for lost writes; \
+         restore the file, or {REMEDY}"
+    )]
     NoMark(PathBuf),
     /// Raft log entries are missing, although later entries exist or the missing entries are
     /// recorded as committed.
@@ -197,7 +200,7 @@ impl Db {
         if Self::is_in(folder) && !mark_path.exists() {
             return Err(DbError::NoMark(folder.to_owned()));
         }
-        let mark = SyncMark::open(&mark_path).map_err(io("reading its sync mark"))?;
+        let mark = SyncMark::open(&mark_path).map_err(io("reading the sync checkpoint file `mark`"))?;
         check_before_opening(folder, &mark)?;
         let rocks = Arc::new(DB::open_cf_descriptors(&database_options(), &path, families())?);
         let (queue, jobs) = mpsc::channel(QUEUE_LENGTH);
@@ -341,7 +344,7 @@ impl Writer {
             let waiting = self.waits.write();
             let marked = self.mark.record(self.synced);
             drop(waiting);
-            marked.map_err(|error| format!("writing the sync mark failed: {error}"))?;
+            marked.map_err(|error| format!("writing the sync checkpoint file `mark` failed: {error}"))?;
             self.marked_at = Instant::now();
             point("crash:metadata/mark/recorded");
         }
@@ -365,7 +368,7 @@ fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
     if !Db::is_in(folder) {
         return Err(DbError::Lost {
             path: folder.to_owned(),
-            why: "its sync mark shows earlier writes".to_owned(),
+            why: "its sync checkpoint file `mark` shows earlier writes".to_owned(),
         });
     }
     let found = open_unchanged(&folder.join(DATABASE), families())?.latest_sequence_number();

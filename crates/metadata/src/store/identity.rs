@@ -61,10 +61,12 @@ pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: b
     match known {
         Some((broker, directory)) if (broker, directory) != (owner.broker, owner.directory) => {
             return Err(foreign(format!(
-                "belongs to broker {broker} on directory {directory}"
+                "belongs to broker {broker} with directory id {directory}"
             )));
         }
-        None if !is_blank(db)? => return Err(foreign("has no owner record".to_owned())),
+        None if !is_blank(db)? => {
+            return Err(foreign("does not record which broker it belongs to".to_owned()));
+        }
         _ => {}
     }
     if is_blank(db)? {

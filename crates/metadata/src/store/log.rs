@@ -66,7 +66,8 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "does not cover the log up to index {index}, so the log is not purged: {why}"
+                "does not cover the log up to index {index}, so old metadata log entries are not \
+                 deleted: {why}"
             ))
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, covers).await {

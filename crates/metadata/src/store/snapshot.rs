@@ -126,7 +126,7 @@ fn push(bytes: &mut Vec<u8>, value: &[u8]) {
 }
 
 fn pull(rest: &mut &[u8]) -> Result<Value, DbError> {
-    let truncated = || DbError::Snapshot("is damaged: truncated".to_owned());
+    let truncated = || DbError::Snapshot("is damaged: the file is truncated".to_owned());
     let length = prost::decode_length_delimiter(&mut *rest).map_err(|_| truncated())?;
     let (value, after) = rest.split_at_checked(length).ok_or_else(truncated)?;
     *rest = after;
