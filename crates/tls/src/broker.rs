@@ -210,8 +210,9 @@ impl BrokerCerts {
         *logged = Some(Instant::now());
         match failure {
             TlsFailure::Hangup => tracing::warn!(
-                "broker {broker} closed the connection during the TLS handshake; if it runs without --certs, give it \
-                 certificates, and run this broker with --allow-open-network until then"
+                "broker {broker} closed the connection during the TLS handshake; it may be running \
+                 without --certs. If so, give it certificates; until it has them, run this broker with \
+                 --allow-open-network"
             ),
             TlsFailure::Refusal(_) => tracing::warn!("cannot connect to broker {broker}: {failure}"),
         }

@@ -138,7 +138,7 @@ pub(crate) fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text(file, pem)?).collect();
     all.ok()
         .filter(|all| !all.is_empty())
-        .ok_or_else(|| CertsError::new(file, "this is not a complete certificate in PEM format"))
+        .ok_or_else(|| CertsError::new(file, "this file is not a complete certificate in PEM format"))
 }
 
 /// Returns the cryptography to use. AES-128 comes first, because it is the fastest.

@@ -247,5 +247,5 @@ fn write(file: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
         out.sync_all()?;
         std::fs::rename(&partial, file)
     };
-    written().map_err(|error| CertsError::new(file, format!("cannot be written: {error}")))
+    written().map_err(|error| CertsError::new(file, format!("this file cannot be written: {error}")))
 }

@@ -31,8 +31,12 @@ impl Trust {
     pub(crate) fn new(path: &Path, folder: &Folder) -> Result<Self, CertsError> {
         let (mut authorities, mut all) = (RootCertStore::empty(), RootCertStore::empty());
         let mut pinned = Vec::new();
-        let malformed =
-            |error| CertsError::new(&path.join(CA_FILE), format!("not a CA certificate: {error}"));
+        let malformed = |error| {
+            CertsError::new(
+                &path.join(CA_FILE),
+                format!("a certificate in this file cannot be used as a CA certificate: {error}"),
+            )
+        };
         for certificate in folder.trusted()? {
             all.add(certificate.clone()).map_err(malformed)?;
             if Fields::of(&certificate).is_some_and(|fields| fields.is_authority()) {

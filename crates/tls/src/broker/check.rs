@@ -53,10 +53,16 @@ pub(super) fn certificate(
         Some(holder) if *holder == me => {}
         Some(other) => {
             return Err(format!(
-                "the certificate names {other}, but this is {me}; use this broker's folder"
+                "the certificate names {other}, but this is {me}; use this broker's own certificate \
+                 folder"
             ));
         }
-        None => return Err(format!("the certificate lacks the URI {}; {renew}", me.uri())),
+        None => {
+            return Err(format!(
+                "the certificate lacks the URI {} among its subject alternative names; {renew}",
+                me.uri()
+            ));
+        }
     }
     let now = UnixTime::now();
     let verified = as_server.verify_server(own, intermediates, now);
