@@ -68,8 +68,8 @@ pub enum BatchError {
     },
     /// The record count does not match the offset range.
     #[error(
-        "record batch has {record_count} records but spans {offsets} offsets; the producer must make these \
-         equal"
+        "record batch has {record_count} records but spans {offsets} offsets; a produced batch must have \
+         one record per offset"
     )]
     CountDiffers {
         /// Record count in the header.
@@ -207,7 +207,7 @@ pub enum CompressionError {
     #[error("{codec} is not built into this program: build it with the cargo feature `{codec}`")]
     NotBuiltIn { codec: Compression },
     /// The codec failed to compress the payload.
-    #[error("compressing with {codec} failed: {what}; use another compression")]
+    #[error("compressing with {codec} failed: {what}; use another compression type")]
     Failed {
         codec: Compression,
         /// The codec's error message.
