@@ -107,7 +107,7 @@ impl Admin {
     pub async fn set_quota(&self, user: &str, rates: &[(QuotaRate, Option<u64>)]) -> Result<SecurityReceipt> {
         if rates.iter().any(|(_, bytes)| *bytes == Some(0)) {
             return Err(Error::invalid(
-                "a rate of 0 is not allowed: use at least 1 byte per second",
+                "a quota rate of 0 is not allowed: use at least 1 byte per second",
             ));
         }
         let change =

@@ -280,7 +280,8 @@ impl Committer {
                 let is_ours = slots.is_of_incarnation(one.slot, incarnation);
                 if !is_ours {
                     let message = format!(
-                        "group {}: partition {} was revoked before its commit was replicated",
+                        "group {}: partition {} was revoked from this consumer before its offset commit \
+                         was replicated",
                         self.group, one.partition
                     );
                     let fenced = ErrorKind::Refused(ErrorCode::FencedMemberEpoch);

@@ -361,7 +361,7 @@ fn check_batch(bytes: Bytes, next: Option<Offset>) -> Result<Batch, (Option<Offs
     match next {
         Some(next) if batch.header().base_offset < next => Err((
             base,
-            format!("the batch overlaps the previous batch, which ends at offset {next}"),
+            format!("the fetched batch overlaps the previous batch, which ends at offset {next}"),
         )),
         _ => Ok(batch),
     }

@@ -284,10 +284,10 @@ pub(crate) fn no_such_partition(topic: &TopicName, partition: PartitionIndex, co
 /// Returns the error for requests to a deleted topic. If the name has been reused, the message
 /// explains that the new topic is a different one.
 pub(crate) fn topic_deleted(topic: &TopicName, id: TopicId, snapshot: &Snapshot) -> Error {
-    let now = match snapshot.id(topic) {
-        Some(now) => format!("; a new topic with the same name has id {now}"),
+    let recreated_note = match snapshot.id(topic) {
+        Some(new_id) => format!("; a new topic with the same name has id {new_id}"),
         None => String::new(),
     };
-    let message = format!("topic {topic} with id {id} was deleted{now}");
+    let message = format!("topic {topic} with id {id} was deleted{recreated_note}");
     Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicId), message).into_final()
 }

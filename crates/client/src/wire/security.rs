@@ -280,10 +280,10 @@ fn rule_from(rule: v1::AccessRule) -> Result<AclRule> {
             v1::ResourceType::Group => AclResource::Group(names),
             v1::ResourceType::Cluster => AclResource::Cluster,
             v1::ResourceType::TransactionalId => AclResource::TransactionalId(names),
-            v1::ResourceType::Unspecified => return Err(malformed("rule resource type")),
+            v1::ResourceType::Unspecified => return Err(malformed("ACL rule resource type")),
         },
         deny: rule.deny,
-        host: host.map_err(|_| malformed("rule host"))?,
-        prefix_length: prefix_length.map_err(|_| malformed("rule prefix length"))?,
+        host: host.map_err(|_| malformed("ACL rule host"))?,
+        prefix_length: prefix_length.map_err(|_| malformed("ACL rule prefix length"))?,
     })
 }

@@ -163,7 +163,12 @@ impl Session {
     }
 
     async fn serve(&mut self, stream: &mut MemberStream) -> StreamEnd {
-        let of = |kind, what: &str| Error::new(kind, format!("the coordinator at {} {what}", stream.address));
+        let of = |kind, what: &str| {
+            Error::new(
+                kind,
+                format!("the group coordinator at {} {what}", stream.address),
+            )
+        };
         let no_answer = of(ErrorKind::TimedOut, "is not responding");
         let stream_closed = of(ErrorKind::Unreachable, "closed the stream");
         loop {

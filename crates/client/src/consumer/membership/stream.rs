@@ -50,8 +50,10 @@ impl MemberStream {
         let sent_at = Instant::now();
         let opened = tokio::time::timeout(JOIN_TIMEOUT, session(channel, outgoing)).await;
         let silent = |_| {
-            let message =
-                format!("opening a stream to the coordinator at {address} timed out after {JOIN_TIMEOUT:?}");
+            let message = format!(
+                "opening a stream to the group coordinator at {address} timed out after \
+                     {JOIN_TIMEOUT:?}"
+            );
             Error::new(ErrorKind::TimedOut, message)
         };
         let events = opened.map_err(silent)??;
@@ -69,7 +71,7 @@ impl MemberStream {
     pub(super) fn send(&self, outgoing: MemberMessage) -> Result<()> {
         self.unsent.try_send(outgoing).map_err(|_| {
             let message = format!(
-                "cannot send to the coordinator at {}: the stream is closed or blocked",
+                "cannot send to the group coordinator at {}: the stream is closed or blocked",
                 self.address
             );
             Error::new(ErrorKind::TimedOut, message)
