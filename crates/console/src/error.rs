@@ -129,7 +129,8 @@ impl From<ReadError> for ApiError {
             ReadError::Withheld => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 ErrorCode::RequestTimedOut,
-                "the leader did not return the record, possibly because of a fetch quota; try again",
+                "the partition leader did not return the record, possibly because of a fetch quota; try \
+                 again",
             ),
             ReadError::Interrupted { partition, offset } => Self::invalid(format!(
                 "the filter is too slow on the record at offset {offset} of partition {partition}; \

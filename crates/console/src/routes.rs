@@ -75,7 +75,7 @@ async fn count_description(
     if size <= CHUNK_BYTES || !is_get {
         return Ok(Response::from_parts(head, body));
     }
-    let busy = || ApiError::unavailable("too many large responses are still being sent; try again");
+    let busy = || ApiError::unavailable("the console is busy sending other large responses; try again");
     let claim = console
         .limits
         .descriptions

@@ -100,7 +100,7 @@ async fn read(session: &Session, (name, partition, offset): Place) -> Result<Sin
     let gone = |text| ApiError::not_found(ErrorCode::OffsetOutOfRange, text);
     if offset >= end {
         return Err(gone(format!(
-            "offset {offset} has not been written yet; partition {partition} ends before {end}"
+            "offset {offset} has not been written yet; partition {partition} ends before offset {end}"
         )));
     }
     if offset < start {

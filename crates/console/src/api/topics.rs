@@ -281,7 +281,7 @@ pub(super) async fn restore(
             .find(|topic| topic.topic_id == id && topic.name != name)
         {
             return Err(ApiError::invalid(format!(
-                "this id belongs to topic {}",
+                "this id belongs to topic {}, not to the topic in the URL",
                 other.name
             )));
         }

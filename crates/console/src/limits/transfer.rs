@@ -122,7 +122,8 @@ fn of_chunks(
     });
     let broken = || {
         Some(Err(io::Error::other(
-            "the download was canceled because the client is too slow and other requests are waiting",
+            "the console aborted an HTTP response because the client was reading it too slowly while \
+             other requests were waiting",
         )))
     };
     Body::from_stream(stream::poll_fn(move |context| {

@@ -112,8 +112,8 @@ async fn collect<F: Future<Output = Claim>>(
             None => chunks.next().await,
             Some(transfer) => transfer.step(chunks.next()).await.ok_or_else(|| {
                 ApiError::unavailable(
-                    "the upload was canceled because it is too slow and other uploads are waiting; nothing \
-                     was published",
+                    "the request body arrived too slowly while other publish requests were waiting; \
+                     nothing was published",
                 )
             })?,
         };
