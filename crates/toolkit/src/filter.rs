@@ -20,7 +20,7 @@ pub struct Filter {
 /// Splits `NAME=REGEX`.
 pub fn split_header(text: &str) -> Result<(&str, &str), String> {
     let parts = text.split_once('=').filter(|(name, _)| !name.is_empty());
-    parts.ok_or_else(|| format!("{text:?} is not NAME=REGEX"))
+    parts.ok_or_else(|| format!("{text:?} is not in the form NAME=REGEX"))
 }
 
 impl Filter {

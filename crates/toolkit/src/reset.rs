@@ -74,7 +74,7 @@ pub fn plan(
         let offset = wanted.clamp(*bounds.start(), *bounds.end());
         let note = (!bounds.contains(&wanted)).then(|| {
             format!(
-                "offset {wanted} is out of range for {partition} ({} to {}); using {offset}",
+                "offset {wanted} is out of range for {partition} ({} to {}); using offset {offset}",
                 known.start, known.end
             )
         });
