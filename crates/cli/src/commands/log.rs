@@ -348,7 +348,7 @@ fn problems_of(store: &ReadOnlyStore, partition: StoredPartition, batches: &mut 
                 let fits = |due| info.base_offset == due || (due == log.log_start && info.base_offset < due);
                 if let Some(due) = due.filter(|due| !fits(*due)) {
                     problems.push(format!(
-                        "a batch begins at offset {}, expected {due}",
+                        "a batch begins at offset {}, but should begin at offset {due}",
                         info.base_offset
                     ));
                 }

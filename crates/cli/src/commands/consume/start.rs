@@ -33,8 +33,8 @@ pub(super) async fn of_group(
         None => Ok(OffsetReset::Earliest),
         Some((partition, _)) => {
             let text = format!(
-                "group {group} has no committed offset for {partition}, which is not empty; choose where \
-                 to start with --from beginning or --from latest"
+                "group {group} has no committed offset for {partition}, and the partition has records; \
+                 choose where to start with --from beginning or --from latest"
             );
             Err(Failure::usage(text).into())
         }
@@ -62,13 +62,13 @@ pub(super) async fn of_partitions(
     let start = |(partition, (start, end)): (TopicPartition, (u64, u64))| {
         if wanted > end {
             report!(
-                "tidelog: offset {wanted} is out of range: {partition} ends at offset {end}; reading from \
-                 {end}"
+                "tidelog: offset {wanted} is out of range: {partition} ends at offset {end}; reading \
+                 from offset {end}"
             );
         } else if wanted < start {
             report!(
                 "tidelog: offset {wanted} is out of range: {partition} begins at offset {start}; reading \
-                 from {start}"
+                 from offset {start}"
             );
         }
         (partition, StartAt::Offset(wanted.clamp(start, end)))

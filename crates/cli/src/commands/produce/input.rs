@@ -146,7 +146,7 @@ fn list_of_headers(text: &Bytes) -> Result<Vec<Header>, String> {
 fn delimiter(text: &str) -> Result<Bytes, String> {
     let bytes = unescape(text)?;
     if bytes.is_empty() {
-        return Err("the value must not be empty".to_owned());
+        return Err("the delimiter must not be empty".to_owned());
     }
     Ok(bytes.into())
 }
@@ -156,7 +156,8 @@ fn delimiter(text: &str) -> Result<Bytes, String> {
 fn timestamp(text: &str) -> Result<i64, String> {
     match text.parse() {
         Ok(number) if is_in_seconds(number) => Err(format!(
-            "{number} is read as milliseconds, which gives a time in 1970; use @{number} for seconds"
+            "timestamp {number} is read as milliseconds, which gives a time in 1970; use @{number} for \
+             seconds"
         )),
         Ok(number) => Ok(number),
         Err(_) => moment(text),
@@ -171,7 +172,7 @@ fn header(text: &str) -> Result<Header, String> {
         None => (text, None),
     };
     if key.is_empty() {
-        return Err(format!("{text:?} is not KEY=VALUE"));
+        return Err(format!("{text:?} is not in the form KEY=VALUE"));
     }
     Ok(Header {
         key: key.to_owned(),

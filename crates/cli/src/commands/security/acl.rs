@@ -136,7 +136,8 @@ fn check_operations(operations: &[AclOperation], resources: &[AclResource]) -> R
         if !operations.iter().any(|operation| known.contains(operation)) {
             let names: Vec<_> = known.iter().map(ToString::to_string).collect();
             let text = format!(
-                "this rule would have no effect on {resource}, which supports only these operations: {}",
+                "this ACL rule would have no effect on {resource}, which supports only these operations: \
+                 {}",
                 names.join(", ")
             );
             return Err(Failure::usage(text));

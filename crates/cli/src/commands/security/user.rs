@@ -83,8 +83,8 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 
 fn read_password() -> Result<String> {
     if io::stdin().is_terminal() {
-        let text = "cannot read the password from a terminal, which would display it; pipe it in, or redirect \
-             standard input from a file";
+        let text = "cannot read the password from a terminal, because it would be visible as you type; pipe it \
+             in, or redirect standard input from a file";
         return Err(Failure::usage(text).into());
     }
     let mut text = String::new();

@@ -10,7 +10,7 @@ pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
         .split_once('=')
         .map(|(name, value)| (name.trim(), value))
         .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(|| format!("{text:?} is not NAME=VALUE"))?;
+        .ok_or_else(|| format!("{text:?} is not in the form NAME=VALUE"))?;
     Ok((name.to_owned(), without_unit(name, value)))
 }
 
