@@ -37,6 +37,30 @@ const DEFINES: [&str; 10] = [
     "ROCKSDB_FALLOCATE_PRESENT",
     "ROCKSDB_RANGESYNC_PRESENT",
 ];
+/// Prefixes of the sources that RocksDB's C API cannot reach, and that are therefore not compiled.
+/// If a newer RocksDB needs one, linking fails and names the missing symbol.
+const UNREACHABLE: [&str; 20] = [
+    "db/db_impl/db_impl_follower",
+    "env/fs_on_demand",
+    "table/adaptive/",
+    "table/external_table",
+    "table/sst_file_reader",
+    "test_util/transaction_test_util",
+    "tools/",
+    "utilities/agg_merge/",
+    "utilities/blob_db/",
+    "utilities/cache_dump_load",
+    "utilities/cassandra/",
+    "utilities/debug",
+    "utilities/env_mirror",
+    "utilities/fault_injection",
+    "utilities/leveldb_options/",
+    "utilities/option_change_migration/",
+    "utilities/persistent_cache/",
+    "utilities/secondary_index/",
+    "utilities/simulator_cache/",
+    "utilities/sorted_run_builder/",
+];
 
 fn main() -> Result<()> {
     println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
@@ -112,12 +136,12 @@ fn library(sources: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns `target/rocksdb/HASH`. The hash covers the compiler, the flags and the source version.
+/// Returns `target/rocksdb/HASH`. The hash covers the compiler, the flags and the sources.
 fn shared_folder(build: &cc::Build) -> Result<PathBuf> {
     let tool = build.try_get_compiler()?;
     let version = tool.to_command().arg("--version").output()?.stdout;
     let mut hasher = DefaultHasher::new();
-    (tool.path(), tool.args(), version).hash(&mut hasher);
+    (tool.path(), tool.args(), version, UNREACHABLE).hash(&mut hasher);
     // `OUT_DIR` is target/PROFILE/build/PACKAGE/out.
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let target = out.ancestors().nth(4).unwrap_or(&out);
@@ -136,7 +160,8 @@ fn write_parts(sources: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
     let mut parts = Vec::new();
     for (number, names) in names.chunks(names.len().div_ceil(PARTS)).enumerate() {
         let mut text = String::new();
-        for name in names {
+        let is_reachable = |name: &&&str| !UNREACHABLE.iter().any(|prefix| name.starts_with(prefix));
+        for name in names.iter().filter(is_reachable) {
             writeln!(text, "#include \"{name}\"")?;
         }
         let part = folder.join(format!("part-{number}.cc"));
