@@ -10,10 +10,18 @@ use crate::{exit, stderr};
 /// Time that a process with a hanging disk may take to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Rust's exit code for a panic.
+const PANIC_EXIT_CODE: i32 = 101;
+
 /// Reports panics through [`stderr`]. The default hook would block if standard error is not being
-/// read.
+/// read. A release build cannot unwind, so it exits here, with the code that unwinding would give.
 pub(crate) fn report_panics() {
-    std::panic::set_hook(Box::new(report));
+    std::panic::set_hook(Box::new(|panic| {
+        report(panic);
+        if cfg!(panic = "abort") {
+            std::process::exit(PANIC_EXIT_CODE);
+        }
+    }));
 }
 
 /// Installs a hook that reports a panic on any thread or task, and then aborts the process.
@@ -22,10 +30,6 @@ pub(crate) fn report_panics() {
 /// keep its session and remain leader of its partitions, but be unable to serve them. An aborted
 /// broker is fenced quickly, and other brokers take over. Every record that it acknowledged is on
 /// stable storage.
-///
-/// There are two reasons to use a hook instead of `panic = "abort"` in a Cargo profile. First,
-/// tests always unwind, so every dependency would be compiled twice. Second, the client commands in
-/// this binary do not need to abort.
 pub(crate) fn on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         report(panic);
