@@ -56,7 +56,7 @@ impl ClusterIdCheck {
     fn refusal(&self, ours: ClusterId, theirs: ClusterId) -> Status {
         let mut refusal = Status::failed_precondition(format!(
             "{} belongs to cluster {ours}, but the request is for cluster {theirs}; check the client's \
-             addresses. If the cluster was replaced on purpose, restart the client",
+             bootstrap addresses. If the cluster was replaced on purpose, restart the client",
             self.broker
         ));
         refusal

@@ -12,10 +12,7 @@ use super::log::LogApi;
 pub(crate) struct OffsetsForBrokers(pub(crate) LogApi);
 
 fn not_for_brokers() -> Status {
-    Status::unimplemented(
-        "the peer listener serves only offset lookups from the Log service; send other requests to a \
-         client listener",
-    )
+    Status::unimplemented("the peer listener does not serve this request; send it to a client listener")
 }
 
 #[tonic::async_trait]

@@ -151,7 +151,9 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         let group_ids = request.into_inner().group_ids;
         if group_ids.len() > MAX_GROUPS_PER_REQUEST {
             return Err(malformed(format!(
-                "a request may name at most {MAX_GROUPS_PER_REQUEST} groups"
+                "the request names {} groups, but at most {MAX_GROUPS_PER_REQUEST} are allowed; split the \
+                 request",
+                group_ids.len()
             )));
         }
         let coordinators = group_ids.into_iter().map(|group_id| {

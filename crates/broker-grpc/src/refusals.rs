@@ -75,7 +75,8 @@ pub(super) fn stopping() -> Status {
 pub(super) fn check_count(partitions: usize) -> Result<(), Status> {
     if partitions > MAX_PARTITIONS_PER_REQUEST {
         return Err(malformed(format!(
-            "the request has {partitions} partitions, but at most {MAX_PARTITIONS_PER_REQUEST} are allowed"
+            "the request has {partitions} partitions, but at most {MAX_PARTITIONS_PER_REQUEST} are \
+             allowed; split the request"
         )));
     }
     Ok(())

@@ -387,8 +387,10 @@ fn coordinator(
         }
     };
     let node = nodes.get(&broker).cloned().ok_or_else(|| {
-        let text =
-            format!("the coordinator of {key}, broker {broker}, is currently unavailable on this listener");
+        let text = format!(
+            "broker {broker} is the coordinator of {key}, but is currently unavailable on this \
+             listener; retry"
+        );
         Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
     })?;
     Ok(Coordinator::default()

@@ -133,7 +133,8 @@ async fn poll(
         }
         None => {
             // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
-            let message = "the group member is unknown on this connection; send a full heartbeat";
+            let message = "this connection has no state for the group member; resend the heartbeat \
+                           with all fields set";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
     };

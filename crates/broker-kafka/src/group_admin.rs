@@ -156,7 +156,10 @@ async fn describe_consumer(call: &Call, id: &str) -> Result<consumers::Described
     let id = group_id(id)?;
     let group = call.api.groups.describe(&call.caller, &id).await?;
     if group.protocol_type.is_some() {
-        let message = format!("group {id} uses the classic protocol, or has only committed offsets");
+        let message = format!(
+            "group {id} does not use the consumer protocol (KIP-848): it is a classic group, or has only \
+             committed offsets"
+        );
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
     }
     let topics = call.api.groups.topics();

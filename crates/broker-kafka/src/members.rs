@@ -51,7 +51,7 @@ impl Call {
 fn unexpected_response(answer: &ClassicResponse) -> Refusal {
     Refusal::new(
         ErrorCode::UnknownServerError,
-        format!("unexpected response from the group coordinator: {answer:?}"),
+        format!("internal error: the group coordinator sent a response of the wrong type: {answer:?}"),
     )
 }
 

@@ -248,12 +248,13 @@ fn code(is_preferred: bool, before: Option<&PartitionRegistration>, after: &Part
 fn error_message(code: i16) -> Option<&'static str> {
     match code {
         ELIGIBLE_LEADERS_NOT_AVAILABLE => Some(
-            "no replica with all acknowledged records is alive; start a broker that has one, or set \
-             unclean.leader.election.enable=true for the topic and accept data loss",
+            "cannot elect a leader: every replica that has all acknowledged records is offline. Start the \
+             broker of such a replica, or accept data loss by setting unclean.leader.election.enable=true \
+             on the topic",
         ),
         PREFERRED_LEADER_NOT_AVAILABLE => Some(
-            "the preferred replica is out of sync, or its broker is down or slow; it becomes leader when \
-             it recovers",
+            "cannot elect the preferred replica: it is out of sync, or its broker is down or slow. \
+             Leadership moves back automatically when the replica recovers",
         ),
         ELECTION_NOT_NEEDED => Some("the partition already has the requested leader"),
         _ => None,

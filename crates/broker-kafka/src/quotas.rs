@@ -65,7 +65,7 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
         let entity_type = component.entity_type.as_str();
         if entity_type.is_empty() || !types.insert(entity_type) {
             return Err(invalid(
-                "each component of a quota filter must have a different, non-empty entity type",
+                "invalid quota filter: an entity type is empty or listed twice",
             ));
         }
         if !ENTITY_TYPES.contains(&entity_type) {
@@ -76,8 +76,8 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
             (EXACT_NAME, Some(_)) | (DEFAULT_NAME | ANY_NAME, None) => {}
             _ => {
                 return Err(invalid(
-                    "the quota filter has an invalid match: an exact match requires a name, and a default \
-                     or any match must have none",
+                    "invalid quota filter: match type EXACT requires a name; DEFAULT and ANY must not have \
+                     one",
                 ));
             }
         }

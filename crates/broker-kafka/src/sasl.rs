@@ -166,7 +166,9 @@ impl Sasl {
                  certificate",
             ),
             None => Ok(Principal::Anonymous),
-            Some(login) if !self.logins.is_valid(login) => Err("its login was revoked or has expired"),
+            Some(login) if !self.logins.is_valid(login) => {
+                Err("the client's login was revoked or has expired")
+            }
             // As in Kafka, an idle client may log in again late, so this is checked per request.
             Some(_) if self.renew_by.is_some_and(|by| Instant::now() > by) => {
                 Err("the client did not re-authenticate within kafka.connections_max_reauth_ms")

@@ -83,7 +83,8 @@ impl Encryption {
             self.log(
                 counts,
                 address,
-                "the client's address started more than 200 TLS handshakes per second; reuse connections",
+                "more than 200 TLS handshakes per second came from this client's IP address; reuse \
+                 connections",
             );
             return None;
         };
@@ -122,8 +123,8 @@ impl Encryption {
         };
         if !is_allowed {
             counts.refused("plain_text");
-            let problem = "the client does not use TLS; Kafka clients need security.protocol=SASL_SSL or SSL, \
-                 Tidelog's client and commands need TIDELOG_CERTS, and brokers need --certs";
+            let problem = "the client does not use TLS. For a Kafka client, set security.protocol=SASL_SSL or SSL. \
+                 For a Tidelog client or command, set TIDELOG_CERTS. For a broker, pass --certs";
             self.log(counts, origin.address, problem);
         }
         !is_allowed

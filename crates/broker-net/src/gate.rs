@@ -154,8 +154,8 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "the memory limit for incomplete requests is reached; closing the connection that uses the \
-             most memory"
+            "partly received requests have reached their memory limit; closing the connection that uses \
+             the most memory"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);
@@ -182,8 +182,8 @@ impl Gate {
             reason = reason.name(),
             %remote,
             others,
-            "rejected a connection; this line is rate-limited, see tidelog_connections_refused_total for \
-             the total"
+            "rejected a connection; not every rejection is logged, see the metric \
+             tidelog_connections_refused_total"
         );
     }
 }

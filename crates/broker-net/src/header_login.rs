@@ -25,7 +25,10 @@ pub enum HeaderLoginError {
          or Basic authorization header"
     )]
     Missing,
-    #[error("a password or token was sent in plain text from another host; use TLS, and replace the secret")]
+    #[error(
+        "a password or token was sent in plain text from another host; connect with TLS, and change that \
+         password or token because it may have been exposed"
+    )]
     PlainText,
     #[error(transparent)]
     Login(#[from] LoginError),

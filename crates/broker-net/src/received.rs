@@ -60,8 +60,8 @@ impl<B> MeteredBody<B> {
         }
         ready!(deadline.as_mut().poll(context));
         Poll::Ready(Status::deadline_exceeded(format!(
-            "receiving a request timed out after {} s with only {} bytes received; send smaller batches, \
-             or use a faster network",
+            "the request timed out after {} s: the broker had received only {} bytes of it; send smaller \
+             batches, or use a faster network",
             self.timeout.as_secs_f32(),
             self.unfinished
         )))

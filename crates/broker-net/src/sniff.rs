@@ -142,7 +142,7 @@ impl ListenerHint {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
             tracing::warn!(
                 remote,
-                "a client connected to the wrong listener using {}: {}; further cases are not logged",
+                "a client connected to the wrong listener using {}: {}. Further cases are not logged",
                 kind.name(),
                 self.sentence
             );

@@ -94,18 +94,19 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
         ProducerStamp::from_wire(id, epoch, base_sequence)
     };
     if stamp.producer_id == UNSET_ID.0 {
-        let text = "producer id 0 is not valid; get an id from InitProducer, or omit the producer stamp";
+        let text = "producer id 0 is not valid; get an id from InitProducer, or produce without a producer id, \
+             epoch and sequence";
         return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
     }
     fields().ok_or_else(|| {
         let text = format!(
-            "producer id {}, epoch {} or sequence {} is out of range (the maximums are {}, {} and {}); get \
-             an id and epoch from InitProducer",
+            "producer id, epoch or sequence is out of range: the id is {} (maximum {}), the epoch is {} \
+             (maximum {}), the sequence is {} (maximum {}); get an id and epoch from InitProducer",
             stamp.producer_id,
-            stamp.producer_epoch,
-            stamp.base_sequence,
             i64::MAX,
+            stamp.producer_epoch,
             i16::MAX,
+            stamp.base_sequence,
             i32::MAX
         );
         Refusal::new(ErrorCode::InvalidRecord, text)
@@ -234,8 +235,8 @@ pub(super) fn producer_identity(
         (id, _) => {
             let only = if id.is_some() { "id" } else { "epoch" };
             let text = format!(
-                "the request has only a producer {only}; set both id and epoch to bump the epoch, or \
-                 neither to get a new id"
+                "the InitProducer request sets only the producer {only}; set both id and epoch to bump the \
+                 epoch, or neither to get a new id"
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }

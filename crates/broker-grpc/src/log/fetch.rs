@@ -120,6 +120,7 @@ impl Fetcher {
 }
 
 fn no_memory() -> Refusal {
-    let text = "the broker's response memory is used up by slow consumers; retry the fetch";
+    let text = "the broker has no memory left for fetch responses, because some consumers read \
+                too slowly; retry the fetch";
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

@@ -37,7 +37,7 @@ pub enum ShapeError {
     Length(&'static str),
     /// The request has too many entries: decoding it would take many times its size in memory, or
     /// its response would be huge.
-    #[error("{0} has too many entries for a request of this size")]
+    #[error("the request has too many entries in {0}; split it into smaller requests")]
     TooMany(&'static str),
     /// A field has an invalid value, such as a name that is not UTF-8.
     #[error("{0}")]
