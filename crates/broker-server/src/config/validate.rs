@@ -69,8 +69,8 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         return Err(invalid(
             "listeners.peer.advertise",
             format!(
-                "other brokers cannot connect to the wildcard address {peer_advertise}; set this host's \
-                 address in this setting (--peer-listen BIND@ADVERTISED) or in cluster.voters"
+                "other brokers cannot connect to the wildcard address {peer_advertise}; advertise an \
+                 address that they can reach, with --peer-listen BIND@ADVERTISED or in cluster.voters"
             ),
         ));
     }
@@ -142,7 +142,10 @@ fn voters(raw: &RawConfig, broker_id: BrokerId) -> Result<Vec<Voter>, ConfigErro
     let ids: HashSet<_> = voters.iter().map(|voter| voter.id).collect();
     let addresses: HashSet<_> = voters.iter().map(|voter| &voter.address).collect();
     if ids.len() < voters.len() || addresses.len() < voters.len() {
-        return Err(invalid(KEY, "two voters have the same id or address"));
+        return Err(invalid(
+            KEY,
+            "two voters have the same id or address; give each voter its own",
+        ));
     }
     Ok(voters)
 }
@@ -156,8 +159,10 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
         return Err(invalid(
             KEY,
             format!(
-                "at least 1 client listener is required, and at most {MAX_CLIENT_LISTENERS} client and \
-                 Kafka listeners are allowed in total"
+                "found {} client and {} Kafka listeners; configure at least 1 client listener, and at most \
+                 {MAX_CLIENT_LISTENERS} listeners in total",
+                clients.len(),
+                kafka.len()
             ),
         ));
     }
@@ -174,8 +179,8 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
         let advertised = listener.advertise.as_ref().unwrap_or(&listener.bind);
         if is_unspecified(advertised) {
             let problem = format!(
-                "listener {:?} would advertise the wildcard address {advertised}; set an address that \
-                 clients can reach (advertise, or {flag} {}@HOST:PORT)",
+                "listener {:?} would advertise the wildcard address {advertised}, which clients cannot \
+                 connect to; set the listener's `advertise` key, or pass {flag} {}@HOST:PORT",
                 listener.name, listener.bind
             );
             return Err(invalid(key, problem));
@@ -214,8 +219,9 @@ fn check_port_conflicts(raw: &RawConfig) -> Result<(), ConfigError> {
             port != "0" && at == port && (all || other == host)
         };
         if let Some((first, at)) = bound.iter().find(overlaps) {
-            let problem =
-                format!("{address} is already used by {first} ({at}); give each listener its own port");
+            let problem = format!(
+                "{address} is already used by {first}, which binds {at}; give each listener its own port"
+            );
             return Err(invalid(key, problem));
         }
         bound.push((key, address));
@@ -241,8 +247,8 @@ fn security(raw: &RawConfig) -> Result<SecuritySettings, ConfigError> {
             "security.allow_open_network",
             format!(
                 "{key} binds {address}, but authentication is off: any host that can connect would have \
-                 full access. Bind a loopback address, give the broker certificates (tidelog cert, \
-                 --certs), or, on a trusted network, pass --allow-open-network"
+                 full access. Bind a loopback address, or turn authentication on with `tidelog cert` and \
+                 --certs. If the network is trusted, pass --allow-open-network instead"
             ),
         ));
     }
@@ -334,7 +340,11 @@ fn stall_limit(raw: &RawConfig) -> Result<Duration, ConfigError> {
 fn replication(raw: &RawConfig) -> Result<ReplicationTimes, ConfigError> {
     let times = &raw.replication;
     if times.heartbeat_ms == 0 || times.session_ms < 3 * times.heartbeat_ms {
-        let problem = "must be at least three times replication.heartbeat_ms, which must be above 0";
+        let problem = format!(
+            "is {}, but must be at least three times replication.heartbeat_ms, which is {}. Both must be \
+             above 0",
+            times.session_ms, times.heartbeat_ms
+        );
         return Err(invalid("replication.session_ms", problem));
     }
     if times.lag_time_max_ms < 1_000 {
@@ -362,7 +372,10 @@ fn slow_disk(does: &str) -> Result<DiskPace, ConfigError> {
 fn groups(raw: &RawConfig) -> Result<GroupTimes, ConfigError> {
     let times = &raw.groups;
     if times.heartbeat_ms == 0 || times.session_ms < 2 * times.heartbeat_ms {
-        let problem = "must be at least twice groups.heartbeat_ms, which must be above 0";
+        let problem = format!(
+            "is {}, but must be at least twice groups.heartbeat_ms, which is {}. Both must be above 0",
+            times.session_ms, times.heartbeat_ms
+        );
         return Err(invalid("groups.session_ms", problem));
     }
     Ok(GroupTimes {
@@ -378,7 +391,10 @@ fn raft(raw: &RawConfig) -> Result<RaftTimes, ConfigError> {
     if times.heartbeat_ms == 0 || times.election_min_ms < 2 * times.heartbeat_ms {
         return Err(invalid(
             "raft.election_min_ms",
-            "must be at least twice raft.heartbeat_ms, which must be above 0",
+            format!(
+                "is {}, but must be at least twice raft.heartbeat_ms, which is {}. Both must be above 0",
+                times.election_min_ms, times.heartbeat_ms
+            ),
         ));
     }
     if times.election_max_ms <= times.election_min_ms {

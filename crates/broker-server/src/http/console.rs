@@ -94,8 +94,8 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     if logins.depends_on_address(&login.user) {
         let text = format!(
-            "user {} has a host-based rule, which this console cannot apply because brokers would see the \
-             console's address instead of yours; run `tidelog console` on your own host",
+            "user {} cannot use this console: the user has a host-based rule (ACL), and brokers would see \
+             the console's IP address instead of the user's. Run `tidelog console` on your own host",
             login.user
         );
         return Err(ApiRefusal(
@@ -143,8 +143,8 @@ fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), A
         .and_then(header_login::normalized)
     else {
         let text = format!(
-            "a client certificate cannot be forwarded to other brokers; POST the JSON body {{}} to \
-             {LOGIN}, and send the returned token as a Bearer token"
+            "this API needs a token, because it cannot forward your client certificate to other brokers. \
+             To get one, POST the JSON body {{}} to {LOGIN}; then send it as a Bearer token"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
     };

@@ -44,8 +44,8 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
         return Err(failed(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!(
-                "it is owned by user {owner} and is not writable by the broker's user {user}; run chown -R \
-                 {user} {}",
+                "the directory is owned by user {owner} and is not writable by the broker's user {user}; \
+                 run chown -R {user} {}",
                 data_dir.display()
             ),
         )));

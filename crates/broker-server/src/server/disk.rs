@@ -221,19 +221,20 @@ impl DiskWatch {
 const MARKS: [(DiskUse, &str); 4] = [
     (
         DiskUse::Produce,
-        "free disk space is below the reserve: produce requests are rejected",
+        "free disk space is below broker.reserve: produce requests are rejected",
     ),
     (
         DiskUse::Replication,
-        "free disk space is below half of the reserve: replication of topics to this broker is paused",
+        "free disk space is below 50% of broker.reserve: replication of user topics to this broker is \
+         paused",
     ),
     (
         DiskUse::Coordinator,
-        "free disk space is below three eighths of the reserve: offset commits and group joins are rejected",
+        "free disk space is below 37.5% of broker.reserve: offset commits and group joins are rejected",
     ),
     (
         DiskUse::CoordinatorReplication,
-        "free disk space is below a quarter of the reserve: all replication to this broker is paused",
+        "free disk space is below 25% of broker.reserve: all replication to this broker is paused",
     ),
 ];
 
@@ -250,7 +251,7 @@ fn log_threshold(passed: usize, handle: &DiskHandle) {
     let (room_bytes, reserve_bytes) = (handle.room_bytes(), handle.reserve_bytes);
     let what = match handle.refusal() {
         Some(refusal) if passed > 0 => refusal,
-        _ => "free disk space is above the reserve again: produce requests are accepted".to_owned(),
+        _ => "free disk space is above broker.reserve again: produce requests are accepted".to_owned(),
     };
     tracing::warn!(room_bytes, reserve_bytes, "{what}");
 }

@@ -129,8 +129,8 @@ impl BringUp {
             ),
             Err(error @ OpenError::Io { .. }) => {
                 if !std::mem::replace(has_warned, true) {
-                    tracing::warn!(%error, "cannot upgrade the data directory to format 2, so records are still written \
-                         twice; fix the reported I/O error");
+                    tracing::warn!(%error, "cannot upgrade the data directory to format 2; the broker keeps using the old \
+                         format, which writes each record to disk twice. Fix the I/O error");
                 }
             }
             Err(error) => return Err(error.to_string()),
@@ -152,8 +152,8 @@ impl BringUp {
                     tracing::info!("this broker is no longer registered because it is shutting down");
                 } else {
                     tracing::warn!(
-                        "this broker is no longer registered, and cannot serve requests until it registers \
-                         again"
+                        "this broker is no longer registered with the cluster, and cannot serve requests \
+                         until it registers again"
                     );
                 }
                 self.replicas.fence();

@@ -379,7 +379,8 @@ impl Server {
             && let Err(error) = registration.leave(timeout).await
             && is_led
         {
-            tracing::warn!(%error, "cannot notify the cluster of this shutdown; it will detect the stopped broker and fence it");
+            tracing::warn!(%error, "cannot notify the cluster of this shutdown; the metadata leader will fence this broker \
+                 once it detects that the broker has stopped");
         }
         self.stop().await;
     }

@@ -149,10 +149,14 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
     let command = Command::FenceBroker(registered);
     match metadata.propose_elsewhere(&command, FENCE_TIMEOUT).await {
         Ok(_) => {
-            tracing::info!("this broker was fenced at its own request; other brokers now lead its partitions")
+            tracing::info!(
+                "this broker was fenced at its own request because its disk hangs; other brokers now lead \
+                 its partitions"
+            )
         }
         Err(error) => {
-            tracing::warn!(%error, "this broker's request to be fenced failed; it will be fenced when its session times out")
+            tracing::warn!(%error, "cannot ask the cluster to fence this broker, whose disk hangs; the broker will be fenced \
+                 when its session times out")
         }
     }
 }

@@ -25,7 +25,9 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         let found = replicas.damage();
         match (&found, was_damaged) {
             (Some(what), false) => {
-                tracing::error!("{what}; moving leaderships to other replicas where possible")
+                tracing::error!(
+                    "{what}; moving this broker's partition leaderships to other replicas where possible"
+                )
             }
             (None, true) => {
                 tracing::warn!("the damaged data was deleted; this broker can lead partitions again")

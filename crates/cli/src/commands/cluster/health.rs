@@ -145,7 +145,7 @@ mod tests {
         sick.under_replicated = 3;
         sick.missing_voters = vec![3];
         let mut figures = figures();
-        let refusal = "free disk space is below the reserve: produce requests are rejected";
+        let refusal = "free disk space is below broker.reserve: produce requests are rejected";
         figures.get_mut(&1).unwrap().troubles = vec![refusal.to_owned()];
         assert_eq!(
             troubles(&sick, &figures),
