@@ -82,8 +82,8 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
     if let Verdict::Slow { median, others, .. } = verdict {
         let (median_ms, others_ms) = (median.as_millis(), others.as_millis());
         tracing::warn!(
-            "broker {broker} has a slow disk: a sync takes {median_ms} ms, compared with {others_ms} ms on \
-             other brokers; moving its leaderships away until the disk recovers"
+            "broker {broker} has a slow disk: an fsync takes {median_ms} ms, compared with {others_ms} ms \
+             on other brokers; moving partition leaderships off broker {broker} until the disk recovers"
         );
     } else {
         tracing::warn!("the disk of broker {broker} is no longer slow");
@@ -97,7 +97,7 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             metadata.wait_for_index(outcome.index).await;
         }
         Err(error) => {
-            tracing::warn!(%error, %broker, "cannot record in the metadata whether the disk of broker {broker} is slow; retrying")
+            tracing::warn!(%error, %broker, "cannot update the slow-disk status of broker {broker}")
         }
     }
 }

@@ -391,7 +391,8 @@ impl SessionTask {
     fn metadata_stopped(&self) {
         tracing::info!(
             epoch = ?self.session.epoch(),
-            "this broker's session with the metadata leader ended because the local metadata service stopped"
+            "this broker's metadata service (Raft) stopped, which ended its session with the metadata \
+             leader"
         );
         self.fence.end();
         self.status.send_modify(|status| {

@@ -78,7 +78,7 @@ impl SessionStream {
         let responses = match tokio::time::timeout(OPEN_TIMEOUT, open).await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
-                tracing::debug!(%leader, %status, "no session with the metadata leader");
+                tracing::debug!(%leader, status = %status.message(), "cannot open a session with the metadata leader");
                 return None;
             }
             Err(_) => return None,

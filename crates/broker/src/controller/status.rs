@@ -56,15 +56,13 @@ impl UnreachableReason {
                 known.is_logged = true;
                 tracing::warn!(
                     why,
-                    "other brokers cannot connect to this broker, so it keeps losing its session with the \
-                     metadata leader"
+                    "this broker keeps losing its session with the metadata leader, because other brokers \
+                     cannot connect to it; check its advertised peer address and the firewall"
                 );
             }
             None if known.is_logged => {
                 known.is_logged = false;
-                tracing::info!(
-                    "other brokers can connect to this broker again, or the metadata leader has changed"
-                );
+                tracing::info!("the metadata leader no longer reports this broker as unreachable");
             }
             _ => {}
         }

@@ -60,12 +60,12 @@ async fn propose(metadata: &Metadata, command: Command) -> bool {
     match metadata.propose(command, PROPOSE_TIMEOUT).await {
         Ok(outcome) => {
             if let Err(refusal) = &outcome.result {
-                tracing::warn!(%refusal, "a metadata maintenance command was rejected");
+                tracing::warn!(%refusal, "a background update of the cluster metadata was rejected");
             }
             metadata.wait_for_index(outcome.index).await && outcome.result.is_ok()
         }
         Err(error) => {
-            tracing::warn!(%error, "a metadata maintenance command failed");
+            tracing::warn!(%error, "a background update of the cluster metadata failed");
             false
         }
     }

@@ -33,8 +33,8 @@ pub(super) async fn load<K: Kind, L: StateLog>(
             LoadStep::Damaged(end) => {
                 let topic = K::state_topic();
                 return Err(damaged(format!(
-                    "{topic}-{partition} ends at offset {end}, but the coordinator expected it to end at \
-                     offset {}",
+                    "reading {topic}-{partition} stopped at offset {end}, but the log should end at offset \
+                     {}",
                     loader.end()
                 )));
             }

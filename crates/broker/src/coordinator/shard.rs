@@ -101,7 +101,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
                         tracing::error!(
                             %topic, %partition, %epoch, %error,
-                            "the coordinator cannot load its partition"
+                            "the group coordinator cannot load its partition"
                         );
                         break;
                     }
@@ -131,9 +131,9 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             };
             let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
             if pause < MAX_PAUSE {
-                tracing::debug!(%topic, %partition, %epoch, %error, "the coordinator cannot load its partition yet; retrying");
+                tracing::debug!(%topic, %partition, %epoch, %error, "the group coordinator cannot load its partition yet; retrying");
             } else {
-                tracing::warn!(%topic, %partition, %epoch, %error, "the coordinator still cannot load its partition; retrying");
+                tracing::warn!(%topic, %partition, %epoch, %error, "the group coordinator still cannot load its partition; retrying");
             }
             tokio::time::sleep(pause).await;
         }
@@ -150,7 +150,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         } else {
             tracing::info!(
                 %topic, %partition, %epoch, coordinated, elapsed_ms,
-                "the coordinator finished loading its partition, which took unusually long"
+                "the group coordinator took unusually long to load its partition"
             );
         }
         self.phase.set(Phase::Serving);
@@ -354,12 +354,12 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         if self.executor.is_due() {
             tracing::warn!(
                 %topic, %partition, %epoch, %why,
-                "the coordinator cannot append its scheduled records; retrying"
+                "the group coordinator cannot write a background update to its partition; retrying"
             );
         } else {
             tracing::debug!(
                 %topic, %partition, %epoch, %why,
-                "the coordinator cannot append a command's records"
+                "the group coordinator cannot write a request's changes to its partition"
             );
         }
     }
@@ -380,7 +380,8 @@ fn batch<K: Kind>(
             if as_one {
                 let count = records.len();
                 return Err(format!(
-                    "{count} records do not fit in a batch of {BATCH_BYTES} bytes"
+                    "the group change needs {count} records in one batch, but they exceed the batch limit \
+                     of {BATCH_BYTES} bytes"
                 ));
             }
             break;

@@ -176,7 +176,7 @@ fn progress(mut stats: GroupStats, coordinator: &Coordinator) -> GroupStats {
 fn incomplete_list_error(partition: PartitionIndex, error: &Refusal) -> Refusal {
     let why = match error.code {
         ErrorCode::CoordinatorLoadInProgress => "the group coordinator is still loading",
-        _ => "the coordinator has just moved to another broker",
+        _ => "the group coordinator has just moved to another broker",
     };
     let message = format!(
         "cannot list the groups in {}-{partition}: {why}; retry shortly",

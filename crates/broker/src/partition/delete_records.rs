@@ -72,7 +72,8 @@ impl Partition {
         let before = before.unwrap_or(committed);
         if before > committed {
             let text = format!(
-                "offset {before} is past the high watermark {committed}: only committed records can be deleted"
+                "cannot delete records before offset {before}: it is past the high watermark {committed}; \
+                 use an offset up to {committed}"
             );
             return Err(Refusal::new(ErrorCode::OffsetOutOfRange, text));
         }

@@ -99,8 +99,8 @@ impl ReplicaManager {
                 log_start = %log.log_start(),
                 log_end = %log.log_end(),
                 records = log.log_end().0.saturating_sub(log.log_start().0),
-                "a replica on this disk is not assigned to this broker; its data is kept and still uses \
-                 disk space"
+                "this disk holds a replica that is not assigned to this broker; its data is kept and still \
+                 uses disk space"
             );
         }
     }

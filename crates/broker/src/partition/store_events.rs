@@ -32,7 +32,7 @@ impl StoreEvents {
     pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
-                "the record database is already in use by another broker".to_owned(),
+                "internal error: the record database was attached twice in this process".to_owned(),
             ));
         }
         self.failed.get().map_or(Ok(()), |error| Err(error.clone()))

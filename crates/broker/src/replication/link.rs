@@ -71,7 +71,7 @@ impl Link {
                 Some(Step::CheckMembers(partitions)) => self.check_members(partitions),
                 Some(Step::Open(epoch)) => {
                     let ended = self.stream(&peers, epoch).await;
-                    tracing::debug!(leader = %self.leader, status = %ended, "replication stream ended");
+                    tracing::debug!(leader = %self.leader, status = %ended.message(), "replication stream ended");
                     peers.missed(self.leader);
                     let jitter_per_mille = rand::random_range(0..1000);
                     self.machine.lock().closed(self.now(), jitter_per_mille);
@@ -104,7 +104,9 @@ impl Link {
             ..Default::default()
         };
         if outbound.try_send(first).is_err() {
-            return Status::internal("the send queue of the new replication stream is full");
+            return Status::internal(
+                "internal error: cannot queue the first message of the replication stream",
+            );
         }
         let opened = tokio::select! {
             opened = client.fetch(ReceiverStream::new(messages)) => opened,

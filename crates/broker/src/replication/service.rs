@@ -56,7 +56,10 @@ impl ReplicationService {
 
     fn check_hello(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
         let hello = first.hello.as_ref().ok_or_else(|| {
-            Status::invalid_argument("a replication stream must begin with a hello message")
+            Status::invalid_argument(
+                "the follower's first message on a replication stream must be Hello, which identifies the \
+                 follower",
+            )
         })?;
         let local = self.manager.local();
         if hello.leader_id != local.get() {
@@ -69,7 +72,9 @@ impl ReplicationService {
         let broker = BrokerId::new(hello.broker_id)
             .filter(|broker| *broker != local)
             .ok_or_else(|| {
-                Status::invalid_argument("the follower's broker id must not be 0 or the leader's id")
+                Status::invalid_argument(
+                    "the follower sent an invalid broker id: either 0 or the leader's own id",
+                )
             })?;
         if broker != from {
             let message = format!(

@@ -182,7 +182,10 @@ impl LoadService {
         caller.authorize_any_user()?;
         if topics.len().max(groups.len()) > MAX_SUBJECTS {
             let text = format!(
-                "a metrics history request may name at most {MAX_SUBJECTS} topics and {MAX_SUBJECTS} groups"
+                "the metrics history request names {} topics and {} groups, but at most {MAX_SUBJECTS} of \
+                 each are allowed",
+                topics.len(),
+                groups.len()
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }

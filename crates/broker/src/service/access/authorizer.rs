@@ -116,7 +116,7 @@ impl Authorizer {
                 count,
                 address,
                 %client_id,
-                "a request was allowed only because authentication is off: {sentence}"
+                "allowed a request that would be refused if authentication were on: {sentence}"
             );
         }
     }

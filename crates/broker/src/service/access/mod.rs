@@ -60,7 +60,10 @@ impl Caller {
                 return refused;
             }
             let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
-            refused.message = format!("the topic with id {}: {}", topic.id, refused.message);
+            refused.message = format!(
+                "cannot access the topic with id {}: {}",
+                topic.id, refused.message
+            );
             refused
         })
     }
@@ -91,7 +94,7 @@ impl Caller {
             }
         }
         if matches!(self.principal, Principal::ConsoleUser(_)) && operations.contains(&Operation::Alter) {
-            let text = "a console login token cannot change users, tokens or rules; log in with a password, a \
+            let text = "a console login token cannot change users, tokens or ACL rules; log in with a password, a \
                  certificate or a token from `tidelog token create`";
             return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text));
         }

@@ -57,7 +57,7 @@ impl BrokerHealth {
     pub fn shown_to(mut self, caller: &Caller) -> Self {
         if !self.unready_reasons.is_empty() && !caller.may_describe_cluster() {
             self.unready_reasons =
-                vec!["not ready; the details require the right describe on the cluster".to_owned()];
+                vec!["not ready; to see why, you need the `describe` right on the cluster".to_owned()];
         }
         self
     }

@@ -134,7 +134,7 @@ impl SecurityService {
         let refusal = || {
             Refusal::new(
                 ErrorCode::InvalidRequest,
-                "cannot create a login token; log in with a password or a certificate, not with a token",
+                "cannot create a login token from another token; log in with a password or a certificate",
             )
         };
         let end_ms = self.now_ms() + LOGIN_LIFETIME.as_millis() as i64;
@@ -207,7 +207,11 @@ impl SecurityService {
         let lagging: Vec<_> = join_all(waits).await.into_iter().flatten().collect();
         if !lagging.is_empty() {
             let brokers: Vec<_> = lagging.iter().map(|broker| broker.get()).collect();
-            tracing::warn!(?brokers, "some brokers have not confirmed a security change yet");
+            tracing::warn!(
+                ?brokers,
+                "some brokers have not yet confirmed a change to users, tokens or ACL rules, and may still \
+                 use the old ones"
+            );
         }
         Receipt { index, lagging }
     }
@@ -345,7 +349,7 @@ impl Editor<'_> {
             let verdict = match &outcome {
                 Ok(outcome) if outcome.result.is_ok() => Some("security changed"),
                 Ok(_) | Err(ProposeError::NoLeader(_)) => None,
-                Err(_) => Some("security may have changed: the outcome is unknown"),
+                Err(_) => Some("this security change may or may not have been applied"),
             };
             if let Some(verdict) = verdict {
                 for edit in &edits {

@@ -125,8 +125,8 @@ fn check_counts(requests: &[ChangeRequest]) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(invalid(format!(
-        "the request has {count} security changes, {passwords} of them with a password: send 1 to \
-         {MAX_EDITS} changes, and at most {MAX_PASSWORDS} passwords"
+        "the request has {count} security changes, of which {passwords} set a password; a request must \
+         have 1 to {MAX_EDITS} changes and set at most {MAX_PASSWORDS} passwords"
     )))
 }
 
@@ -242,8 +242,8 @@ impl Plan<'_> {
     fn revoke_token(&mut self, id: &str) -> Result<(), Refusal> {
         let Some(start) = parse_token_id(id) else {
             return Err(invalid(format!(
-                "invalid token id: a token id has {TOKEN_ID_DIGITS} hex digits, and does not start with \
-                 {TOKEN_PREFIX}; `tidelog token list` shows the ids"
+                "invalid token id: expected {TOKEN_ID_DIGITS} hex digits, not the token itself \
+                 ({TOKEN_PREFIX}...); `tidelog token list` shows the ids"
             )));
         };
         let mut before = Digest([0; 32]);

@@ -182,9 +182,9 @@ impl TopicService {
         let found = self.to_change(caller, topic, Operation::Alter)?;
         if found.is_compacted() && !new.force {
             let text = format!(
-                "topic {} is compacted: adding partitions moves keys to other partitions, and their old \
-                 records stay readable in the original partition; to add partitions anyway, use the \
-                 command line's --force",
+                "topic {} is compacted, so adding partitions is unsafe: keys would move to other \
+                 partitions, and their old values would never be compacted away. To add partitions anyway, \
+                 use the command line's --force",
                 found.name
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));

@@ -333,8 +333,8 @@ fn replication_factor(
     };
     if registered < min {
         let text = format!(
-            "the cluster is starting: only {registered} of its {voters} voters are registered, but the \
-             topic needs {min} brokers; retry shortly, or lower the replication factor"
+            "the cluster is starting: the topic needs {min} brokers, but only {registered} of {voters} \
+             have registered so far; retry shortly, or lower the replication factor"
         );
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
     }

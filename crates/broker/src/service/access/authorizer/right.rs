@@ -123,7 +123,7 @@ impl Right<&str> {
         let (operation, resource) = (self.operation(), self.resource());
         let Some(user) = user else {
             return format!(
-                "an unauthenticated client lacks the right {operation} on {resource}; log in with a \
+                "an unauthenticated client lacks the `{operation}` right on {resource}; log in with a \
                  certificate, a password or a token"
             );
         };
@@ -133,18 +133,19 @@ impl Right<&str> {
             }
             Self::ProducerId => {
                 return format!(
-                    "user {user} cannot get a producer id without the right write on at least one topic; \
-                     unless a rule denies it, grant it with: tidelog acl add {user} write topic:NAME"
+                    "user {user} cannot get a producer id without the `write` right on at least one topic; \
+                     remove any rule that denies it, and grant it with: tidelog acl add {user} write \
+                     topic:NAME"
                 );
             }
             Self::Pattern(_) => " (required by the subscription pattern)",
-            Self::Topic(Operation::Describe, _) => " (implied by read or write)",
-            Self::Group(Operation::Describe, _) => " (implied by read)",
+            Self::Topic(Operation::Describe, _) => " (included in `read` and in `write`)",
+            Self::Group(Operation::Describe, _) => " (included in `read`)",
             _ => "",
         };
         format!(
-            "user {user} lacks the right {operation} on {resource}{lacks}; unless a rule denies it, grant \
-             it with: tidelog acl add {user} {operation} {}",
+            "user {user} lacks the `{operation}` right on {resource}{lacks}; remove any rule that denies \
+             it, and grant it with: tidelog acl add {user} {operation} {}",
             self.argument()
         )
     }
