@@ -60,7 +60,7 @@ fn listen_for(grace: Option<Duration>) -> Result<CancellationToken> {
         tokio::select! {
             () = second_signal(&mut signals) => {}
             () = too_long => {
-                report!("tidelog: still running {} s after the signal; exiting anyway", GRACE.as_secs());
+                report!("tidelog: still running {} s after the signal to stop; exiting anyway", GRACE.as_secs());
             }
         }
         stderr::flush(AT_ONCE);

@@ -12,8 +12,8 @@ pub(crate) fn refuse_stale(answered_by: Option<&BrokerStanding>) -> Result<(), F
         return Ok(());
     };
     let text = format!(
-        "the output may be out of date: {why}; check that a majority of the voters are running and can \
-         reach each other"
+        "the output may be out of date: {why}; check that a majority of the brokers in cluster.voters are \
+         running and can reach each other"
     );
     Err(Failure::new(Exit::Unhealthy, text))
 }

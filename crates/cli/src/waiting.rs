@@ -110,8 +110,8 @@ async fn not_there(client: &Client, topic: &str, within: Duration) -> Failure {
         TopicLookup::Missing(missing) => Failure::new(
             Exit::NotFound,
             format!(
-                "{}: {missing} (list topics with `tidelog topic list`, or create it with `tidelog topic \
-                 create {topic}`)",
+                "{}: {missing} (list topics with `tidelog topic list`, or create the topic with `tidelog \
+                 topic create {topic}`)",
                 ErrorCode::UnknownTopicOrPartition
             ),
         ),

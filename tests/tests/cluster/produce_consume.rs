@@ -608,7 +608,7 @@ async fn waits_for_the_first(second: &mut Child, first: &mut Consumer) -> Result
     let waits = waits.context("it did not say what it waits for")?;
     for part in [
         "group slow to finish 1 partition:",
-        "t-0 is committed up to offset 1 and ends at 3",
+        "t-0 has committed offset 1 and end offset 3",
     ] {
         ensure!(waits.contains(part), "{waits}");
     }

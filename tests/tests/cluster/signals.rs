@@ -141,7 +141,10 @@ async fn produce_waiting_for_input_exits_at_once() -> Result<()> {
     running
         .is_interrupted(
             Signal::INT,
-            &["1 record acknowledged", "no response is outstanding"],
+            &[
+                "1 record acknowledged",
+                "no record is waiting for an acknowledgement",
+            ],
         )
         .await
 }

@@ -27,8 +27,8 @@ pub(super) fn with_login(builder: ClientBuilder, certs: Option<&Path>) -> Result
         [None, Some(user), Some(password)] => {
             if password.starts_with(BYTE_ORDER_MARK) {
                 crate::report!(
-                    "tidelog: warning: TIDELOG_PASSWORD begins with a byte order mark, which is treated as \
-                     part of the password"
+                    "tidelog: warning: TIDELOG_PASSWORD begins with a byte order mark (U+FEFF), which is \
+                     sent as part of the password; remove the mark if the login fails"
                 );
             }
             Ok(builder.password(user.trim(), password))

@@ -83,7 +83,7 @@ fn broker(text: &str) -> Result<(BrokerId, Vec<String>), String> {
         .collect();
     match hosts.iter().find(|host| !Authority::is_host(host)) {
         Some(host) => Err(format!(
-            "{host:?} is neither a host name nor an IP address; {}, without a port",
+            "{host:?} is neither a host name nor an IP address; {}, with no port numbers",
             usage()
         )),
         None => Ok((id, hosts)),
@@ -129,8 +129,8 @@ fn refuse_verb(folder: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "`tidelog cert` has no subcommand {verb}; its argument is the CA's folder, as in `tidelog cert \
-         certs --user NAME` (see --help). To create a CA in a folder of that name, use ./{verb}"
+        "`tidelog cert` takes a CA folder, not a subcommand: `tidelog cert certs --user NAME`. For a \
+         folder named {verb}, write ./{verb}"
     )))
 }
 
@@ -155,8 +155,8 @@ fn issue(
     let ca_days = (authority.expires_ms() - Timestamp::now().as_millisecond()) / DAY_MS;
     if !is_new && ca_days < flags.days.into() {
         report!(
-            "warning: the CA expires in {}, after which many clients reject all certificates that it \
-             signed; replace the CA",
+            "warning: the CA expires in {}. Many clients will then reject every certificate from this CA; \
+             replace the CA before then",
             plural(ca_days.max(0), "day")
         );
     }

@@ -161,7 +161,7 @@ fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartit
         .collect();
     if wanted.is_empty() && (place.topic.is_some() || place.topic_id.is_some() || place.partition.is_some()) {
         let text = format!(
-            "{} has no such partition or topic; `tidelog log stats` lists its partitions",
+            "no such partition or topic in {}; `tidelog log stats` lists the partitions in this directory",
             place.dir.display()
         );
         return Err(Failure::new(Exit::NotFound, text).into());
@@ -318,8 +318,8 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     }
     if problems > 0 {
         let text = format!(
-            "found {} in {batches} batches of {}; keep this directory for analysis, and restart the broker \
-             on an empty directory to copy its data from the other replicas",
+            "found {} in {batches} batches of {}; keep this directory for analysis. Restart the broker on \
+             an empty directory; the broker then copies its partitions from the other replicas",
             plural(problems, "problem"),
             plural(partitions, "partition")
         );

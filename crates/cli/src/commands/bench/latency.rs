@@ -62,7 +62,7 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     let elapsed = collector.began.map_or(Duration::ZERO, |began| began.elapsed());
     let refused = pacing
         .join()
-        .map_err(|_| anyhow::anyhow!("the pacing thread panicked"))?;
+        .map_err(|_| anyhow::anyhow!("the benchmark's sending thread panicked"))?;
     collector.progress.end();
     let failed = collector.failed + refused;
     let bytes = collector.timed * u64::from(flags.new_topic.record_size);

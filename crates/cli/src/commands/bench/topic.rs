@@ -76,8 +76,8 @@ impl BenchTopic {
         let left = bytesize::ByteSize::b(bytes);
         if !self.created || self.keep {
             report!(
-                "tidelog: topic {name} still holds {left} per replica; delete it with `tidelog topic \
-                 delete {name}`"
+                "tidelog: topic {name} still holds {left} of benchmark data per replica; delete it with \
+                 `tidelog topic delete {name}`"
             );
             return;
         }
@@ -88,7 +88,10 @@ impl BenchTopic {
         };
         let admin = self.client.admin().timeout(within);
         match admin.delete_topic_at_once(name.as_str()).await {
-            Ok(_) => report!("tidelog: deleted the benchmark topic {name} ({left}); use --keep to keep it"),
+            Ok(_) => report!(
+                "tidelog: deleted the benchmark topic {name} ({left}); use --keep to keep the topic next \
+                 time"
+            ),
             Err(error) => report!(
                 "tidelog: cannot delete the benchmark topic {name} ({left} per replica): {error}; delete \
                  it with `tidelog topic delete {name}`"

@@ -150,8 +150,8 @@ impl Ends {
             return;
         };
         let at = match committed.get(partition) {
-            Some(offset) => format!("is committed up to offset {offset} and ends at {end}"),
-            None => format!("has no committed offset and ends at {end}"),
+            Some(offset) => format!("has committed offset {offset} and end offset {end}"),
+            None => format!("has no committed offset and ends at offset {end}"),
         };
         report!(
             "tidelog: waiting for other members of group {group} to finish {}: {partition} {at}",

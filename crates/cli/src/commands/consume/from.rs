@@ -51,8 +51,8 @@ impl From {
             Self::Beginning => Ok(OffsetReset::Earliest),
             Self::Latest => Ok(OffsetReset::Latest),
             Self::Offset(_) | Self::Tail(_) | Self::Timestamp(_) => Err(Failure::usage(
-                "with --group, --from must be beginning or latest, because a group resumes at its \
-                 committed offsets",
+                "with --group, --from must be beginning or latest; to start a group at another position, \
+                 use `tidelog group reset-offsets`",
             )),
         }
     }

@@ -78,9 +78,9 @@ fn explain(group: &GroupDescription) -> String {
         more => format!(" and {more} more"),
     };
     format!(
-        "no partitions assigned yet: the partitions of group {name} belong to {}{more}. A disconnected \
-         member loses its partitions after 3 s; a Kafka client or static member loses them after its \
-         session timeout (45 s by default)",
+        "no partitions assigned yet: the partitions of group {name} belong to {}{more}. If a member has \
+         disconnected, its partitions are reassigned after 3 s. For a Kafka client or static member, this \
+         takes the session timeout (45 s by default)",
         owners[..owners.len().min(MAX_NAMED)].join(", ")
     )
 }

@@ -161,9 +161,9 @@ pub(super) fn report_beyond_end(group: &str, offsets: &[ShownOffset]) {
     let mut beyond = offsets.iter().filter(|offset| offset.beyond_end);
     if let Some(first) = beyond.next() {
         crate::report!(
-            "tidelog: group {group} has committed offsets beyond the end of {}, such as {}-{}. All \
-             records in those partitions count as lag, and new records may be skipped; see `tidelog \
-             group reset-offsets`",
+            "tidelog: group {group} has committed offsets beyond the end of {}, such as {}-{}. The group \
+             may skip new records, and its lag includes every record in those partitions. Correct the \
+             offsets with `tidelog group reset-offsets`",
             plural(1 + beyond.count(), "partition"),
             first.topic,
             first.partition

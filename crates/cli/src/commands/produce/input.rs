@@ -95,7 +95,7 @@ impl InputFlags {
         if let Some(delimiter) = &self.header_delimiter {
             let (headers, after) = split(rest, delimiter);
             let headers = headers
-                .ok_or("the header delimiter is missing; it is required even if there are no headers")?;
+                .ok_or("the header delimiter is missing; every line needs it, even a line without headers")?;
             record.headers = list_of_headers(&headers)?;
             rest = after;
         }
@@ -156,8 +156,8 @@ fn delimiter(text: &str) -> Result<Bytes, String> {
 fn timestamp(text: &str) -> Result<i64, String> {
     match text.parse() {
         Ok(number) if is_in_seconds(number) => Err(format!(
-            "timestamp {number} is read as milliseconds, which gives a time in 1970; use @{number} for \
-             seconds"
+            "timestamp {number} would be a time in 1970, because the unit is milliseconds; use @{number} \
+             for seconds"
         )),
         Ok(number) => Ok(number),
         Err(_) => moment(text),

@@ -85,7 +85,8 @@ impl Leftovers {
             failed,
         } = self;
         let mut text = if unacknowledged + unsent == 0 {
-            "interrupted: all input read so far was sent, and no response is outstanding".to_owned()
+            "interrupted: all input read so far was sent, and no record is waiting for an acknowledgement"
+                .to_owned()
         } else {
             format!(
                 "interrupted: {} sent but not acknowledged (possibly stored); {} read but not sent",
@@ -195,7 +196,7 @@ impl<'a> Run<'a> {
             .filter(|_| !has_key && self.sent > 0)
         {
             report!(
-                "tidelog: warning: no record has a key; does the input use the delimiter '{}'?",
+                "tidelog: warning: no record has a key; check that the input uses the key delimiter '{}'",
                 delimiter.escape_ascii()
             );
         }

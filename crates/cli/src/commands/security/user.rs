@@ -83,8 +83,8 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 
 fn read_password() -> Result<String> {
     if io::stdin().is_terminal() {
-        let text = "cannot read the password from a terminal, because it would be visible as you type; pipe it \
-             in, or redirect standard input from a file";
+        let text = "cannot read the password from a terminal, where typing is visible; pipe the password in, or \
+             redirect standard input from a file";
         return Err(Failure::usage(text).into());
     }
     let mut text = String::new();
@@ -92,8 +92,8 @@ fn read_password() -> Result<String> {
     read.context("cannot read the password from standard input as UTF-8")?;
     // Dropping the mark would make this very file fail as a password in other clients.
     if text.starts_with(BYTE_ORDER_MARK) {
-        let text =
-            "the password begins with an invisible byte order mark; save its file as UTF-8 without one";
+        let text = "the password begins with an invisible byte order mark; save the password file as UTF-8 \
+             without BOM";
         return Err(Failure::usage(text).into());
     }
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())

@@ -83,7 +83,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let answered_by = topic.answered_by.clone();
     if topic.effective_configs.is_empty() {
         report!(
-            "tidelog: configs are omitted: reading them requires the right describe-configs on topic:{}",
+            "tidelog: configs are omitted: reading them requires the describe-configs permission on \
+             topic:{}",
             topic.name
         );
     }

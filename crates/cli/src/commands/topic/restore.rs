@@ -61,7 +61,7 @@ async fn refused(admin: &Admin, flags: &Flags, error: Error) -> anyhow::Error {
             let deleted = admin.list_deleted_topics().await.unwrap_or_default();
             let names = deleted.iter().map(|topic| topic.name.as_str());
             let hint = suggest::hint(topic, names, "tidelog topic list --deleted");
-            let text = format!("no deleted topic {topic:?} can be restored; {hint}");
+            let text = format!("cannot restore {topic:?}: no deleted topic has that name; {hint}");
             Failure::new(Exit::NotFound, text).into()
         }
         _ => error.into(),

@@ -152,8 +152,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         < records
     {
         crate::report!(
-            "some records were kept: only whole batches can be deleted until you run `tidelog cluster \
-             finalize`"
+            "some records were kept: at its current feature level, the cluster deletes only whole batches. \
+             Run `tidelog cluster finalize`, then trim again"
         );
     }
     Ok(())
