@@ -19,8 +19,8 @@ use tonic::codegen::http::{HeaderValue, Uri};
 
 use crate::error::{Error, Result};
 
-const NEEDS_TLS: &str = "TLS is required to send a password or token to another host; specify the folder with the cluster's \
-     ca.crt (TIDELOG_CERTS, or the builder's `certs`)";
+const NEEDS_TLS: &str = "TLS is required to send a password or token to another host; set TIDELOG_CERTS (in Rust, the client \
+     builder's `certs`) to the folder that contains the cluster's ca.crt";
 
 /// The value of an `authorization` header. Its debug text does not show it.
 #[derive(Clone)]

@@ -266,7 +266,7 @@ impl fmt::Display for Error {
         f.write_str(&self.message)?;
         // Some broker messages already include this warning.
         if self.maybe_written && !self.message.contains("may or may not") {
-            f.write_str(" (it may have been written)")?;
+            f.write_str(" (the record may have been written)")?;
         }
         Ok(())
     }
@@ -323,7 +323,7 @@ mod tests {
         let error = Error::new(ErrorKind::TimedOut, "no answer within 30 s").with_maybe_written(true);
         assert_eq!(
             error.to_string(),
-            "no answer within 30 s (it may have been written)"
+            "no answer within 30 s (the record may have been written)"
         );
         assert_eq!(
             error.context("orders-3").message(),

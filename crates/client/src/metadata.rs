@@ -322,7 +322,7 @@ impl Metadata {
         let cause = self.wanted.lock().last_error.clone();
         let or_tls = match cause.as_ref().and_then(Error::security_hint) {
             Some(SecurityHint::MayNeedTls) => {
-                "; a secure cluster needs TLS (TIDELOG_CERTS, or the builder's `certs`)"
+                "; a secure cluster needs TLS: set TIDELOG_CERTS (in Rust, the client builder's `certs`)"
             }
             _ => "",
         };
@@ -409,7 +409,7 @@ impl Metadata {
         let choices = self.snapshot.borrow().brokers.len() + self.bootstrap.len();
         let foreign_error = self.home.failed(&error, choices, Instant::now());
         if let Some(foreign_error) = foreign_error.filter(|_| self.check_cluster().is_ok()) {
-            tracing::warn!(error = %foreign_error, "the brokers at this client's addresses now belong to a different cluster");
+            tracing::warn!(error = %foreign_error, "the brokers at the configured addresses now belong to a different cluster");
             self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
         }
         let is_refusal = error.is_login_refusal();

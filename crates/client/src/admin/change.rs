@@ -69,7 +69,7 @@ impl Admin {
                 ErrorKind::Refused(ErrorCode::RequestTimedOut),
                 format!(
                     "the change was applied, but topic {topic} has no leader for {count} of its {} \
-                     partitions, because their brokers are down",
+                     partitions, because the brokers that host them are down",
                     now.partitions.len()
                 ),
             )),

@@ -244,8 +244,8 @@ async fn auto_commit_loop(interval: Duration, committer: Committer) {
     loop {
         tokio::time::sleep(interval).await;
         if let Err(error) = committer.commit().await {
-            tracing::warn!(%error, "automatic offset commit failed; the next commit will include these offsets if their \
-                 partitions are still assigned");
+            tracing::warn!(%error, "automatic offset commit failed; the next commit will retry the partitions that this \
+                 consumer still owns");
         }
     }
 }

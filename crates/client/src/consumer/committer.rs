@@ -280,8 +280,8 @@ impl Committer {
                 let is_ours = slots.is_of_incarnation(one.slot, incarnation);
                 if !is_ours {
                     let message = format!(
-                        "group {}: partition {} was revoked from this consumer before its offset commit \
-                         was replicated",
+                        "group {}: partition {} was revoked from this consumer before the offset commit \
+                         was confirmed; the partition's next owner may read some records again",
                         self.group, one.partition
                     );
                     let fenced = ErrorKind::Refused(ErrorCode::FencedMemberEpoch);

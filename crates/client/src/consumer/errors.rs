@@ -68,7 +68,7 @@ fn out_of_range(slot: &mut Slot, error: Error, options: &FetchOptions) {
 pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &FetchOptions) {
     let (partition, position) = (slot.partition.clone(), slot.fetch_offset);
     let (reset, what) = if position < log_start {
-        let what = format!("the records below {log_start} were deleted before they were read");
+        let what = format!("the records below offset {log_start} were deleted before they were read");
         (options.on_trimmed(), what)
     } else {
         // Otherwise the group's offset would stay, and hide records once the log has grown past it.
@@ -105,8 +105,8 @@ pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &F
 /// Returns the error for a partition without a committed offset when `auto_offset_reset` is none.
 pub(super) fn nothing_committed(group: &str, partition: &TopicPartition) -> Error {
     let message = format!(
-        "group {group} has no committed offset for {partition}, and auto_offset_reset is none; seek, or \
-         set the group's offsets"
+        "group {group} has no committed offset for {partition}, and auto_offset_reset is none; seek to an \
+         offset, or reset the group's offsets"
     );
     Error::new(ErrorKind::Refused(ErrorCode::OffsetOutOfRange), message)
 }

@@ -185,7 +185,7 @@ fn refused(slots: &mut Slots, target: LookupTarget, error: Error, now: Instant) 
         if slot.start != Start::InFlight(target.lookup) {
             return;
         }
-        tracing::debug!(partition = %target.read.partition, %error, "cannot look up the start offset");
+        tracing::debug!(partition = %target.read.partition, %error, "cannot look up the offset at which to start consuming");
         slot.start = Start::Needed(target.lookup);
         match error.code() {
             // Just back off. A fenced member gets the same error on its session stream, and gives

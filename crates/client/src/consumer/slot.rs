@@ -380,7 +380,7 @@ impl Slot {
 pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
     let message = format!(
         "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, \
-         or seek past that offset"
+         or seek past offset {at} to skip the damaged records"
     );
     Error::new(ErrorKind::Corrupt, message)
 }

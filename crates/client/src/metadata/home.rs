@@ -92,8 +92,8 @@ impl HomeCluster {
 
 fn foreign(theirs: ClusterId, ours: ClusterId) -> Error {
     let message = format!(
-        "the broker belongs to cluster {theirs}, but this client belongs to cluster {ours}; check the \
-         addresses. If the cluster was replaced on purpose, create a new client"
+        "the broker belongs to cluster {theirs}, but this client first connected to cluster {ours}; check \
+         the bootstrap addresses. If the cluster was replaced on purpose, create a new client"
     );
     Error::new(ErrorKind::ForeignCluster, message)
 }

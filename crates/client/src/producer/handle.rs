@@ -248,17 +248,17 @@ impl Producer {
         } = self.handle.settings;
         if let Some(timestamp_ms) = record.timestamp_ms.filter(|timestamp_ms| *timestamp_ms < 0) {
             return Err(Error::invalid(format!(
-                "the record for {} has invalid timestamp {timestamp_ms}; use milliseconds since 1970, or \
-                 omit it to use the current time",
+                "the record for topic {} has invalid timestamp {timestamp_ms}; use milliseconds since \
+                 1970, or omit it to use the current time",
                 record.topic
             )));
         }
         let size = record.size_bytes();
         if size + HEADER_BYTES > max_request_size {
             let message = format!(
-                "a record of {size} bytes for {} (plus {HEADER_BYTES} bytes of batch header) exceeds \
-                 max_request_size = {max_request_size}; raise max_request_size, and the topic's \
-                 max.message.bytes if necessary",
+                "a record of {size} bytes for topic {} exceeds max_request_size = {max_request_size}, \
+                 which must also cover a {HEADER_BYTES}-byte batch header; raise max_request_size and, if \
+                 necessary, the topic's max.message.bytes",
                 record.topic
             );
             return Err(Error::new(
@@ -268,7 +268,7 @@ impl Producer {
         }
         if size > buffer_memory {
             let message = format!(
-                "a record of {size} bytes for {} exceeds buffer_memory = {buffer_memory}; raise \
+                "a record of {size} bytes for topic {} exceeds buffer_memory = {buffer_memory}; raise \
                  buffer_memory",
                 record.topic
             );
@@ -347,8 +347,9 @@ impl Producer {
         Error::new(
             ErrorKind::BufferFull,
             format!(
-                "the producer's buffer is full of unacknowledged records (buffer_memory = {memory}, \
-                 {charge} more bytes needed); send more slowly, raise buffer_memory, or check the cluster"
+                "the producer's buffer is full of unacknowledged records (buffer_memory = {memory}) and \
+                 has no room for {charge} more bytes; send more slowly, raise buffer_memory, or check the \
+                 cluster's health"
             ),
         )
     }

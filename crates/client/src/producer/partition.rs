@@ -244,7 +244,10 @@ impl Partition {
         let parts = shares.into_iter().zip(settlers);
         let parts = parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler)));
         self.batches.extend(parts);
-        let text = format!("{}; the batch's other records will be resent", error.message());
+        let text = format!(
+            "{}; the producer will resend the other records of the same batch",
+            error.message()
+        );
         let error = Error::new(error.kind(), text).context(&self.queue.partition);
         in_flight.settler.settle(&Err(error));
         self.queue.settled();

@@ -82,8 +82,8 @@ pub(crate) fn status_error(status: &Status) -> Error {
     match (status.message(), cause) {
         ("", None) if status.code() == Code::Unimplemented => Error::new(
             kind,
-            "the broker runs an older version that does not support this request; upgrade it, or use \
-             another broker",
+            "the broker runs an older version that does not support this request; upgrade the broker, or \
+             use another broker",
         ),
         ("", None) => Error::new(kind, status.code().description()),
         (message, Some(cause)) if cause != message => Error::new(kind, format!("{message}: {cause}")),

@@ -118,7 +118,10 @@ impl Reconciler {
                 return;
             }
             if tokio::time::timeout_at(deadline, progress).await.is_err() {
-                tracing::debug!("releasing partitions while one of their records is still being processed");
+                tracing::debug!(
+                    "releasing revoked partitions, although the application is still processing a record \
+                     from them"
+                );
                 return;
             }
         }

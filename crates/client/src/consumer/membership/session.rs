@@ -449,8 +449,8 @@ fn broken_or_fatal(error: Error) -> StreamEnd {
 
 fn session_expired(shared: &Shared) -> Error {
     let mut message =
-        "the group coordinator did not respond within the session timeout, so this member's session has \
-         expired"
+        "the group coordinator did not respond within the session timeout, so this consumer's group \
+         membership has expired"
             .to_owned();
     if let Some(error) = shared.join_error() {
         message = format!("{message}; last error: {error}");

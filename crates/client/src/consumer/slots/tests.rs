@@ -152,7 +152,7 @@ fn reading_resumes_at_log_start_after_deletion() {
     );
     let reported = reset_result(8, |options| options.on_trimmed = Some(OffsetReset::None)).unwrap_err();
     assert!(
-        reported.message().contains("offset 5") && reported.message().contains("below 8"),
+        reported.message().contains("offset 5") && reported.message().contains("below offset 8"),
         "{reported}"
     );
     assert_eq!(reset_result(0, |_| ()), Ok(latest), "beyond the end");
