@@ -45,7 +45,7 @@ await page.keyboard.press('Escape');
 await page.locator('tr.open').waitFor({ state: 'detached' });
 tidelog('topic trim orders --to 3 -p 1 --yes');
 await other.reload();
-await sees(other, 'Offset 1 was deleted; partition 1 begins at 3.');
+await sees(other, 'Offset 1 was deleted; partition 1 begins at offset 3.');
 await press(other, 'link', 'Open offset 3');
 await sees(other, '"number": 19,');
 await other.close();

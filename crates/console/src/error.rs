@@ -133,8 +133,8 @@ impl From<ReadError> for ApiError {
                  again",
             ),
             ReadError::Interrupted { partition, offset } => Self::invalid(format!(
-                "the filter is too slow on the record at offset {offset} of partition {partition}; \
-                 simplify the regular expression, especially its repetitions"
+                "the filter took too long to evaluate on the record at offset {offset} of partition \
+                 {partition}; simplify the regular expression, especially its repetitions"
             )),
             ReadError::Cluster(error) => error.into(),
         }

@@ -37,7 +37,11 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
             .get(name)
             .map(|value| value.to_str().unwrap_or_default())
     };
-    let foreign = || ApiError::forbidden("only the console's own page may call this API from a browser");
+    let foreign = || {
+        ApiError::forbidden(
+            "cross-origin request refused: a browser may call this API only from the Tidelog web console itself",
+        )
+    };
     if text("sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return Err(foreign());
     }
@@ -56,8 +60,9 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
             });
         if !is_own {
             return Err(ApiError::forbidden(&format!(
-                "only the console's own page may call this API from a browser; if a proxy serves that page as {:?}, add \
-                 this name to listeners.http.allowed_hosts",
+                "cross-origin request refused: a browser may call this API only from the Tidelog web \
+                 console itself. If a proxy serves the console as {:?}, add that host name to \
+                 listeners.http.allowed_hosts",
                 origin.host().unwrap_or_default()
             )));
         }

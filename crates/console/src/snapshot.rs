@@ -219,8 +219,8 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
                 "In {}, the group will skip new records until the log reaches its committed offset.",
                 counted(topic.beyond_end.into(), "partition")
             ),
-            "Reset its offsets on the group's page. The offsets may come from another cluster, or records \
-             were lost.",
+            "Reset its offsets on the group's page. Either the offsets were copied from another cluster, \
+             or the topic lost records.",
         )
     } else if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
         HealthFinding::warning(

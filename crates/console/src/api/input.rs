@@ -47,7 +47,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Query {
             let decoded = percent_decode_str(&text).decode_utf8();
             decoded
                 .map(String::from)
-                .map_err(|_| ApiError::invalid("a parameter is not UTF-8"))
+                .map_err(|_| ApiError::invalid("a URL query parameter is not valid UTF-8"))
         };
         let pairs = head
             .uri
@@ -125,7 +125,7 @@ impl Query {
                 .find(|key| **key == text.strip_prefix('-').unwrap_or(text));
             key.map(|key| (*key, text.starts_with('-'))).ok_or_else(|| {
                 format!(
-                    "expected one of {}, with a leading minus for descending order",
+                    "expected one of {}; add a leading minus to sort in descending order",
                     keys.join(", ")
                 )
             })
@@ -213,7 +213,7 @@ async fn body(body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
 
 pub(super) fn too_large(max_bytes: usize) -> ApiError {
     let text = format!(
-        "the request body is incomplete or larger than {} KiB",
+        "the request body was cut off, or is larger than the limit of {} KiB",
         max_bytes / 1024
     );
     ApiError::invalid(text).with_status(StatusCode::PAYLOAD_TOO_LARGE)

@@ -42,7 +42,8 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
 fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
     let no_login = async || {
         ApiError::invalid(
-            "cannot log in: this console has no login, or the request has no password or certificate",
+            "cannot log in: either authentication is disabled on this console, or the request has no \
+             password or client certificate",
         )
     };
     vec![

@@ -137,7 +137,9 @@ async fn send(
             // The later records would each wait for the same failure.
             Ok(Err(error)) => Err(obstacle.insert(ApiError::from(error)).clone()),
             Err(_) => Err(obstacle
-                .insert(ApiError::unavailable("the record was not sent in time"))
+                .insert(ApiError::unavailable(
+                    "timed out before the record could be sent to a broker; try again",
+                ))
                 .clone()),
         });
     }
@@ -145,7 +147,7 @@ async fn send(
     for delivery in deliveries {
         let outcome = async {
             let stored = timeout_at(deadline, delivery?).await.map_err(|_| {
-                ApiError::unavailable("the record was not acknowledged in time")
+                ApiError::unavailable("timed out waiting for the broker to acknowledge the record")
                     .with_status(StatusCode::GATEWAY_TIMEOUT)
                     .with_detail("maybe_written", true)
             })??;

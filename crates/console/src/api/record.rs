@@ -100,12 +100,12 @@ async fn read(session: &Session, (name, partition, offset): Place) -> Result<Sin
     let gone = |text| ApiError::not_found(ErrorCode::OffsetOutOfRange, text);
     if offset >= end {
         return Err(gone(format!(
-            "offset {offset} has not been written yet; partition {partition} ends before offset {end}"
+            "offset {offset} has not been written yet; partition {partition} has end offset {end}"
         )));
     }
     if offset < start {
         let deleted = gone(format!(
-            "offset {offset} was deleted; partition {partition} begins at {start}"
+            "offset {offset} was deleted; partition {partition} begins at offset {start}"
         ));
         return Err(if start < end {
             deleted.with_detail("start", start)

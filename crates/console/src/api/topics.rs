@@ -169,7 +169,8 @@ fn config_text(name: &str, value: Value) -> Option<String> {
 pub(super) async fn create(session: Session, Object(creation): Object<Creation>) -> Answer {
     if creation.partitions == Some(0) || creation.replication_factor == Some(0) {
         return Err(ApiError::invalid(
-            "a topic needs at least one partition and one replica; omit a value to use its default",
+            "a topic needs at least one partition and one replica; omit `partitions` or \
+             `replication_factor` to use the default",
         ));
     }
     let mut topic = NewTopic::new(&creation.name);
@@ -229,7 +230,11 @@ pub(super) async fn alter(
                 .change(async move |admin| admin.add_partitions(&topic, total).await)
                 .await?;
         }
-        _ => return Err(ApiError::invalid("specify either `configs` or `partitions`")),
+        _ => {
+            return Err(ApiError::invalid(
+                "specify exactly one of `configs` and `partitions`",
+            ));
+        }
     }
     Ok(Json(json!({ "name": name })))
 }
@@ -281,7 +286,7 @@ pub(super) async fn restore(
             .find(|topic| topic.topic_id == id && topic.name != name)
         {
             return Err(ApiError::invalid(format!(
-                "this id belongs to topic {}, not to the topic in the URL",
+                "the given topic id belongs to topic {}, not to the topic in the URL",
                 other.name
             )));
         }

@@ -68,8 +68,8 @@ pub(crate) fn decode(topic: TopicId, text: &str) -> Result<Cursor, &'static str>
     let (id, mut rest) = bytes.split_at_checked(ID_BYTES).ok_or(MALFORMED)?;
     if id != &topic.as_bytes()[..ID_BYTES] {
         return Err(
-            "the cursor belongs to another topic, or to a deleted topic with the same name; retry without \
-             it",
+            "the paging cursor belongs to another topic, or to a deleted topic with the same name; retry \
+             without the cursor",
         );
     }
     let (mut cursor, mut partition) = (Cursor::new(), 0_u32);

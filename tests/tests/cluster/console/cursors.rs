@@ -126,7 +126,7 @@ async fn gaps_in_what_a_cursor_reads_are_reported() -> Result<()> {
     let beyond = [(client.partitions("t").await?.remove(0), 500)];
     client.admin().commit_group_offsets("moved", beyond).await?;
     api.call("GET", "topics/t/records?group=moved", "")?
-        .is_refusal(409, "which ends at 100")?;
+        .is_refusal(409, "the partition ends at offset 100")?;
 
     api.post(
         "topics",

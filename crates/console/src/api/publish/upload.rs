@@ -92,10 +92,10 @@ fn is_gzip(headers: &HeaderMap) -> Result<bool, ApiError> {
     {
         None | Some(b"identity") => Ok(false),
         Some(b"gzip" | b"x-gzip") => Ok(true),
-        Some(_) => Err(
-            ApiError::invalid("this Content-Encoding is not supported; use gzip, or none")
-                .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE),
-        ),
+        Some(_) => Err(ApiError::invalid(
+            "the request's Content-Encoding is not supported; use gzip, or omit the header",
+        )
+        .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)),
     }
 }
 

@@ -265,8 +265,8 @@ async fn gaps(
             (offset, _) if offset <= end => {}
             (offset, Start::Group(group)) => {
                 let text = format!(
-                    "group {group} has committed offset {offset} in partition {partition}, which ends at {end}: \
-                     reset the group's offsets"
+                    "group {group} has committed offset {offset} in partition {partition}, but the \
+                     partition ends at offset {end}; reset the group's offsets"
                 );
                 return Err(ApiError::new(
                     StatusCode::CONFLICT,

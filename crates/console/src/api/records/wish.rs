@@ -133,7 +133,9 @@ impl FilterTexts {
         let [value, key, header] = ["filter", "filter_key", "filter_header"]
             .map(|name| query.all(name).map(str::to_owned).collect::<Vec<_>>());
         if value.len() + key.len() + header.len() > MAX_FILTERS {
-            return Err(ApiError::invalid(format!("send at most {MAX_FILTERS} filters")));
+            return Err(ApiError::invalid(format!(
+                "the request has too many filters; send at most {MAX_FILTERS} filters"
+            )));
         }
         Ok(Self { value, key, header })
     }
