@@ -215,7 +215,7 @@ impl Line {
         };
         if is_number && is_in_seconds(ms) && self.offset.is_none() {
             return Err(format!(
-                "timestamp {ms} seems to be in seconds; use milliseconds since 1970: {ms}000"
+                "timestamp {ms} seems to be in seconds; use milliseconds since 1970, such as {ms}000"
             ));
         }
         if is_number && ms >= MAX_TIMESTAMP_MS && self.offset.is_none() {

@@ -74,7 +74,7 @@ pub fn plan(
         let offset = wanted.clamp(*bounds.start(), *bounds.end());
         let note = (!bounds.contains(&wanted)).then(|| {
             format!(
-                "offset {wanted} is out of range for {partition} ({} to {}); using offset {offset}",
+                "offset {wanted} is out of range for {partition} (offsets {} to {}); using offset {offset}",
                 known.start, known.end
             )
         });
@@ -93,8 +93,8 @@ fn wanted(target: Target, partition: &TopicPartition, known: &PartitionOffsets) 
         Target::Shift(by) => {
             let committed = known.committed.ok_or_else(|| {
                 format!(
-                    "cannot shift {partition}: it has no committed offset; choose another target, or omit \
-                     the partition"
+                    "cannot shift the offset of {partition}: the group has no committed offset there; \
+                     reset to an absolute position, or omit the partition"
                 )
             })?;
             i128::from(committed) + i128::from(by)
@@ -161,7 +161,7 @@ mod tests {
             assert!(
                 new.note
                     .unwrap()
-                    .contains("out of range for flights-3 (10 to 90)")
+                    .contains("out of range for flights-3 (offsets 10 to 90)")
             );
         }
     }

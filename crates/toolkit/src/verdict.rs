@@ -83,7 +83,8 @@ impl HealthFinding {
 
 const DAMAGED_DATA: &str = "DamagedData";
 const LISTENER_MISSING: &str = "ListenerMissing";
-const MAJORITY: &str = "Check that a majority of the voters are running and can reach each other.";
+const MAJORITY: &str =
+    "Check that a majority of the brokers in cluster.voters are running and can reach each other.";
 
 /// Returns all that needs attention, errors first.
 pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
@@ -133,7 +134,8 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
         (
             DAMAGED_DATA,
             format!("Broker {id} has damaged data"),
-            "Check its disk. If the other replicas are intact and in sync, replace its data directory.",
+            "Check its disk. If the other replicas are intact and in sync, restart this broker on an empty \
+             data directory.",
         )
     } else {
         (
@@ -156,7 +158,7 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
             let id = broker.broker_id;
             let effect = match cluster.offline {
                 0 => "Other brokers now lead its partitions.",
-                _ => "Some of its partitions may have no other replica that can become leader.",
+                _ => "Some of its partitions may be offline, because no other replica can become leader.",
             };
             let action = "Restart the broker. If it exits immediately, check the last line of its log. If it is \
                  running, check its network.";
@@ -228,7 +230,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
     for broker in cluster.brokers.iter().filter(|broker| broker.alive) {
         let id = broker.broker_id;
         if broker.slow_disk {
-            let effect = "It leads only partitions that no other broker can lead.";
+            let effect = "This broker now leads a partition only if no other broker can.";
             let title = format!("The disk of broker {id} is slow");
             found.push(
                 HealthFinding::warning(
@@ -407,7 +409,7 @@ mod tests {
             "damaged data in orders-0 at offset 7 (it is gone)",
         )];
         assert!(
-            found[0].action.contains("replace its data directory"),
+            found[0].action.contains("on an empty data directory"),
             "{found:?}"
         );
         assert_eq!(headline(&cluster(), &found), "A broker has damaged data.");

@@ -74,8 +74,8 @@ fn missing(broker: u32, listener: &str, is_used: bool) -> HealthFinding {
     } else {
         (
             Severity::Warning,
-            "No client uses that listener at the moment. A client that does will not be able to reach this \
-             broker.",
+            "No client uses that listener at the moment. Future clients of that listener will not be able \
+             to reach this broker.",
         )
     };
     let title = format!("Broker {broker} lacks {listener}");
