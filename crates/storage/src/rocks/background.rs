@@ -40,7 +40,7 @@ impl BackgroundWatch {
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {
             return Err(format!(
-                "RocksDB reported {}; see its LOG file",
+                "RocksDB reported {}; see the file LOG in its database folder",
                 plural(errors, "background error")
             ));
         }
@@ -54,7 +54,7 @@ impl BackgroundWatch {
         {
             let waited = MAX_WRITE_STOP.as_secs();
             return Err(format!(
-                "RocksDB has refused writes for {waited} s; see its LOG file"
+                "RocksDB has refused writes for {waited} s; see the file LOG in its database folder"
             ));
         }
         let changed = std::fs::metadata(db.path())

@@ -64,7 +64,9 @@ impl Ballast {
         let is_created = std::fs::remove_file(probe).is_ok();
         self.is_over_quota = allocated.is_err_and(|error| error.kind() == io::ErrorKind::QuotaExceeded);
         if self.is_over_quota {
-            tracing::warn!("the disk quota of the broker's user is used up; raise it, or delete topics");
+            tracing::warn!(
+                "the disk quota of the broker's OS user is used up; raise the quota, or delete topics"
+            );
             self.release(0, needed_bytes);
             self.release_files((!is_created).then_some(0));
         }
@@ -79,12 +81,13 @@ impl Ballast {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 kept_bytes = self.size_bytes,
-                "the disk is full; deleted the reserve file `ballast` so that the broker can start. Delete \
-                 topics, or free disk space"
+                "the disk is full; deleted the placeholder file `ballast` so that the broker can start. \
+                 Delete topics, or free disk space"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(%error, "the disk is full, and the reserve file `ballast` could not be deleted")
+                tracing::error!(%error, "the disk is full, and deleting the placeholder file `ballast` to \
+                     free space failed")
             }
         }
     }
@@ -98,13 +101,13 @@ impl Ballast {
         match std::fs::remove_dir_all(&self.folder) {
             Ok(()) => tracing::warn!(
                 free_files,
-                "the disk is almost out of inodes (`df -i`); released the reserved inodes so that the \
-                 broker can start. Delete other programs' files from this disk"
+                "the disk is almost out of inodes (`df -i`); deleted the placeholder files in `{FOLDER}` so \
+                 that the broker can start. Delete other programs' files from this disk"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(%error, "the disk is out of inodes, and the folder of reserved inodes, `{FOLDER}`, could not \
-                     be deleted")
+                tracing::error!(%error, "the disk is out of inodes, and deleting the placeholder folder \
+                     `{FOLDER}` to free some failed")
             }
         }
     }

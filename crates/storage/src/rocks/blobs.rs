@@ -78,7 +78,8 @@ impl BlobGc {
             let Some(files) = blobs.files_for_a_pass(free_bytes, self.pass_bytes) else {
                 tracing::warn!(
                     free_bytes,
-                    "not enough free disk space for RocksDB blob file garbage collection; retrying later"
+                    "not enough free disk space to rewrite RocksDB's blob files without their deleted \
+                     records; retrying later"
                 );
                 break;
             };

@@ -16,11 +16,13 @@ const VERSION: u8 = 1;
 /// Error from decoding a stored value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("the stored {what} is empty")]
+    #[error("the database value for the {what} is empty")]
     Empty { what: &'static str },
-    #[error("the stored {what} has version {found}, but this build supports version {VERSION}")]
+    #[error(
+        "the database value for the {what} has version {found}, but this build supports version {VERSION}"
+    )]
     Version { what: &'static str, found: u8 },
-    #[error("the stored {what} is malformed: {detail}")]
+    #[error("the database value for the {what} is malformed: {detail}")]
     Malformed { what: &'static str, detail: String },
 }
 
@@ -181,7 +183,7 @@ pub(crate) fn decode_position(value: &[u8]) -> Result<Position, DecodeError> {
     const WHAT: &str = "log position";
     let pb::LogPositionRecord { frame, file, offset } = decode(WHAT, value)?;
     if frame == 0 {
-        return Err(malformed(WHAT, "its frame number is 0"));
+        return Err(malformed(WHAT, "its write number is 0"));
     }
     Ok(Position { frame, file, offset })
 }
@@ -203,7 +205,7 @@ pub(crate) fn encode_span(span: &Span) -> Vec<u8> {
 }
 
 pub(crate) fn decode_span(value: &[u8]) -> Result<Span, DecodeError> {
-    const WHAT: &str = "span of a log file";
+    const WHAT: &str = "offset range of a log file";
     let record: pb::SpanRecord = decode(WHAT, value)?;
     Ok(Span {
         offsets: checked_offset(WHAT, record.first_offset)?..checked_offset(WHAT, record.end_offset)?,
@@ -216,7 +218,7 @@ pub(crate) fn encode_replaced(bytes: u64) -> Vec<u8> {
 }
 
 pub(crate) fn decode_replaced(value: &[u8]) -> Result<u64, DecodeError> {
-    Ok(decode::<pb::ReplacedRecord>("count of replaced bytes", value)?.bytes)
+    Ok(decode::<pb::ReplacedRecord>("reclaimable space in a log file", value)?.bytes)
 }
 
 /// Encodes a file's length as the offset of its end.

@@ -40,7 +40,7 @@ pub struct DirectoryMeta {
 }
 
 /// The remedy that error messages suggest for a damaged directory.
-const REMEDY: &str = "move the directory aside and start with an empty one; the broker then copies its partitions from the \
+const REMEDY: &str = "move the directory aside and start with an empty one. The broker then copies its partitions from the \
      other replicas";
 
 /// The remedy for a data directory on a read-only filesystem.
@@ -51,12 +51,12 @@ pub const READ_ONLY_REMEDY: &str = "remount the filesystem read-write; if the ke
 /// directory is advised only if its data is damaged or unreadable.
 fn remedy(detail: &str) -> String {
     if is_damage(detail) {
-        return format!("check the disk (`dmesg`) and {REMEDY}");
+        return format!("check the disk (`dmesg`). To recover, {REMEDY}");
     }
     let advice = [
         (
             "No space left on device",
-            "free space (`df -h`) or inodes (`df -i`) on this filesystem, then restart; the directory is \
+            "free up space (`df -h`) or inodes (`df -i`) on this filesystem, then restart; the directory is \
              intact",
         ),
         (
@@ -106,8 +106,8 @@ pub enum OpenError {
     Locked { dir: PathBuf },
     /// The directory was written by another version of the program.
     #[error(
-        "{dir} has format {found}, but this build supports only up to {FORMAT_LOG_FILES}; run the version \
-         that wrote it"
+        "{dir} has storage format {found}, but this Tidelog version supports only up to format \
+         {FORMAT_LOG_FILES}; run the version that wrote it"
     )]
     Format {
         dir: PathBuf,
@@ -124,9 +124,7 @@ pub enum OpenError {
         expected: BrokerId,
     },
     /// The directory belongs to another cluster.
-    #[error(
-        "{dir} belongs to cluster {found}, not {expected}; correct broker.data_dir or the list of voters"
-    )]
+    #[error("{dir} belongs to cluster {found}, not {expected}; correct broker.data_dir or cluster.voters")]
     ForeignCluster {
         dir: PathBuf,
         /// The directory's actual cluster.
@@ -147,7 +145,7 @@ pub enum OpenError {
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
         "{dir} lost synced writes: its database ends at sequence {found}, but writes up to sequence \
-         {marked} were synced to disk; check the disk and {REMEDY}"
+         {marked} were synced to disk; check the disk. To recover, {REMEDY}"
     )]
     LostWrites {
         dir: PathBuf,
@@ -157,7 +155,7 @@ pub enum OpenError {
         marked: u64,
     },
     /// Frames that were synced are missing from the log files, or damaged.
-    #[error("{dir} lost synced writes: {what}; check the disk and {REMEDY}")]
+    #[error("{dir} lost synced writes: {what}; check the disk. To recover, {REMEDY}")]
     LostFrames {
         dir: PathBuf,
         /// Description of where the log ends.
@@ -165,8 +163,8 @@ pub enum OpenError {
     },
     /// A partition's log has a hole or a damaged batch at its end, or its state cannot be read.
     #[error(
-        "{dir} is damaged in {partition} (storage id {local}) at offset {offset}: {what}; check the disk \
-         and {REMEDY}"
+        "{dir} is damaged in {partition} (storage id {local}) at offset {offset}: {what}; check the disk. \
+         To recover, {REMEDY}"
     )]
     Damaged {
         dir: PathBuf,

@@ -167,7 +167,10 @@ impl<'a> Entries<'a> {
         let name = || log_files::file_name(reference.extent.file);
         let bytes = read.map_err(|error| match error.kind() {
             ErrorKind::NotFound => self.corrupt(base, format!("{} is missing", name())),
-            ErrorKind::UnexpectedEof => self.corrupt(base, format!("{} ends before this batch", name())),
+            ErrorKind::UnexpectedEof => self.corrupt(
+                base,
+                format!("the file {} is truncated, so this batch is incomplete", name()),
+            ),
             _ if log_files::is_damage(&error) => {
                 self.corrupt(base, format!("{} cannot be read: {error}", name()))
             }

@@ -257,7 +257,7 @@ impl Eraser<'_> {
         while let Some(name) = left.first() {
             if began.elapsed() > MAX_FREEING {
                 return Err(StoreError::Failed(format!(
-                    "the obsolete file {name} has not been deleted yet"
+                    "timed out waiting for the obsolete file {name} to be deleted"
                 )));
             }
             self.sleep(POLL)?;

@@ -75,8 +75,8 @@ impl GradualDeleter {
     pub(crate) fn new(layout: &Layout) -> Self {
         let names = layout.deleted();
         if let Err(error) = std::fs::create_dir_all(&names) {
-            tracing::warn!(%error, "cannot create the folder `deleted` in the data directory; file deletion is not \
-                 throttled, and may delay writes");
+            tracing::warn!(%error, "cannot create the folder `deleted` in the data directory; old log files \
+                 will be deleted at full speed, which may delay writes");
         }
         Self {
             dir: layout.dir.clone(),
@@ -270,7 +270,8 @@ impl GradualDeleter {
                 .filter(&which)
                 .map(|_| std::fs::remove_file(&path));
             if let Some(Err(error)) = removed {
-                tracing::warn!(%error, path = %path.display(), "cannot remove a deleted file, so it still uses disk space");
+                tracing::warn!(%error, path = %path.display(), "cannot remove an obsolete file, so it still \
+                     uses disk space");
             }
         }
     }

@@ -52,7 +52,7 @@ impl Links {
         }
         Err(io::Error::other(
             "cannot get a consistent view of the data directory, because the broker keeps changing its \
-             files; try again when it is less busy",
+             files; try again when the broker is less busy",
         ))
     }
 
@@ -180,7 +180,8 @@ pub(crate) fn remove_abandoned(dir: &Path) {
             && let Err(error) = std::fs::remove_dir_all(folder.path())
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!(%error, path = %folder.path().display(), "cannot remove a leftover temporary folder, so deleted files still use disk space");
+            tracing::warn!(%error, path = %folder.path().display(), "cannot remove a leftover temporary \
+                 folder, so the obsolete files in it still use disk space");
         }
     }
 }

@@ -181,7 +181,9 @@ impl RocksStore {
         if !layout.mark().exists() && layout.has_database_files() {
             return Err(OpenError::Incomplete {
                 dir: dir.to_owned(),
-                what: "the file `mark` is missing, so the broker cannot check for lost writes".to_owned(),
+                what:
+                    "the sync checkpoint file `mark` is missing, so the broker cannot check for lost writes"
+                        .to_owned(),
             });
         }
         let mut mark = SyncMark::open(&layout.mark())
@@ -673,7 +675,7 @@ impl LogStore for RocksStore {
             }
         }
         Err(StoreError::Failed(format!(
-            "cannot read {partition}: its log was truncated during every attempt"
+            "cannot read {partition}: its log was truncated during each read attempt"
         )))
     }
 

@@ -72,7 +72,7 @@ pub(crate) fn read(
     }
     if found.last.is_none() {
         // The log's bounds include this offset, so finding no batch means corruption.
-        let what = format!("no batch is stored between this offset and offset {until}");
+        let what = format!("the batches from there to offset {until} are missing");
         return Err(corrupt_at(local, from, what));
     }
     Ok(found)

@@ -88,7 +88,8 @@ impl Reclaimer {
             collected = self.collection.resume(shared);
         }
         if let Err(error) = collected {
-            tracing::warn!(%error, "blob file garbage collection failed; retrying later");
+            tracing::warn!(%error, "cannot reclaim the space of deleted records in RocksDB's blob files; \
+                 retrying later");
         }
         if let Some(kept) = &self.ballast
             && let Ok(disk) = filesystem(&shared.layout.dir)
@@ -97,8 +98,8 @@ impl Reclaimer {
                 .reserve(spare_bytes)
                 .and_then(|()| kept.reserve_files(disk.free_files))
         {
-            tracing::warn!(%error, "cannot reserve space on this filesystem; the broker may be unable to start if the disk \
-                 fills up");
+            tracing::warn!(%error, "cannot create the placeholder files that reserve disk space; the broker \
+                 may be unable to start if the disk fills up");
             self.ballast = None;
         }
     }

@@ -184,7 +184,9 @@ pub(crate) fn check_before_opening(
         return find_partitions(layout, &db).map(CheckResult::Wal);
     };
     let mark = log_mark.ok_or_else(|| {
-        incomplete("the file `batches/mark` is missing, so the broker cannot check for lost writes")
+        incomplete(
+            "the sync checkpoint file `batches/mark` is missing, so the broker cannot check for lost writes",
+        )
     })?;
     integrity::restore(&db, &layout.deleted(), directory).map_err(|error| layout.store_error(error))?;
     if let Some(what) = integrity::flaw(&db).map_err(|error| layout.store_error(error))? {

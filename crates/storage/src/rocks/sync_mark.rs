@@ -119,8 +119,8 @@ impl SyncMark {
         let Some((counter, sequence)) = newest else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "both copies of the checkpoint in this file are damaged; check the disk, then move the \
-                 whole data directory aside and start with an empty one",
+                "both copies of the checkpoint in this file are damaged; check the disk. To recover, move \
+                 the whole data directory aside and start with an empty one",
             ));
         };
         Ok(Self {

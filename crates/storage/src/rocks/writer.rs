@@ -185,7 +185,7 @@ impl Writer {
         for batch in &append.batches {
             if !batch.info.continues(log.start, log.end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to partition {local} begins at offset {}, but the log ends at {}",
+                    "an append to partition {local} begins at offset {}, but the log ends at offset {}",
                     batch.info.base_offset, log.end
                 )));
             }
@@ -562,7 +562,7 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
         let info = new.batch.info;
         let fits = if info.base_offset < from || info.end_offset() > log.end {
             Err(format!(
-                "the replacement batch (offsets {} to {}) is outside the replaceable range {from} to {}",
+                "the compacted batch (offsets {} to {}) is outside the replaceable range {from} to {}",
                 info.base_offset, info.last_offset, log.end
             ))
         } else {

@@ -178,8 +178,8 @@ impl Scan {
     fn stops_before(&self, expected: u64) -> String {
         let Position { frame, file, offset } = self.end;
         format!(
-            "{} is intact only up to byte {offset} (write number {}), but writes up to number {} were \
-             synced to disk",
+            "{} is intact only up to byte {offset}. The last intact write is number {}, but writes up to \
+             number {} were synced to disk",
             file_name(file),
             frame - 1,
             expected.saturating_sub(1)
@@ -234,7 +234,7 @@ impl LogFile {
                 OpenResult::File(Self { file, length, header })
             }
             Some(_) => OpenResult::Damage(format!(
-                "{name} does not belong to this log; it was copied from elsewhere"
+                "the file {name} was renamed, or copied from another data directory"
             )),
             None if length <= FILE_HEADER_BYTES as u64 => OpenResult::Nothing,
             None => OpenResult::Damage(format!("the header of {name} is damaged")),

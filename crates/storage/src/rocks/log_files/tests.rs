@@ -189,7 +189,7 @@ fn missing_and_foreign_files_are_named() {
     let foreign = Scan::of(log.folder.path(), other, FIRST, 0).unwrap();
     assert_eq!(
         foreign.damage(),
-        Some("00000001.log does not belong to this log; it was copied from elsewhere")
+        Some("the file 00000001.log was renamed, or copied from another data directory")
     );
     let folder = log.folder.path();
     std::fs::rename(path(folder, 2), path(folder, 3)).unwrap();
