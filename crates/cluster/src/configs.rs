@@ -163,7 +163,7 @@ impl TopicConfigs {
             return Ok(());
         };
         Err(invalid(format!(
-            "{key} = {} has no effect while {CLEANUP_POLICY} = {}; omit it, or set {CLEANUP_POLICY} to \
+            "{key} = {} has no effect while {CLEANUP_POLICY} = {}; omit {key}, or set {CLEANUP_POLICY} to \
              {policy} or to compact,delete",
             self.set[key],
             self.cleanup_policy()

@@ -128,8 +128,8 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
         return Ok(());
     }
     let text = format!(
-        "the cluster stays at feature level {at}: level {FOURTH} reserves the topic name {name}; delete \
-         that topic, and restore it under another name to keep its records"
+        "the cluster stays at feature level {at}: level {FOURTH} reserves the topic name {name}, which is \
+         in use. Delete that topic; to keep its records, restore it under another name"
     );
     Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }
@@ -151,7 +151,7 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
         ErrorCode::UnsupportedVersion,
         format!(
             "{what} needs feature level {needed}, but the cluster is at level {at}; finalize the upgrade, \
-             or wait until one hour after the last broker was upgraded"
+             or wait: the level rises automatically one hour after the last broker is upgraded"
         ),
     ))
 }
@@ -176,7 +176,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {
             return Some((FOURTH, "an ACL rule with a network as its host".to_owned()));
         }
-        Command::AlterSecurity(_) => return Some((THIRD, "changing users, rules or quotas".to_owned())),
+        Command::AlterSecurity(_) => return Some((THIRD, "changing users, ACL rules or quotas".to_owned())),
         // No wildcard arm, so that a new command is not treated as level 1 by accident.
         Command::InitCluster(_)
         | Command::RaiseFeatureLevel(_)
@@ -248,8 +248,8 @@ fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLev
             Some(level) if *level >= to => {}
             Some(level) => {
                 return refused(format!(
-                    "broker {broker} supports only level {level}, not {to}; upgrade it to the version of \
-                     the other brokers"
+                    "broker {broker} supports only level {level}, not level {to}; upgrade it to the version \
+                     of the other brokers"
                 ));
             }
             None => {

@@ -247,7 +247,7 @@ fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
 fn creation_only(key: &str, what: &str) -> Refusal {
     invalid(format!(
         "{key} is not a topic config: the {what} is set when the topic is created, and cannot be changed \
-         afterwards with a config; create another topic to change it"
+         afterwards with a config; for a different {what}, create another topic"
     ))
 }
 

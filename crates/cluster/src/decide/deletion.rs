@@ -122,7 +122,7 @@ fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decision {
         Some(wanted) if *wanted != topic.name => refuse(
             ErrorCode::TopicAlreadyExists,
             format!(
-                "cannot restore the topic with id {}: it is not deleted; its name is {}",
+                "cannot restore the topic with id {}: it is not deleted, and exists under the name {}",
                 topic.id, topic.name
             ),
         ),

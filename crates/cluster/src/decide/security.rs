@@ -124,7 +124,7 @@ impl Draft {
             Key::Rule(_) => (
                 MAX_RULES,
                 "rules",
-                "remove unused rules, or combine rules with a prefix",
+                "remove unused ACL rules, or replace several with one prefixed rule",
             ),
             Key::Quota(_) => (
                 MAX_ENTRIES,

@@ -64,7 +64,8 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         return refuse(
             ErrorCode::UnknownTopicId,
             format!(
-                "topic {name} was created by an earlier attempt of this request, and has since been deleted"
+                "topic {name} was created, then deleted while this request was being retried; create it \
+                 again if needed"
             ),
         );
     }
@@ -164,9 +165,9 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
     refuse(
         ErrorCode::InvalidPartitions,
         format!(
-            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} \
-             partitions, and {present} exist ({deleted} of them in deleted topics that can still be \
-             restored)",
+            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} partitions, \
+             and {present} exist. Deleted topics that can still be restored hold {deleted} of them; \
+             permanently delete unused topics",
             plural(more, "partition")
         ),
     )
@@ -183,8 +184,9 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
     refuse(
         too_few_brokers(image, factor),
         format!(
-            "topic {} cannot have replication factor {factor}: only {active} of {registered} registered \
-             brokers are alive; start more brokers, or use a replication factor from 1 to {}",
+            "topic {} cannot have replication factor {factor}: each replica needs its own broker, and \
+             {active} of {registered} registered brokers are alive; start more brokers, or use a \
+             replication factor from 1 to {}",
             create.name,
             active.max(1)
         ),
