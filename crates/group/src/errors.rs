@@ -38,14 +38,14 @@ pub(crate) fn fenced_epoch(member: &MemberId, sent: MemberEpoch, held: MemberEpo
 
 pub(crate) fn stale_epoch(member: &MemberId, sent: MemberEpoch, held: MemberEpoch) -> Refusal {
     let message = format!(
-        "member {member} sent stale epoch {sent}; retry with epoch {held} for the partitions that it still \
-         owns"
+        "member {member} sent stale epoch {sent}; retry with epoch {held} for the partitions that the \
+         member still owns"
     );
     Refusal::new(ErrorCode::StaleMemberEpoch, message)
 }
 
 pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
-    let message = format!("this stream was closed because member {member} opened a newer stream");
+    let message = format!("this heartbeat stream was closed because member {member} opened a newer stream");
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }
 
@@ -65,8 +65,8 @@ pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
 
 pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
     let message = format!(
-        "member {member} cannot commit an unassigned partition without its topic id; include the topic id, \
-         or discard the offset"
+        "member {member} cannot commit this partition: the partition is not assigned to the member, and the \
+         commit has no topic id; include the topic id, or discard the offset"
     );
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }
@@ -87,7 +87,7 @@ pub(crate) fn fenced_instance(instance: &InstanceId) -> Refusal {
 
 pub(crate) fn deleted_topic(partition: &TopicIdPartition) -> Refusal {
     let message =
-        format!("the topic of partition {partition} was deleted; retry after the topic is restored");
+        format!("partition {partition} belongs to a deleted topic; retry after the topic is restored");
     Refusal::new(ErrorCode::UnknownTopicId, message)
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn group_full(group: &GroupId, max: usize) -> Refusal {
 
 pub(crate) fn coordinator_full(max: usize) -> Refusal {
     let message = format!(
-        "this coordinator has reached its limit of {}; delete unused groups",
+        "this group coordinator has reached its limit of {}; delete unused groups",
         plural(max, "group")
     );
     Refusal::new(ErrorCode::GroupMaxSizeReached, message)
@@ -132,8 +132,8 @@ pub(crate) fn subscribed(group: &GroupId, topic: &TopicName) -> Refusal {
 
 pub(crate) fn members_present(group: &GroupId, member_count: usize) -> Refusal {
     let message = format!(
-        "group {group} has {}, so only members may commit; stop its consumers before you set offsets \
-         manually",
+        "group {group} has {}, so only members may commit; stop the group's consumers before you set \
+         offsets manually",
         plural(member_count, "active member")
     );
     Refusal::new(ErrorCode::UnknownMemberId, message)

@@ -43,9 +43,9 @@ fn log_refused(error: Refusal) -> Refusal {
             )
         }
         ErrorCode::InvalidRequest => {
-            format!("the group coordinator's write to its log was rejected: {error}")
+            format!("the group coordinator's write to __consumer_offsets was rejected: {error}")
         }
-        _ => format!("the group coordinator cannot access its log: {error}; retry"),
+        _ => format!("the group coordinator cannot access __consumer_offsets: {error}; retry"),
     };
     Refusal::new(code, message).with_leader(error.leader)
 }

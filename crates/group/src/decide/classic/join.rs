@@ -69,8 +69,8 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
         return Ok(());
     }
     let message = format!(
-        "the member supports no protocol that all members of group {id} support; configure a common \
-         assignor"
+        "the joining member has no protocol in common with the members of group {id}; configure the same \
+         assignor on all consumers"
     );
     Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message))
 }

@@ -27,7 +27,8 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
         || is_other(&sync.protocol, change.group.protocol.as_ref())
     {
         let message = format!(
-            "the member's protocol differs from the protocol selected for group {id}; rejoin the group"
+            "the member's protocol type or assignor differs from the one selected for group {id}; rejoin \
+             the group"
         );
         return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
     }
