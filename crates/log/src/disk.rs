@@ -484,7 +484,7 @@ impl<B: StoredBatch> Log<B> {
         for info in batches.iter().map(StoredBatch::info) {
             if !info.continues(self.start, end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to {partition} begins at offset {}, but the log ends at {end}",
+                    "an append to {partition} begins at offset {}, but the log ends at offset {end}",
                     info.base_offset
                 )));
             }
@@ -532,7 +532,7 @@ impl<B: StoredBatch> Log<B> {
         let places: Option<Vec<_>> = batches.iter().map(|batch| self.place_of(batch.info())).collect();
         let Some(places) = places else {
             return Err(StoreError::Failed(format!(
-                "a replacement batch in {partition} does not cover the batches that it replaces"
+                "a compacted batch in {partition} does not cover the offsets of the batches that it replaces"
             )));
         };
         // Go backwards, so that the indices of earlier batches stay valid.

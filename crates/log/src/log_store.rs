@@ -288,7 +288,7 @@ impl Replacement {
         let new = self.batch.info;
         let (Some(first), Some(last)) = (self.replaced.first(), self.replaced.last()) else {
             return Err(format!(
-                "the replacement batch at offset {} replaces no batches",
+                "the compacted batch at offset {} replaces no batches",
                 new.base_offset
             ));
         };
@@ -301,7 +301,7 @@ impl Replacement {
         let largest_ms = self.replaced.iter().map(|old| old.max_timestamp_ms).max();
         if !is_of_one_epoch || largest_ms != Some(new.max_timestamp_ms) {
             return Err(format!(
-                "the replacement batch at offset {} differs from the original batches in leader epoch or \
+                "the compacted batch at offset {} differs from the original batches in leader epoch or \
                  maximum timestamp",
                 new.base_offset
             ));
@@ -310,8 +310,7 @@ impl Replacement {
             return Ok(());
         }
         Err(format!(
-            "the replacement batch (offsets {} to {}) does not cover the original batches (offsets {} to \
-             {})",
+            "the compacted batch (offsets {} to {}) does not cover the original batches (offsets {} to {})",
             new.base_offset, new.last_offset, first.base_offset, last.last_offset
         ))
     }
@@ -333,7 +332,7 @@ pub struct ReadBatches {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed during this or an earlier call. The store is poisoned.
-    #[error("storage failed: {0}; the broker must stop. Fix the cause, then restart it")]
+    #[error("storage failed: {0}; the broker must stop. Fix the cause, then restart the broker")]
     Failed(String),
     /// Stored bytes are damaged.
     #[error("damaged data in {partition} at offset {offset}: {what}")]
