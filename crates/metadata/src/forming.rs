@@ -86,7 +86,7 @@ pub enum FormError {
     /// Most voters are part of another cluster.
     #[error(
         "the data directory of broker {broker} belongs to a different cluster than the brokers in \
-         --cluster: {refusal}. Use this cluster's data directory, or correct --cluster"
+         --cluster. Use the right data directory, or correct --cluster. A voter responded: {refusal}"
     )]
     OtherCluster {
         broker: BrokerId,
@@ -252,7 +252,7 @@ impl Bootstrap {
         if let Some(leader) = leader.filter(|leader| !others.is_empty() && *leader != self.config.broker)
             && let Err(why) = self.join(leader).await
         {
-            tracing::debug!(%leader, why, "the old data directory has not been removed from the metadata quorum yet");
+            tracing::debug!(%leader, why, "the metadata quorum still lists this broker's old data directory");
         }
         member && others.is_empty()
     }
@@ -269,7 +269,7 @@ impl Bootstrap {
         let mut client = RaftClient::new(channel);
         match tokio::time::timeout(JOIN_TIMEOUT, client.join(join)).await {
             Ok(Ok(answer)) if answer.get_ref().accepted => Ok(()),
-            Ok(Ok(_)) => Err("that broker is no longer the leader".to_owned()),
+            Ok(Ok(_)) => Err("that broker is no longer the metadata leader".to_owned()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("the join request timed out".to_owned()),
         }
@@ -298,7 +298,8 @@ async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults
                     (id, HelloResult::OtherCluster(status.message().to_owned()))
                 }
                 Ok(Err(status)) => {
-                    tracing::debug!(broker = %id, %status, "hello request to a voter failed");
+                    tracing::debug!(broker = %id, %status, "cannot ask a metadata voter for its cluster \
+                         state");
                     (id, HelloResult::Nothing)
                 }
                 Err(_) => (id, HelloResult::Nothing),
@@ -346,7 +347,9 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
             broker: config.broker,
             refusal: (*refusal).clone(),
         }),
-        Some(refusal) => Step::Wait(format!("a voter of this cluster: {refusal}")),
+        Some(refusal) => Step::Wait(format!(
+            "a voter of this cluster to respond; another voter refused this broker: {refusal}"
+        )),
         None => Step::Wait("another voter to respond".to_owned()),
     }
 }
@@ -384,8 +387,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
         })
     } else {
         Step::Wait(format!(
-            "more voters to respond: one voter has this broker registered with another data directory \
-             (raft node {known})"
+            "more voters to respond: one voter reports that this broker is registered with another data \
+             directory (raft node {known})"
         ))
     })
 }
@@ -413,9 +416,9 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults
         None => format!("{broker} is not responding"),
     });
     Some(format!(
-        "a majority of the voters with their registered data directories: broker {}. Start the stopped \
-         brokers or restore their old directories until {} of {} are available. Without that majority, \
-         committed metadata may be lost, so the cluster does not recover automatically",
+        "a majority of the voters to run on their original data directories: broker {}. Start the stopped \
+         brokers or restore their old directories until {} of {} voters are available. Without that \
+         majority, committed metadata may be lost, so the cluster does not recover automatically",
         missing.collect::<Vec<_>>().join(", broker "),
         brokers.len() / 2 + 1,
         brokers.len(),
@@ -450,7 +453,8 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
             (None, Some(leader)) => Step::Join { leader },
             (None, None) if leads_on_another => Step::Wait(format!(
                 "another broker to become the metadata leader: the voters report broker {} as leader, with \
-                 a different data directory; if that process is still running, stop one of the two",
+                 a different data directory than this broker's. If two processes run with this broker id, \
+                 stop one of them",
                 config.broker
             )),
             (None, None) => Step::Wait("a metadata leader to be elected".to_owned()),
@@ -467,7 +471,7 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     if let Some((id, _)) = silent {
         let address = config.voters.get(id).map_or("", String::as_str);
         return Step::Wait(format!(
-            "broker {id} at {address}: all configured voters must be running to form a cluster"
+            "broker {id} at {address} to respond: all configured voters must be running to form a cluster"
         ));
     }
     if config.voters.keys().next() != Some(&config.broker) {

@@ -57,8 +57,8 @@ pub enum StartError {
     Database(#[from] DbError),
     /// The configured timings are inconsistent.
     #[error(
-        "invalid raft timings: {0}; the heartbeat interval must be below the minimum election timeout, \
-         and the minimum below the maximum"
+        "invalid raft timings: {0}; raft.heartbeat_ms must be below raft.election_min_ms, and \
+         raft.election_min_ms below raft.election_max_ms"
     )]
     Timings(String),
     /// The runtime or Raft failed to start.

@@ -72,7 +72,8 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
             .chain([node.0])
             .collect();
         change(metadata, node, ChangeMembers::ReplaceAllVoters(next)).await?;
-        tracing::info!(%node, replaced = ?others, "a voter's lost data directory was replaced by a new one");
+        tracing::info!(%node, replaced = ?others, "a metadata voter rejoined the quorum with a new data \
+             directory");
     } else {
         add_learner(metadata, node, address).await?;
     }
@@ -83,7 +84,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
         .collect();
     if !forgotten.is_empty() {
         change(metadata, node, ChangeMembers::RemoveNodes(forgotten)).await?;
-        tracing::info!(%node, "a non-voter's lost data directory was replaced by a new one");
+        tracing::info!(%node, "a non-voting broker rejoined the cluster with a new data directory");
     }
     Ok(())
 }
@@ -174,8 +175,8 @@ async fn others_are_gone(
         Ok(found) if found == node => Ok(()),
         Ok(found) if others.contains(&found.0) => Err(alive(format!("is running at {place}"))),
         Ok(found) => Err(Status::failed_precondition(format!(
-            "the address of broker {broker}, {place}, is served by raft node {found}, not by the joining \
-             raft node {node}; check that only one process uses this broker id"
+            "broker {broker} cannot join as raft node {node}: a different process (raft node {found}) \
+             responds at its address {place}; check that only one process uses this broker id"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
             "broker {broker} (raft node {node}) is not responding at {place}: {why}; check the addresses \

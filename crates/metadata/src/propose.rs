@@ -45,10 +45,12 @@ pub type Authorize<'a> = &'a (dyn Fn() -> Result<(), Refusal> + Sync);
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
     /// No leader accepted the command in time. It is not in the log.
-    #[error("no metadata leader accepted the change within {0:?}; nothing was changed; try again")]
+    #[error("no metadata leader accepted the change within {0:?}, so nothing was changed")]
     NoLeader(Duration),
     /// The command may be in the log, and may be applied later.
-    #[error("the metadata change may or may not have been applied: {0}; check the result, or try again")]
+    #[error(
+        "the metadata change may or may not have been applied: {0}; check the result before you try again"
+    )]
     Indeterminate(String),
     /// This broker's metadata stopped.
     #[error("this broker's metadata service stopped: {0}")]
@@ -258,8 +260,8 @@ impl Metadata {
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {} is registered with a different data directory than the one with id {}; \
-                     each broker can have only one data directory",
+                    "broker {} cannot register with the data directory that has id {}: the cluster knows \
+                     this broker by a different data directory, and each broker can have only one",
                     register.broker, register.directory
                 ),
             )),

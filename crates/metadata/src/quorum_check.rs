@@ -54,7 +54,7 @@ pub(crate) async fn run(
         {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if lacks_quorum(&pre_voter, lease, &mut leader_since) {
-                leadership.resign("a majority of the voters is not responding");
+                leadership.resign("a majority of the metadata voters is not responding");
             } else if has_too_few_callers(&inbound, &pre_voter)
                 && pre_voter.poll_until(PreVoteRound::is_unreachable).await
             {

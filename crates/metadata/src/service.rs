@@ -104,7 +104,8 @@ impl RaftCalls {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "a raft request for node {} reached node {}; the broker now runs on a different data directory",
+            "a raft request for node {} reached node {}; the receiving broker now runs on a different data \
+             directory",
             RaftNodeId(to_node),
             self.node
         )))

@@ -36,7 +36,7 @@ pub enum DecodeError {
     /// The value was written by a newer Tidelog version.
     #[error(
         "metadata value has format version {0}, but this build supports only up to {NEWEST_VERSION}; start \
-         the newer version"
+         the newer version of Tidelog"
     )]
     Version(u32),
     /// Valid protobuf, but a field is missing or out of range.

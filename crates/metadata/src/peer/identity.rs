@@ -86,7 +86,8 @@ impl Interceptor for IdentityCheck {
             && !mutant::is_on(Mutant::TrustUncertifiedPeer)
         {
             return Err(Status::permission_denied(format!(
-                "the call claims to come from broker {from}, but its certificate names broker {holder}"
+                "the call claims to come from broker {from}, but the caller's certificate names broker \
+                 {holder}"
             )));
         }
         let to = broker(metadata, TO)?;
@@ -108,7 +109,7 @@ impl Interceptor for IdentityCheck {
         {
             let mut refusal = Status::failed_precondition(format!(
                 "broker {from} belongs to cluster {theirs}, but broker {} belongs to cluster {ours}; check \
-                 the addresses in --cluster, and that no data directory comes from another cluster",
+                 the addresses in --cluster and both brokers' data directories",
                 self.me
             ));
             refusal

@@ -64,7 +64,7 @@ pub enum Lane {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PeerError {
     /// The broker's address is unknown.
-    #[error("no address is known for broker {0}; it is neither in the configured cluster nor registered")]
+    #[error("no address is known for broker {0}; it is not a configured voter, and has not registered")]
     UnknownBroker(BrokerId),
     /// The broker's address is malformed.
     #[error("broker {broker} has the address {address:?}, which is not HOST:PORT")]

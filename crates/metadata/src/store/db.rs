@@ -43,8 +43,8 @@ const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
-const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one. The broker then rejoins \
-     the cluster if a majority of the voters is running";
+const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one. The broker then rejoins the \
+     cluster, if a majority of the metadata voters is running";
 
 /// Error from the metadata database.
 #[derive(Debug, Error)]
@@ -66,14 +66,15 @@ pub enum DbError {
     /// An earlier write failed.
     #[error(
         "metadata database: an earlier write failed ({0}); the broker must stop. Fix the cause, then \
-         restart it"
+         restart the broker"
     )]
     Poisoned(String),
     /// The metadata database belongs to a different broker or data directory than the record
     /// database next to it.
     #[error(
-        "metadata database {path} {found}, but this is broker {broker} with directory id {directory}. \
-         Part of the data directory was swapped or lost; restore the matching folders, or {REMEDY}"
+        "metadata database {path} {found}, but the rest of the data directory belongs to broker {broker} \
+         with directory id {directory}. Part of the data directory was swapped or lost; restore the \
+         matching folders, or {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.
@@ -99,7 +100,7 @@ pub enum DbError {
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
         "metadata database {path} lost synced writes: it ends at sequence {found}, but writes up to \
-         sequence {marked} were synced to disk; check the disk and {REMEDY}"
+         sequence {marked} were synced to disk; check the disk. To recover, {REMEDY}"
     )]
     LostWrites {
         /// The metadata folder.
@@ -111,15 +112,15 @@ pub enum DbError {
     },
     /// The sync mark file is missing.
     #[error(
-        "metadata database {0}: the file `mark` is missing, so the broker cannot check for lost writes; \
-         restore the file, or {REMEDY}"
+        "metadata database {0}: the sync checkpoint file `mark` is missing, so the broker cannot check for \
+         lost writes; restore the file, or {REMEDY}"
     )]
     NoMark(PathBuf),
     /// Raft log entries are missing, although later entries exist or the missing entries are
     /// recorded as committed.
     #[error(
-        "metadata database {path}: log entries {from} to {to} are missing, although later writes exist; \
-         check the disk and {REMEDY}"
+        "metadata database {path}: log entries {from} to {to} are missing. Check the disk. To recover, \
+         {REMEDY}"
     )]
     Gap {
         /// The metadata folder.
@@ -131,9 +132,9 @@ pub enum DbError {
     },
     /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
-        "metadata log diverged at index {index}: the cluster has term {other}, but this broker applied \
-         term {own}. A majority of the voters was started from older copies of their data directories. \
-         Restore newer copies on those voters, or {REMEDY}"
+        "metadata log diverged at index {index}: the leader's entry has term {other}, but this broker \
+         applied an entry with term {own}. A majority of the voters was started from older copies of their \
+         data directories. Restore newer copies on those voters, or {REMEDY}"
     )]
     Contradicted {
         index: u64,
@@ -368,7 +369,7 @@ fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
     if !Db::is_in(folder) {
         return Err(DbError::Lost {
             path: folder.to_owned(),
-            why: "its sync checkpoint file `mark` shows earlier writes".to_owned(),
+            why: "its sync checkpoint file `mark` shows that the database once held data".to_owned(),
         });
     }
     let found = open_unchanged(&folder.join(DATABASE), families())?.latest_sequence_number();

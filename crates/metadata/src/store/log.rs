@@ -66,8 +66,7 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "does not cover the log up to index {index}, so old metadata log entries are not \
-                 deleted: {why}"
+                "has not reached log index {index}, so old metadata log entries cannot be deleted: {why}"
             ))
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, covers).await {
