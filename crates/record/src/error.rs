@@ -44,7 +44,8 @@ pub enum BatchError {
     },
     /// Extra bytes follow the batch.
     #[error(
-        "record batch has {declared} bytes, but {actual} were sent; send exactly one batch per partition"
+        "record batch has {declared} bytes, but {actual} bytes were sent for the partition; send exactly \
+         one batch per partition"
     )]
     Trailing {
         /// Size that the header declares, in bytes, including the header.
@@ -87,8 +88,8 @@ pub enum BatchError {
     },
     /// The checksum is wrong.
     #[error(
-        "record batch is corrupt: its CRC-32C is {computed:#010x}, but its header says {stored:#010x}; \
-         send it again"
+        "record batch is corrupt: its CRC-32C is {computed:#010x}, but its header says {stored:#010x}; send \
+         the batch again"
     )]
     Crc {
         /// The checksum in the header.
@@ -149,7 +150,7 @@ pub enum BatchError {
         base_sequence: i32,
     },
     /// A stored batch has no leader epoch.
-    #[error("record batch at offset {base_offset} has no leader epoch; verify the log that it was read from")]
+    #[error("record batch at offset {base_offset} has no leader epoch; the partition's log may be damaged")]
     NoLeaderEpoch {
         /// The batch's base offset.
         base_offset: Offset,
