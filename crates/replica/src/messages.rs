@@ -242,7 +242,9 @@ pub enum InvalidFetch {
         answered: LeaderEpoch,
     },
     /// The response's batches do not continue the log.
-    #[error("the fetched batch begins at offset {base_offset}, but the log ends at {log_end}")]
+    #[error(
+        "the fetched batch begins at offset {base_offset}, but the follower's log ends at offset {log_end}"
+    )]
     Gap {
         /// The batch's base offset.
         base_offset: Offset,
@@ -251,8 +253,8 @@ pub enum InvalidFetch {
     },
     /// A batch's leader epoch is lower than the one before it, or higher than the leader's (P21).
     #[error(
-        "the fetched batch at offset {base_offset} has leader epoch {epoch}, which is below the previous \
-         batch's epoch ({}) or above the leader's epoch",
+        "the fetched batch at offset {base_offset} has leader epoch {epoch}, but must be between the \
+         previous batch's epoch ({}) and the current leader epoch",
         .after.map_or_else(|| "none".to_owned(), |previous| previous.to_string())
     )]
     EpochOutOfOrder {

@@ -696,7 +696,7 @@ impl Replica {
             Ordering::Less => (ErrorCode::FencedLeaderEpoch, "refresh metadata"),
             Ordering::Greater => (
                 ErrorCode::UnknownLeaderEpoch,
-                "retry when this broker has caught up",
+                "retry when this broker's metadata has caught up",
             ),
         };
         let message =
@@ -727,8 +727,8 @@ fn refusal(code: ErrorCode) -> Refusal {
              retry later"
         }
         ErrorCode::NotEnoughReplicasAfterAppend => {
-            "the batch was written to fewer in-sync replicas than min.insync.replicas, so it may or may \
-             not be kept; retry"
+            "the batch was written, but to fewer in-sync replicas than min.insync.replicas, so it may be \
+             lost; retry"
         }
         ErrorCode::UnknownProducerId => {
             "the broker has no state for this producer, and the batch does not begin at sequence 0; start \
@@ -739,7 +739,8 @@ fn refusal(code: ErrorCode) -> Refusal {
             "the batch's sequence number is out of order: an earlier batch is missing"
         }
         ErrorCode::DuplicateSequenceNumber => {
-            "the batch is a duplicate of an older batch whose offset is no longer known"
+            "the batch is a duplicate: it was already written, but the broker no longer knows at which \
+             offset"
         }
         ErrorCode::StaleBrokerEpoch => "the fetching broker's epoch is stale",
         ErrorCode::NotLeaderOrFollower => "the fetching broker is not a replica of the partition",
