@@ -210,9 +210,9 @@ impl BrokerCerts {
         *logged = Some(Instant::now());
         match failure {
             TlsFailure::Hangup => tracing::warn!(
-                "broker {broker} closed the connection during the TLS handshake; it may be running \
-                 without --certs. If so, give it certificates; until it has them, run this broker with \
-                 --allow-open-network"
+                "broker {broker} closed the connection during the TLS handshake; it may be running without \
+                 --certs. If so, restart broker {broker} with certificates. Until then, this broker needs \
+                 --allow-open-network to connect to it"
             ),
             TlsFailure::Refusal(_) => tracing::warn!("cannot connect to broker {broker}: {failure}"),
         }

@@ -10,7 +10,7 @@ pub enum TlsFailure {
     /// The other side closed the connection during the handshake.
     #[error(
         "the connection was closed during the TLS handshake; if the broker runs without --certs, connect \
-         without TLS (unset TIDELOG_CERTS, --certs or the builder's `certs`)"
+         without TLS: unset TIDELOG_CERTS and omit --certs (in the Rust client, `certs`)"
     )]
     Hangup,
     /// One side refused the other. The text gives the reason and the remedy.
@@ -34,8 +34,8 @@ pub(crate) fn foreign_fault(bad: &CertificateError) -> Option<String> {
         CertificateError::Other(other) => other.0.downcast_ref::<WrongRole>().map(ToString::to_string),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
-            "or one of its issuers uses an unsupported signature, such as ECDSA with SHA-512 or P-521, or \
-             SHA-1; the CA must use P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA with SHA-2"
+            "chain uses an unsupported signature algorithm (such as SHA-1, P-521, or ECDSA with SHA-512). \
+             Supported are: ECDSA P-256 or P-384 with SHA-256 or SHA-384; Ed25519; RSA with SHA-2"
                 .to_owned(),
         ),
         _ => None,
@@ -80,7 +80,8 @@ fn explain(error: &rustls::Error) -> String {
         InvalidCertificate(Bad::NotValidForNameContext { expected, .. }) => {
             return format!(
                 "the broker's certificate is not valid for the host {host}; connect with a host name that \
-                 the certificate lists, or renew it with `tidelog cert DIR --broker ID={host}`",
+                 the certificate lists, or reissue the certificate with `tidelog cert DIR --broker \
+                 ID={host}`",
                 host = expected.to_str()
             );
         }

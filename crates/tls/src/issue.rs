@@ -66,7 +66,7 @@ impl Authority {
             (false, false) => create(path)?,
             (true, false) => {
                 let problem = format!(
-                    "{CA_KEY_FILE} is missing; create certificates in the folder where the CA was created"
+                    "{CA_KEY_FILE} is missing; specify the CA's original folder, which contains that key"
                 );
                 return Err(CertsError::new(path, problem));
             }
