@@ -26,7 +26,9 @@ pub enum InvalidAclHost {
     #[error("the network prefix is too long for the address; use a length from 0 to {0}")]
     PrefixLength(u8),
     /// An IPv4 network is written as IPv6.
-    #[error("an IPv4 network written with ::ffff: matches no client; use the form 10.0.0.0/8")]
+    #[error(
+        "an IPv4-mapped network (prefix ::ffff:) matches no client; write it as IPv4, such as 10.0.0.0/8"
+    )]
     Mapped,
 }
 
