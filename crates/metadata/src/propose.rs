@@ -156,9 +156,10 @@ impl Metadata {
             return Ok(refused);
         }
         let mut leaders = self.leader_watch();
+        let mut min_rest = Duration::ZERO;
         loop {
             let rest = deadline.saturating_duration_since(Instant::now());
-            if rest.is_zero() {
+            if rest <= min_rest {
                 return Err(ProposeError::NoLeader(timeout));
             }
             let leader = leaders.borrow_and_update().map(|leader| leader.broker);
@@ -188,6 +189,9 @@ impl Metadata {
                     }
                 }
                 LocalProposal::NotLeader => {
+                    // A retry in the last moment would time out, and turn "nothing was changed"
+                    // into an unknown outcome.
+                    min_rest = RETRY_PAUSE;
                     let pause = RETRY_PAUSE.min(deadline.saturating_duration_since(Instant::now()));
                     let _ = tokio::time::timeout(pause, leaders.changed()).await;
                 }
