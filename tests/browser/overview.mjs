@@ -56,7 +56,7 @@ const newest = await reading();
 await keyboard.press('Home');
 assert((await reading()) < newest);
 await press(page, 'link', 'Overview');
-await sees(page, 'The lag of shipping grows');
+await sees(page, 'The lag of shipping is growing');
 await sees(page, 'All data is available. 1 thing to do.');
 
 // A dead broker is reported with what to do, by the page and the command alike.

@@ -112,7 +112,7 @@ fn suggests_similar_names(program: &Program) -> Result<()> {
     let meant = |words: &[&str], fragment: &str| refused(&program.run(words)?, 4, &[fragment]);
     meant(
         &["topic", "describe", "ordrs"],
-        "no topic \"ordrs\"; did you mean \"orders\"?",
+        "topic \"ordrs\" does not exist; did you mean \"orders\"?",
     )?;
     meant(
         &["topic", "alter", "Orders", "-c", "min.insync.replicas=2"],
@@ -131,7 +131,7 @@ fn suggests_similar_names(program: &Program) -> Result<()> {
     ])?;
     meant(
         &["group", "describe", "biling"],
-        "no group \"biling\"; did you mean \"billing\"?",
+        "group \"biling\" does not exist; did you mean \"billing\"?",
     )?;
     meant(&["group", "lag", "biling"], "did you mean \"billing\"?")?;
     meant(&["group", "delete", "biling"], "did you mean \"billing\"?")?;
@@ -379,7 +379,7 @@ fn deletes_all_that_it_can(program: &Program) -> Result<()> {
     refused(&output, 4, &["1 of 3 topics were not deleted"])?;
     for text in [
         "topic a deleted",
-        "topic nosuch not deleted: no topic \"nosuch\"",
+        "topic nosuch not deleted: topic \"nosuch\" does not exist",
         "topic c deleted",
     ] {
         assert!(stderr(&output).contains(text), "{text}: {}", stderr(&output));
