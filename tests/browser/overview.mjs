@@ -78,7 +78,7 @@ await press(page, 'link', 'Groups');
 await sees(page, 'Lag in the last hour');
 await audit(page, 'groups');
 await press(page, 'link', 'shipping');
-await sees(page, 'The group has no members', 90_000);
+await sees(page, 'It has no members', 90_000);
 await (await tabTo(page.locator('select'))).press('End');
 await type(page, /^Records$/, '4\n');
 await sees(page, 'Reset 6 partitions: 24 records are read again');
