@@ -152,11 +152,11 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
             tracing::info!(
                 "this broker was fenced at its own request because its disk hangs; other brokers now lead \
                  its partitions"
-            )
+            );
         }
         Err(error) => {
             tracing::warn!(%error, "cannot ask the cluster to fence this broker, whose disk hangs; the broker will be fenced \
-                 when its session times out")
+                 when its session times out");
         }
     }
 }

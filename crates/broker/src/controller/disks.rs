@@ -97,7 +97,7 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             metadata.wait_for_index(outcome.index).await;
         }
         Err(error) => {
-            tracing::warn!(%error, %broker, "cannot update the slow-disk status of broker {broker}")
+            tracing::warn!(%error, %broker, "cannot update the slow-disk status of broker {broker}");
         }
     }
 }

@@ -340,7 +340,7 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
         match self.log.trim(partition, epoch, log_start) {
             Ok(()) => {
-                tracing::debug!(%topic, %partition, %log_start, "trimmed the coordinator's log after a snapshot")
+                tracing::debug!(%topic, %partition, %log_start, "trimmed the coordinator's log after a snapshot");
             }
             Err(error) => tracing::debug!(%topic, %partition, %error, "cannot trim the coordinator's log"),
         }

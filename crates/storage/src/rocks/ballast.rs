@@ -87,7 +87,7 @@ impl Ballast {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 tracing::error!(%error, "the disk is full, and deleting the placeholder file `ballast` to \
-                     free space failed")
+                     free space failed");
             }
         }
     }
@@ -107,7 +107,7 @@ impl Ballast {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 tracing::error!(%error, "the disk is out of inodes, and deleting the placeholder folder \
-                     `{FOLDER}` to free some failed")
+                     `{FOLDER}` to free some failed");
             }
         }
     }

@@ -27,10 +27,10 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
             (Some(what), false) => {
                 tracing::error!(
                     "{what}; moving this broker's partition leaderships to other replicas where possible"
-                )
+                );
             }
             (None, true) => {
-                tracing::warn!("the damaged data was deleted; this broker can lead partitions again")
+                tracing::warn!("the damaged data was deleted; this broker can lead partitions again");
             }
             _ => {}
         }
