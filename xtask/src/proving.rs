@@ -10,7 +10,7 @@ use clap::Args;
 use crate::run::{Binaries, absolute, run};
 use crate::{prerequisites, releases};
 
-/// The seeds that a plain `cargo xtask sim` runs, as CI does.
+/// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
 const SEEDS: &str = "0..1000";
 
 #[derive(Args)]
@@ -100,6 +100,7 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     ]);
     stories.args(["--test", "scenarios", "mutants::"]);
     run(stories, "the stories with broken rules")?;
+    simulate(true, &["--seeds", SEEDS])?;
     simulate(true, &["--known-mutants"])?;
     simulate(true, &["--all-mutants"])?;
     upgrade(&UpgradeArgs::default())?;
