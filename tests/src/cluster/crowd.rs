@@ -21,7 +21,8 @@ const CAP_BYTES: u64 = 1 << 30;
 /// Size of the record in the topic `large`. As JSON it is six times as large.
 pub const LARGE_BYTES: usize = 15 << 20;
 const UPLOAD_BYTES: usize = 8 << 20;
-const CALLERS: usize = 64;
+/// The number of callers in a whole crowd.
+pub const CALLERS: usize = 64;
 /// The users of the crowd, and the other user.
 pub const USERS: [&str; 3] = ["ada", "bob", "cy"];
 
@@ -96,7 +97,7 @@ pub fn upload() -> String {
 impl Crowd {
     /// Starts the callers, who take the users and the habits in turn. They come from an address of
     /// their own, whose connections they use up.
-    pub fn start(users: &[Api], habits: &[Habit]) -> Self {
+    pub fn start(callers: usize, users: &[Api], habits: &[Habit]) -> Self {
         let (is_over, requests) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
         let body = Arc::new(upload());
         let start = |number: usize| {
@@ -112,7 +113,7 @@ impl Crowd {
             })
         };
         Self {
-            threads: (0..CALLERS).map(start).collect(),
+            threads: (0..callers).map(start).collect(),
             is_over,
             requests,
         }
@@ -120,7 +121,7 @@ impl Crowd {
 
     /// True once there have been as many requests as there are callers.
     pub fn has_arrived(&self) -> bool {
-        self.requests.load(Ordering::Relaxed) >= CALLERS
+        self.requests.load(Ordering::Relaxed) >= self.threads.len()
     }
 }
 

@@ -33,7 +33,7 @@ async fn broker_with_a_gibibyte_serves_another_user_beside_a_crowd() -> Result<(
     std::io::Read::read_exact(&mut unfinished, &mut status)?;
     assert!(status.ends_with(b"403"));
 
-    let crowd = Crowd::start(&[ada], &HABITS);
+    let crowd = Crowd::start(crowd::CALLERS, &[ada], &HABITS);
     wait::until("the crowd", READY, async || {
         ensure!(crowd.has_arrived());
         Ok(())

@@ -11,7 +11,7 @@ use tidelog_client::{Client, NewTopic, Record};
 use tidelog_proto::v1;
 use tidelog_proto::v1::log_client::LogClient;
 use tidelog_tests::cluster::api::Api;
-use tidelog_tests::cluster::crowd::{self, Crowd, HABITS, Habit, USERS};
+use tidelog_tests::cluster::crowd::{self, CALLERS, Crowd, HABITS, Habit, USERS};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::secure;
 use tokio::task::JoinSet;
@@ -22,7 +22,6 @@ use crate::pace::percentile;
 use crate::payload::payload;
 
 const PAUSE: Duration = Duration::from_millis(20);
-const GRPC_READERS: usize = 64;
 /// Readers of the topic `noise`, whose one record is large and cannot be compressed.
 const NOISE: [Habit; 2] = [
     Habit::StalledGet("topics/noise/records/0/0"),
@@ -30,20 +29,20 @@ const NOISE: [Habit; 2] = [
 ];
 
 pub(super) async fn measure(seconds: u64) -> Result<()> {
-    // Each row has the habits of the HTTP callers, and says whether gRPC readers join them.
-    let mixes: [(&str, &[Habit], bool); 7] = [
-        ("readers", &HABITS[..4], false),
-        ("readers of noise", &NOISE, false),
-        ("searchers", &HABITS[4..6], false),
-        ("uploaders", &HABITS[6..], false),
-        ("all of them", &HABITS, false),
-        ("gRPC readers", &[], true),
-        ("all of them, and gRPC readers", &HABITS, true),
+    // Each row has the habits of the HTTP callers, and the number of callers that read by gRPC.
+    let mixes: [(&str, &[Habit], usize); 7] = [
+        ("readers", &HABITS[..4], 0),
+        ("readers of noise", &NOISE, 0),
+        ("searchers", &HABITS[4..6], 0),
+        ("uploaders", &HABITS[6..], 0),
+        ("all of them", &HABITS, 0),
+        ("gRPC readers", &[], CALLERS),
+        ("all of them, and gRPC readers", &HABITS, CALLERS / 2),
     ];
     println!("| crowd | gRPC, median ms | worst ms | HTTP, median ms | worst ms | peak MiB |");
     println!("| --- | --- | --- | --- | --- | --- |");
-    for (name, habits, has_grpc) in mixes {
-        let figures = beside(habits, has_grpc, Duration::from_secs(seconds))
+    for (name, habits, grpc_readers) in mixes {
+        let figures = beside(habits, grpc_readers, Duration::from_secs(seconds))
             .await
             .context(name)?;
         println!(
@@ -55,7 +54,7 @@ pub(super) async fn measure(seconds: u64) -> Result<()> {
 }
 
 /// Returns the figures of one row.
-async fn beside(habits: &[Habit], has_grpc: bool, time: Duration) -> Result<[f64; 5]> {
+async fn beside(habits: &[Habit], grpc_readers: usize, time: Duration) -> Result<[f64; 5]> {
     let mut cluster = Cluster::prepare(1, false, &[])?;
     secure::configure(&mut cluster)?;
     cluster
@@ -78,9 +77,9 @@ async fn beside(habits: &[Habit], has_grpc: bool, time: Duration) -> Result<[f64
         .connect()
         .await?;
     let (producer, other) = (client.producer().build().await?, users.remove(2));
-    let crowd = (!habits.is_empty()).then(|| Crowd::start(&users, habits));
+    let crowd = Crowd::start(CALLERS - grpc_readers, &users, habits);
     let mut readers = JoinSet::new();
-    for number in (0..GRPC_READERS).filter(|_| has_grpc) {
+    for number in 0..grpc_readers {
         readers.spawn(read_by_grpc(
             cluster.bootstrap().remove(0),
             tokens[number % 2].clone(),
@@ -93,7 +92,8 @@ async fn beside(habits: &[Habit], has_grpc: bool, time: Duration) -> Result<[f64
         producer.send(Record::to("orders").value("paid")).await?;
         by_grpc.push(1000.0 * began.elapsed().as_secs_f64());
         let began = Instant::now();
-        other.post("topics/orders/records", &json!({"value": "paid"}))?;
+        let published = other.post("topics/orders/records", &json!({"value": "paid"}));
+        published.with_context(|| cluster.brokers()[0].log_tail())?;
         by_http.push(1000.0 * began.elapsed().as_secs_f64());
         tokio::time::sleep(PAUSE).await;
     }
