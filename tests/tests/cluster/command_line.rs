@@ -13,11 +13,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
-use tidelog_tests::cluster::{Cluster, binary, http_get};
+use tidelog_tests::cluster::{Cluster, READY, binary, http_get};
 use tidelog_tests::flights;
 use tidelog_tests::ports;
 use tidelog_tests::program::{Program, stderr};
-use tidelog_tests::streams;
+use tidelog_tests::{streams, wait};
 
 const FLIGHTS: usize = 6_099;
 
@@ -62,7 +62,7 @@ async fn week_of_flights_round_trips() -> Result<()> {
     );
 
     reads_in_a_group(&program)?;
-    manages_the_group(&program, &cluster)?;
+    manages_the_group(&program, &cluster).await?;
     reads_to_the_end(&program)?;
     until_end_stops_on_busy_topic(&program)?;
     alters_the_topic(&program)?;
@@ -146,7 +146,7 @@ fn reads_in_a_group(program: &Program) -> Result<()> {
 
 /// Tests the group commands. The group must be at the end of the topic and have no members, and is
 /// left in that state.
-fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
+async fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     let reset = ["group", "reset-offsets", "g"];
     let would = program.json(&[&reset[..], &["--to-earliest", "-o", "json"]].concat())?;
     assert_eq!(
@@ -172,7 +172,8 @@ fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     let done = program.json(&[&reset[..], &back].concat())?;
     assert_eq!(done["partitions"].as_array().map(Vec::len), Some(2));
     assert_eq!(lag(&["g"])?, 10);
-    lag_is_a_metric(cluster, 10)?;
+    // A broker caches its groups' figures for a second.
+    wait::until("the lag metric", READY, async || lag_is_a_metric(cluster, 10)).await?;
     program.ok(&[
         &reset[..],
         &["--to-datetime", "1970-01-01T00:00:00Z", "--execute"],
@@ -250,7 +251,10 @@ fn lag_is_a_metric(cluster: &Cluster, lag: u64) -> Result<()> {
             .filter(|line| line.starts_with(of_partition))
             .count();
     }
-    assert_eq!((sums, partitions), (vec![lag.to_string()], 6));
+    ensure!(
+        sums == [lag.to_string()] && partitions == 6,
+        "{sums:?} in {partitions} partitions"
+    );
     Ok(())
 }
 
