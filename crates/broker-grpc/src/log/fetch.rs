@@ -58,7 +58,12 @@ impl Fetcher {
         let fetched = self.service.fetch(&self.caller, request).await;
         let (results, mut permit) = (fetched.partitions, fetched.permit);
         // Only decoding tells the size of plain records. Nothing decoded is kept while waiting.
-        for may_wait in [wants_records, false] {
+        let attempts: &[bool] = if fetched.is_out_of_memory {
+            &[]
+        } else {
+            &[wants_records, false]
+        };
+        for &may_wait in attempts {
             let response = self
                 .response(&keys, results.clone(), records_bytes, correlation_id)
                 .await;
@@ -79,7 +84,9 @@ impl Fetcher {
             }
         }
         let results = results.into_iter().map(|result| match result {
-            Ok(data) if !data.batches.is_empty() => Err(no_memory()),
+            Ok(data) if !data.batches.is_empty() || data.next_offset < data.high_watermark => {
+                Err(no_memory())
+            }
             other => other,
         });
         let response = self

@@ -102,6 +102,8 @@ pub struct FetchResponse {
     pub partitions: Vec<Result<PartitionData, Refusal>>,
     /// Memory reservation for the batches. It must be held until they are handed to the transport.
     pub permit: FetchPermit,
+    /// True if a large batch was left out, because other responses use up the memory.
+    pub is_out_of_memory: bool,
 }
 
 /// Reads the partitions, waiting until enough data is available. Results are in request order.
@@ -154,27 +156,61 @@ async fn read_all(
     if !force && !refused && !readable && request.min_bytes > 0 && !request.max_wait.is_zero() {
         return None;
     }
-    let mut results = Vec::with_capacity(bounds.len());
-    let mut total = 0;
-    let mut permit = if readable {
+    let permit = if readable {
         budget.reserve(wanted(request, &bounds)).await
     } else {
         FetchPermit::none()
     };
+    let mut read = read_within(request, bounds.clone(), budget, permit).await;
+    // The batch is read again afterwards, so that a waiting fetch holds no memory.
+    if let Some(bytes) = read.missing_bytes
+        && let Some(permit) = budget.wait_for(bytes).await
+    {
+        read = read_within(request, bounds, budget, permit).await;
+    }
+    (force || refused || read.is_enough).then_some(FetchResponse {
+        partitions: read.partitions,
+        permit: read.permit,
+        is_out_of_memory: read.missing_bytes.is_some(),
+    })
+}
+
+/// The result of reading each partition once.
+struct ReadPass {
+    partitions: Vec<Result<PartitionData, Refusal>>,
+    permit: FetchPermit,
+    /// True if waiting for more data is pointless.
+    is_enough: bool,
+    /// Size of the first batch, if there was no memory for it. No partition has batches then.
+    missing_bytes: Option<usize>,
+}
+
+async fn read_within(
+    request: &FetchRequest<Target>,
+    bounds: Vec<Result<ConsumerRead, Refusal>>,
+    budget: &FetchBudget,
+    mut permit: FetchPermit,
+) -> ReadPass {
+    let mut partitions = Vec::with_capacity(bounds.len());
+    let (mut total, mut missing_bytes) = (0, None);
     let max_bytes = permit.granted_bytes.min(request.max_bytes);
     let mut reachable = ReachableSize::default();
     for (fetch, bounds) in request.partitions.iter().zip(bounds) {
-        let room = if total == 0 {
-            max_bytes.max(1)
-        } else {
-            max_bytes.saturating_sub(total)
+        let room = match (missing_bytes, total) {
+            (Some(_), _) => 0,
+            (None, 0) => max_bytes.max(1),
+            (None, _) => max_bytes.saturating_sub(total),
         };
         let answer = match (bounds, fetch) {
             (Ok(read), Ok(fetch)) => {
                 let data = fetch.partition.read(read, fetch.max_bytes.min(room)).await;
                 data.map(|mut data| {
+                    let bytes = data.size_bytes();
                     if total > 0 {
                         data = data.within(room, fetch.fetch_offset);
+                    } else if bytes > 0 && bytes >= max_bytes && !budget.admits(&mut permit, bytes) {
+                        missing_bytes = Some(bytes);
+                        data = data.within(0, fetch.fetch_offset);
                     }
                     total += data.size_bytes();
                     reachable.add(&data, fetch.max_bytes, room);
@@ -184,17 +220,20 @@ async fn read_all(
             (Err(error), _) => Err(error),
             (Ok(_), Err(error)) => Err(error.clone()),
         };
-        results.push(answer);
+        partitions.push(answer);
     }
-    let enough = total >= request.min_bytes.min(reachable.bytes)
+    let is_enough = total >= request.min_bytes.min(reachable.bytes)
         || total >= max_bytes
         || reachable.is_full
+        || missing_bytes.is_some()
         || request.max_wait.is_zero();
     permit.shrink_to(total);
-    (force || refused || enough).then_some(FetchResponse {
-        partitions: results,
+    ReadPass {
+        partitions,
         permit,
-    })
+        is_enough,
+        missing_bytes,
+    }
 }
 
 /// The largest size that a fetch response could reach by waiting longer. It keeps a fetch from

@@ -10,6 +10,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// are evidently not reading their responses.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
+/// Largest response that is served although the budget is used up, in bytes. It lets consumers of
+/// batches of the default size go on beside others that do not read their responses.
+const SMALL_BYTES: usize = 2 * 1024 * 1024;
+
 /// Memory budget for fetch responses. A response counts against it from the time its batches are
 /// read until the transport has sent them.
 #[derive(Debug)]
@@ -66,6 +70,24 @@ impl FetchBudget {
                 granted_bytes: 1,
             },
         }
+    }
+
+    /// Waits for `bytes` of memory, even if other reservations have timed out. Returns `None` if it
+    /// stays in use.
+    pub(crate) async fn wait_for(&self, bytes: usize) -> Option<FetchPermit> {
+        let requested = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
+        let room = Arc::clone(&self.room).acquire_many_owned(requested);
+        let room = tokio::time::timeout(MAX_WAIT, room).await.ok()?.ok()?;
+        Some(FetchPermit {
+            room: Some(room),
+            granted_bytes: requested as usize,
+        })
+    }
+
+    /// True if batches of `bytes` may be kept: `permit` now covers them, or they are small. A first
+    /// batch can be larger than the reservation for which it was read.
+    pub(crate) fn admits(&self, permit: &mut FetchPermit, bytes: usize) -> bool {
+        self.resize(permit, bytes.min(self.bytes as usize)) || bytes <= SMALL_BYTES
     }
 
     /// Makes `permit` hold exactly `bytes`, without waiting. Returns false if they are not free.

@@ -12,7 +12,8 @@ use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, To
 use super::followers::RESUME_BYTES;
 use super::testing::{Rig, TIMEOUT, batch, broker};
 use super::{
-    Acks, CopiedBatches, DiskUse, FetchResponseError, FollowerLinks, OffsetQuery, Partition, Produce,
+    Acks, CopiedBatches, DiskUse, FetchRequest, FetchResponseError, FollowerLinks, OffsetQuery, Partition,
+    PartitionFetch, Produce,
 };
 
 #[tokio::test]
@@ -24,6 +25,59 @@ async fn coordinator_does_not_wait_behind_producers() {
     assert!(producer.now_or_never().is_none());
     let coordinator = tokio::task::unconstrained(rig.manager.reserve_for_coordinator(1));
     assert!(coordinator.now_or_never().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_batch_is_fetched_only_with_memory_for_it() {
+    const LARGE: usize = 3 << 20;
+    let mut rig = Rig::new();
+    let [large, small] = ["large", "small"].map(|name| rig.topic(name, 1, 1));
+    for (id, bytes) in [(large, LARGE), (small, 1000)] {
+        let produce = Produce {
+            leader_epoch: None,
+            batch: batch(bytes),
+            acks: Acks::All,
+            if_forgotten: IfForgotten::BumpsEpoch,
+            purpose: DiskUse::Produce,
+            permit: rig.manager.reserve(bytes).await,
+        };
+        let waiting = rig.manager.append(id, produce).unwrap();
+        let store = rig.store.upgrade().unwrap();
+        while store.step_write() || store.step_sync() {}
+        waiting.wait(TIMEOUT).await.unwrap();
+    }
+    let fetch = async |partition| {
+        let partitions = vec![Ok(PartitionFetch {
+            partition,
+            leader_epoch: None,
+            fetch_offset: Offset(0),
+            max_bytes: 1,
+        })];
+        let request = FetchRequest {
+            partitions,
+            max_wait: TIMEOUT,
+            min_bytes: 1,
+            max_bytes: 1,
+        };
+        let response = rig.manager.fetch(request).await;
+        let next = response.partitions[0].as_ref().unwrap().next_offset;
+        (next, response.is_out_of_memory, response.permit)
+    };
+    let (next, _, permit) = fetch(large).await;
+    assert!(next == Offset(1) && permit.granted_bytes > LARGE, "{permit:?}");
+    drop(permit);
+
+    let stalled = rig.manager.fetch_budget().reserve(usize::MAX).await;
+    assert!(matches!(fetch(large).await, (Offset(0), true, _)));
+    assert!(matches!(fetch(small).await, (Offset(1), false, _)));
+    let release = async {
+        tokio::task::yield_now().await;
+        drop(stalled);
+    };
+    assert!(matches!(
+        tokio::join!(fetch(large), release).0,
+        (Offset(1), false, _)
+    ));
 }
 
 #[tokio::test]

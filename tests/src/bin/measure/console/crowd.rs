@@ -1,11 +1,14 @@
 //! How long one user's produce takes while 64 callers of two other users crowd a broker with
-//! 1 GiB, at its HTTP API or by gRPC.
+//! 1 GiB, at its HTTP API, by gRPC or by Kafka's protocol.
 
 use std::future::{pending, ready};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use futures::stream;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 use tidelog_client::{Client, NewTopic, Record};
 use tidelog_proto::v1;
@@ -13,6 +16,7 @@ use tidelog_proto::v1::log_client::LogClient;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::crowd::{self, CALLERS, Crowd, HABITS, Habit, USERS};
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::secure;
 use tokio::task::JoinSet;
 use tonic::Request;
@@ -29,20 +33,26 @@ const NOISE: [Habit; 2] = [
 ];
 
 pub(super) async fn measure(seconds: u64) -> Result<()> {
-    // Each row has the habits of the HTTP callers, and the number of callers that read by gRPC.
-    let mixes: [(&str, &[Habit], usize); 7] = [
-        ("readers", &HABITS[..4], 0),
-        ("readers of noise", &NOISE, 0),
-        ("searchers", &HABITS[4..6], 0),
-        ("uploaders", &HABITS[6..], 0),
-        ("all of them", &HABITS, 0),
-        ("gRPC readers", &[], CALLERS),
-        ("all of them, and gRPC readers", &HABITS, CALLERS / 2),
+    // Each row has the habits of the HTTP callers, and the numbers of gRPC and Kafka readers.
+    let mixes: [(&str, &[Habit], [usize; 2]); 9] = [
+        ("readers", &HABITS[..4], [0, 0]),
+        ("readers of noise", &NOISE, [0, 0]),
+        ("searchers", &HABITS[4..6], [0, 0]),
+        ("uploaders", &HABITS[6..], [0, 0]),
+        ("all of them", &HABITS, [0, 0]),
+        ("gRPC readers", &[], [CALLERS, 0]),
+        ("Kafka readers", &[], [0, CALLERS]),
+        ("all of them, and gRPC readers", &HABITS, [CALLERS / 2, 0]),
+        (
+            "all of them, gRPC and Kafka readers",
+            &HABITS,
+            [CALLERS / 4, CALLERS / 4],
+        ),
     ];
     println!("| crowd | gRPC, median ms | worst ms | HTTP, median ms | worst ms | peak MiB |");
     println!("| --- | --- | --- | --- | --- | --- |");
-    for (name, habits, grpc_readers) in mixes {
-        let figures = beside(habits, grpc_readers, Duration::from_secs(seconds))
+    for (name, habits, readers) in mixes {
+        let figures = beside(habits, readers, Duration::from_secs(seconds))
             .await
             .context(name)?;
         println!(
@@ -54,8 +64,12 @@ pub(super) async fn measure(seconds: u64) -> Result<()> {
 }
 
 /// Returns the figures of one row.
-async fn beside(habits: &[Habit], grpc_readers: usize, time: Duration) -> Result<[f64; 5]> {
-    let mut cluster = Cluster::prepare(1, false, &[])?;
+async fn beside(
+    habits: &[Habit],
+    [grpc_readers, kafka_readers]: [usize; 2],
+    time: Duration,
+) -> Result<[f64; 5]> {
+    let mut cluster = Cluster::prepare(1, false, &kafka::LISTEN)?;
     secure::configure(&mut cluster)?;
     cluster
         .broker(1)
@@ -65,9 +79,9 @@ async fn beside(habits: &[Habit], grpc_readers: usize, time: Duration) -> Result
     let admin = secure::client(&cluster, secure::ADMIN).connect().await?;
     crowd::prepare(&cluster, &admin).await?;
     write_noise(&admin).await?;
-    let (mut users, mut tokens) = (Vec::new(), Vec::new());
+    let (mut users, mut tokens, mut passwords) = (Vec::new(), Vec::new(), Vec::new());
     for user in USERS {
-        secure::create_user(&cluster, user, &[("read,write", "topic:*")])?;
+        passwords.push(secure::create_user(&cluster, user, &[("read,write", "topic:*")])?);
         let token = secure::admin(&cluster).ok(&["token", "create", user])?;
         users.push(Api::of(&cluster.brokers()[0]).with_token(&token));
         tokens.push(token.trim().to_owned());
@@ -77,7 +91,7 @@ async fn beside(habits: &[Habit], grpc_readers: usize, time: Duration) -> Result
         .connect()
         .await?;
     let (producer, other) = (client.producer().build().await?, users.remove(2));
-    let crowd = Crowd::start(CALLERS - grpc_readers, &users, habits);
+    let crowd = Crowd::start(CALLERS - grpc_readers - kafka_readers, &users, habits);
     let mut readers = JoinSet::new();
     for number in 0..grpc_readers {
         readers.spawn(read_by_grpc(
@@ -85,6 +99,12 @@ async fn beside(habits: &[Habit], grpc_readers: usize, time: Duration) -> Result
             tokens[number % 2].clone(),
             number / 2,
         ));
+    }
+    for number in 0..kafka_readers {
+        let mut client = KafkaClient::connect(&kafka::address(&cluster.brokers()[0])?).await?;
+        let code = client.log_in(USERS[number % 2], &passwords[number % 2]).await?;
+        ensure!(code == 0, "a Kafka login failed with code {code}");
+        readers.spawn(read_by_kafka(client, number % 4 < 2));
     }
     let (mut by_grpc, mut by_http, end) = (Vec::new(), Vec::new(), Instant::now() + time);
     while Instant::now() < end {
@@ -153,6 +173,24 @@ async fn read_by_grpc(address: String, token: String, number: usize) -> Result<(
             }
             let _ = responses.get_mut().message().await;
         }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Fetches the record that cannot be compressed again and again, or once without taking the
+/// response.
+async fn read_by_kafka(mut client: KafkaClient, stalls: bool) -> Result<()> {
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default()
+        .with_topic(StrBytes::from_static_str("noise").into())
+        .with_partitions(vec![partition]);
+    let fetch = FetchRequest::default().with_topics(vec![topic]);
+    loop {
+        let sent = client.send(12, &fetch).await?;
+        if stalls {
+            pending::<()>().await;
+        }
+        client.response::<FetchRequest>(sent).await?;
         tokio::time::sleep(PAUSE).await;
     }
 }
