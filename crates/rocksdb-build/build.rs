@@ -21,9 +21,9 @@ use std::path::{Path, PathBuf};
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const OURS: &str = "built-by-tidelog";
-/// Number of compilation units. With more units, the build uses more cores and each unit needs less
-/// memory. With fewer units, the build takes less total CPU time.
-const PARTS: usize = 12;
+/// Number of sources in a compilation unit. With smaller units, the build uses more cores and each
+/// unit needs less memory. With larger units, the build takes less total CPU time.
+const PART_SOURCES: usize = 32;
 /// Preprocessor defines for the features that RocksDB can rely on under Linux.
 const DEFINES: [&str; 10] = [
     "NDEBUG",
@@ -60,6 +60,26 @@ const UNREACHABLE: [&str; 20] = [
     "utilities/secondary_index/",
     "utilities/simulator_cache/",
     "utilities/sorted_run_builder/",
+];
+/// Prefixes of the sources that Tidelog runs only when it opens a database, or never. They are
+/// optimised less, but not left unoptimised: the linker may take any unit's copy of a template.
+const COLD: [&str; 16] = [
+    "db/blob/blob_file_partition",
+    "db/db_impl/compacted_db_impl",
+    "db/db_impl/db_impl_readonly",
+    "db/db_impl/db_impl_secondary",
+    "db/external_sst_file",
+    "db/import_column_family",
+    "db/repair",
+    "env/env_encryption",
+    "env/file_system_tracer",
+    "env/mock_env",
+    "options/",
+    "table/cuckoo/",
+    "table/plain/",
+    "test_util/",
+    "trace_replay/",
+    "utilities/",
 ];
 
 fn main() -> Result<()> {
@@ -122,9 +142,16 @@ fn library(sources: &Path) -> Result<()> {
     lock.lock()?;
     if !archive.exists() {
         fs::create_dir_all(&work)?;
-        build.files(write_parts(sources, &work)?).out_dir(&work);
         // `librocksdb-sys` already passes the library name to the linker.
-        build.cargo_metadata(false).try_compile("rocksdb")?;
+        build.out_dir(&work).cargo_metadata(false);
+        let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
+        let (cold, hot): (Vec<_>, Vec<_>) = reachable(&list).partition(|name| is_among(name, &COLD));
+        let mut cold_build = build.clone();
+        cold_build.opt_level(1).files(write_parts(&cold, &work, "cold")?);
+        build.objects(cold_build.try_compile_intermediates()?);
+        build
+            .files(write_parts(&hot, &work, "hot")?)
+            .try_compile("rocksdb")?;
         fs::rename(work.join("librocksdb.a"), &archive)?;
         fs::remove_dir_all(&work)?;
     }
@@ -141,30 +168,38 @@ fn shared_folder(build: &cc::Build) -> Result<PathBuf> {
     let tool = build.try_get_compiler()?;
     let version = tool.to_command().arg("--version").output()?.stdout;
     let mut hasher = DefaultHasher::new();
-    (tool.path(), tool.args(), version, UNREACHABLE).hash(&mut hasher);
+    (tool.path(), tool.args(), version, UNREACHABLE, COLD).hash(&mut hasher);
     // `OUT_DIR` is target/PROFILE/build/PACKAGE/out.
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let target = out.ancestors().nth(4).unwrap_or(&out);
     Ok(target.join(format!("rocksdb/{:016x}", hasher.finish())))
 }
 
-/// Writes unity-build files that each include a share of the sources, similar to RocksDB's own
-/// `make unity.a`.
-fn write_parts(sources: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
-    let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
+fn is_among(name: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Returns the sources to compile, given the list that `librocksdb-sys` ships.
+fn reachable(list: &str) -> impl Iterator<Item = &str> {
     // `librocksdb-sys` keeps this generated file in its root.
     let names = list
         .split_whitespace()
         .filter(|name| *name != "util/build_version.cc");
-    let names: Vec<_> = names.chain(["build_version.cc"]).collect();
+    names
+        .chain(["build_version.cc"])
+        .filter(|name| !is_among(name, &UNREACHABLE))
+}
+
+/// Writes unity-build files that each include a share of the sources, similar to RocksDB's own
+/// `make unity.a`.
+fn write_parts(names: &[&str], folder: &Path, kind: &str) -> Result<Vec<PathBuf>> {
     let mut parts = Vec::new();
-    for (number, names) in names.chunks(names.len().div_ceil(PARTS)).enumerate() {
+    for (number, names) in names.chunks(PART_SOURCES).enumerate() {
         let mut text = String::new();
-        let is_reachable = |name: &&&str| !UNREACHABLE.iter().any(|prefix| name.starts_with(prefix));
-        for name in names.iter().filter(is_reachable) {
+        for name in names {
             writeln!(text, "#include \"{name}\"")?;
         }
-        let part = folder.join(format!("part-{number}.cc"));
+        let part = folder.join(format!("part-{kind}-{number}.cc"));
         fs::write(&part, text)?;
         parts.push(part);
     }
