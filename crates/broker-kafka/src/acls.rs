@@ -209,7 +209,12 @@ fn parse_host(host: &str) -> Result<Option<AclHost>, Refusal> {
 
 fn rule(creation: &AclCreation) -> Result<Rule, Refusal> {
     fn known<T>(field: &str, code: i8, parse: fn(i32) -> Option<T>) -> Result<T, Refusal> {
-        parse(code.into()).ok_or_else(|| invalid(format!("invalid {field} {code} in the ACL")))
+        parse(code.into()).ok_or_else(|| {
+            invalid(format!(
+                "invalid {field} {code} in the ACL; use a specific {field} that this broker supports (ANY \
+                 and MATCH are only for filters)"
+            ))
+        })
     }
     Ok(Rule {
         user: parse_principal(&creation.principal)?,

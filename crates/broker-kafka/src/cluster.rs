@@ -180,7 +180,12 @@ async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) -> HashSet<
         };
         let within = tidelog_broker::service::MAX_CHANGE_WAIT;
         let refused = call.api.topics.create(&call.caller, new, within).await.err()?;
-        tracing::debug!(caller = %call.caller, %name, %refused, "automatic topic creation failed");
+        tracing::debug!(
+            %name,
+            refused = refused.to_string(),
+            caller = %call.caller,
+            "cannot create topic {name} automatically"
+        );
         (refused.code == ErrorCode::TopicAuthorizationFailed).then(|| name.to_string())
     });
     join_all(made).await.into_iter().flatten().collect()
@@ -388,7 +393,7 @@ fn coordinator(
     };
     let node = nodes.get(&broker).cloned().ok_or_else(|| {
         let text = format!(
-            "broker {broker} is the coordinator of {key}, but is currently unavailable on this \
+            "the coordinator of group {key} is broker {broker}, which is down or has no address for this \
              listener; retry"
         );
         Refusal::new(ErrorCode::CoordinatorNotAvailable, text)

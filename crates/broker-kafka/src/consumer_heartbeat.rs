@@ -55,8 +55,10 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
         LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(&call, &request).await,
         0.. => stay(&call, &request).await,
         other => {
-            let message =
-                format!("invalid member epoch {other}; use 0 or more, or -1 or -2 to leave the group");
+            let message = format!(
+                "invalid member epoch {other}; it must be at least 0, except when leaving the group (-1, \
+                 or -2 for a static member)"
+            );
             Err(Refusal::new(ErrorCode::InvalidRequest, message))
         }
     };

@@ -103,7 +103,10 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
         .classic
         .or_else(|| group.members.is_empty().then(Arc::default))
     else {
-        let message = format!("group {id} does not use the classic protocol");
+        let message = format!(
+            "group {id} uses the consumer protocol (KIP-848) or Tidelog's gRPC API, not the classic \
+             protocol; describe it with ConsumerGroupDescribe"
+        );
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
     };
     let members = classic.members.iter().map(|(id, (member, assignment))| {

@@ -49,10 +49,17 @@ impl Call {
 
 /// Builds the error for a response of the wrong type, which should never happen.
 fn unexpected_response(answer: &ClassicResponse) -> Refusal {
-    Refusal::new(
-        ErrorCode::UnknownServerError,
-        format!("internal error: the group coordinator sent a response of the wrong type: {answer:?}"),
-    )
+    let api = match answer {
+        ClassicResponse::MemberIdRequired(_) | ClassicResponse::Joined(_) => "JoinGroup",
+        ClassicResponse::Assigned(_) => "SyncGroup",
+        ClassicResponse::HeartbeatOk => "Heartbeat",
+        ClassicResponse::Left(_) => "LeaveGroup",
+    };
+    let message = format!(
+        "internal error: the group coordinator sent a {api} response to a different kind of request; \
+         retry, and report this bug"
+    );
+    Refusal::new(ErrorCode::UnknownServerError, message)
 }
 
 pub(crate) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {

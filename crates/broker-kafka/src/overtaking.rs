@@ -75,7 +75,8 @@ impl RefusedBatches<ErrorCode> {
         {
             *error = Refusal::new(
                 code,
-                "the producer's previous batch for this partition failed; resend both batches",
+                "this batch was rejected to keep the order, because the producer's previous batch for this \
+                 partition failed; resend that batch, then this one",
             );
         }
         let code = result.as_ref().err().map(|error| error.code);

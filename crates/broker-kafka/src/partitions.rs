@@ -248,9 +248,8 @@ fn code(is_preferred: bool, before: Option<&PartitionRegistration>, after: &Part
 fn error_message(code: i16) -> Option<&'static str> {
     match code {
         ELIGIBLE_LEADERS_NOT_AVAILABLE => Some(
-            "cannot elect a leader: every replica that has all acknowledged records is offline. Start the \
-             broker of such a replica, or accept data loss by setting unclean.leader.election.enable=true \
-             on the topic",
+            "cannot elect a leader for this partition: all up-to-date replicas are offline. Start one of \
+             their brokers, or accept data loss by setting unclean.leader.election.enable=true on the topic",
         ),
         PREFERRED_LEADER_NOT_AVAILABLE => Some(
             "cannot elect the preferred replica: it is out of sync, or its broker is down or slow. \

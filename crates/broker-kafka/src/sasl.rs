@@ -361,7 +361,10 @@ const fn code(code: ErrorCode) -> i16 {
 fn parse_plain(token: &[u8]) -> Result<(&str, &[u8]), LoginError> {
     let mut parts = token.splitn(3, |byte| *byte == 0);
     let (Some(acting_as), Some(user), Some(password)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(LoginError::Malformed("the SASL PLAIN message is malformed"));
+        return Err(LoginError::Malformed(
+            "the SASL PLAIN message is malformed; it must be the authorization id, user and password, \
+             separated by NUL bytes",
+        ));
     };
     match std::str::from_utf8(user) {
         Ok(name) if acting_as.is_empty() || acting_as == user => Ok((name, password)),

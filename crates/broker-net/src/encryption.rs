@@ -142,7 +142,12 @@ impl Encryption {
 
     fn log(&self, counts: &ConnectionCounts, remote: SocketAddr, problem: &str) {
         if let Some(others) = self.log_limiter.due() {
-            tracing::warn!(listener = counts.listener(), %remote, others, "rejected a connection: {problem}");
+            tracing::warn!(
+                listener = counts.listener(),
+                %remote,
+                others,
+                "rejected a connection: {problem} ({others} others were rejected without a log line)"
+            );
         }
     }
 }

@@ -154,8 +154,8 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "partly received requests have reached their memory limit; closing the connection that uses \
-             the most memory"
+            "the memory limit for incomplete requests was reached; closing the connection that holds the \
+             most bytes of them"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);
@@ -177,13 +177,22 @@ impl Gate {
         let Some(others) = self.log_limiter.due() else {
             return;
         };
+        let what = match reason {
+            Reason::Full(Full::All) => "rejected a connection: listeners.max_connections was reached",
+            Reason::Full(Full::Address) => {
+                "rejected a connection: its IP address has reached listeners.max_connections_per_address"
+            }
+            Reason::Evicted => {
+                "closed an idle connection to admit a new one, because a connection limit was reached"
+            }
+        };
         tracing::warn!(
             listener = counts.listener(),
             reason = reason.name(),
             %remote,
             others,
-            "rejected a connection; not every rejection is logged, see the metric \
-             tidelog_connections_refused_total"
+            "{what} ({others} others were rejected or closed without a log line; the metric \
+             tidelog_connections_refused_total counts all)"
         );
     }
 }

@@ -20,9 +20,9 @@ use crate::http::HttpConnection;
 #[derive(Debug, thiserror::Error)]
 pub enum HeaderLoginError {
     #[error(
-        "this cluster requires authentication; use a user certificate (TIDELOG_CERTS), a token \
-         (TIDELOG_TOKEN) or a password (TIDELOG_USER, TIDELOG_PASSWORD). Other clients must send a Bearer \
-         or Basic authorization header"
+        "this cluster requires authentication; with the tidelog command, use a user certificate \
+         (TIDELOG_CERTS), a token (TIDELOG_TOKEN) or a password (TIDELOG_USER, TIDELOG_PASSWORD). From \
+         your own gRPC or HTTP client, send a Bearer or Basic authorization header"
     )]
     Missing,
     #[error(

@@ -55,7 +55,8 @@ where
                 let (pending, beside) = handle(request);
                 tokio::spawn(async move {
                     if let Err(error) = while_polling(beside, reply(respond, pending)).await {
-                        tracing::debug!(%error, "cannot send a response to the client");
+                        tracing::debug!(%error, "cannot send a response; the client has probably cancelled the request or \
+                             disconnected");
                     }
                 });
             }
@@ -137,7 +138,7 @@ where
             Err(reset) => return reset.map(|_| ()),
             Ok(None) => return stream.send_data(Bytes::new(), true),
             Ok(Some(Err(error))) => {
-                tracing::debug!(%error, "the response body failed while it was being sent");
+                tracing::debug!(%error, "aborted an HTTP/2 response midway: the rest of its content could not be produced");
                 stream.send_reset(Reason::INTERNAL_ERROR);
                 return Ok(());
             }

@@ -142,7 +142,8 @@ impl ListenerHint {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
             tracing::warn!(
                 remote,
-                "a client connected to the wrong listener using {}: {}. Further cases are not logged",
+                "a client that speaks {} connected to the wrong port; correct the client's address. \
+                 Details: {}. Further cases are not logged",
                 kind.name(),
                 self.sentence
             );

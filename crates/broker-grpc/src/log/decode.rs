@@ -99,15 +99,17 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
         return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
     }
     fields().ok_or_else(|| {
+        let (field, value, max) = if i64::try_from(stamp.producer_id).is_err() {
+            ("id", stamp.producer_id, i64::MAX)
+        } else if i16::try_from(stamp.producer_epoch).is_err() {
+            ("epoch", u64::from(stamp.producer_epoch), i64::from(i16::MAX))
+        } else {
+            ("sequence", u64::from(stamp.base_sequence), i64::from(i32::MAX))
+        };
         let text = format!(
-            "producer id, epoch or sequence is out of range: the id is {} (maximum {}), the epoch is {} \
-             (maximum {}), the sequence is {} (maximum {}); get an id and epoch from InitProducer",
-            stamp.producer_id,
-            i64::MAX,
-            stamp.producer_epoch,
-            i16::MAX,
-            stamp.base_sequence,
-            i32::MAX
+            "{field} {value} of producer {} is out of range (the maximum is {max}); get a new id and epoch \
+             from InitProducer",
+            stamp.producer_id
         );
         Refusal::new(ErrorCode::InvalidRecord, text)
     })

@@ -127,7 +127,7 @@ impl Fetcher {
 }
 
 fn no_memory() -> Refusal {
-    let text = "the broker has no memory left for fetch responses, because some consumers read \
-                too slowly; retry the fetch";
+    let text = "the fetch timed out waiting for response buffer memory, which slow consumers are \
+                holding; retry the fetch";
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

@@ -30,8 +30,12 @@ pub(super) fn scope(change: &v1::SecurityChange) -> Scope {
 pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeRequest>, Refusal> {
     let mut requests = Vec::new();
     for change in changes {
-        let unknown =
-            || invalid("a security change is empty, or has a type that this broker does not support");
+        let unknown = || {
+            invalid(
+                "the request has a user, token, ACL or quota change that is empty or of an unknown type; \
+                 fill in the change, or upgrade the broker",
+            )
+        };
         let request = match change.change.ok_or_else(unknown)? {
             Change::CreateUser(user) => ChangeRequest::CreateUser(name(&user.user)?, password(user)?),
             Change::SetPassword(user) => ChangeRequest::SetPassword(name(&user.user)?, password(user)?),

@@ -88,7 +88,8 @@ pub(super) fn page(
         }
         v1::SecurityKind::Unspecified => {
             return Err(invalid(
-                "the request to list security entries has a missing or unknown kind",
+                "the request's `kind` field is missing or unknown; set it to list users, tokens, rules \
+                 (ACLs), quotas or revoked certificates",
             ));
         }
     }

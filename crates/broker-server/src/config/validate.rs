@@ -51,7 +51,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
     if peer_port == 0 {
         return Err(invalid(
             "listeners.peer.bind",
-            "port 0 is not allowed, because other brokers need a fixed port for --cluster",
+            "port 0 is not allowed; set a fixed port, so that other brokers can reach this one",
         ));
     }
     check_bind(&raw.listeners.http.bind).map_err(|error| invalid("listeners.http.bind", error))?;
@@ -156,15 +156,17 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
     const KAFKA_KEY: &str = "listeners.kafka";
     let (clients, kafka) = (&raw.listeners.client, &raw.listeners.kafka);
     if clients.is_empty() || clients.len() + kafka.len() > MAX_CLIENT_LISTENERS {
-        return Err(invalid(
-            KEY,
+        let problem = if clients.is_empty() {
+            "no gRPC listener is configured; add at least one (a Kafka listener is not enough)".to_owned()
+        } else {
             format!(
-                "found {} client and {} Kafka listeners; configure at least 1 client listener, and at most \
-                 {MAX_CLIENT_LISTENERS} listeners in total",
+                "{} gRPC and {} Kafka listeners are configured, but at most {MAX_CLIENT_LISTENERS} are \
+                 allowed in total",
                 clients.len(),
                 kafka.len()
-            ),
-        ));
+            )
+        };
+        return Err(invalid(KEY, problem));
     }
     let mut names = HashSet::new();
     let clients = clients.iter().map(|listener| (KEY, "--listen", listener));

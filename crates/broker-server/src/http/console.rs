@@ -94,8 +94,9 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     if logins.depends_on_address(&login.user) {
         let text = format!(
-            "user {} cannot use this console: the user has a host-based rule (ACL), and brokers would see \
-             the console's IP address instead of the user's. Run `tidelog console` on your own host",
+            "user {} has an ACL rule that is limited to certain hosts, and cannot use this console: \
+             brokers would check the rule against the console's IP address, not the user's. Run `tidelog \
+             console` on your own host",
             login.user
         );
         return Err(ApiRefusal(

@@ -119,7 +119,7 @@ impl ListenerHints {
         let (but_not, over) = if has_tls {
             (", not", "")
         } else {
-            (" in plain text, neither TLS nor", " in plain text")
+            (" in plain text (no TLS), not", " in plain text")
         };
         let client = clients.first().map_or("none", |clients| clients.address.as_str());
         let kafka = kafka.first().map_or_else(

@@ -253,7 +253,11 @@ fn log_threshold(passed: usize, handle: &DiskHandle) {
         Some(refusal) if passed > 0 => refusal,
         _ => "free disk space is above broker.reserve again: produce requests are accepted".to_owned(),
     };
-    tracing::warn!(room_bytes, reserve_bytes, "{what}");
+    tracing::warn!(
+        room_bytes,
+        reserve_bytes,
+        "{what} (room_bytes is the usable free space)"
+    );
 }
 
 /// Measures the disk on the blocking pool. Logs a warning and returns `None` on failure.

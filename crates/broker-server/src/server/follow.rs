@@ -81,7 +81,11 @@ impl BringUp {
         let mut images = self.metadata.subscribe();
         let named = images.wait_for(|image| image.cluster_id.is_some()).await;
         let Some(cluster) = named.ok().and_then(|image| image.cluster_id) else {
-            return Err("the metadata service stopped before the cluster id was assigned".to_owned());
+            return Err(
+                "the metadata service (Raft) stopped before the cluster id was assigned; look for the \
+                 cause earlier in this log, then restart the broker"
+                    .to_owned(),
+            );
         };
         let store = Arc::clone(&self.store);
         let adopted = tokio::task::spawn_blocking(move || store.adopt_cluster(cluster)).await;
@@ -129,8 +133,8 @@ impl BringUp {
             ),
             Err(error @ OpenError::Io { .. }) => {
                 if !std::mem::replace(has_warned, true) {
-                    tracing::warn!(%error, "cannot upgrade the data directory to format 2; the broker keeps using the old \
-                         format, which writes each record to disk twice. Fix the I/O error");
+                    tracing::warn!(%error, "cannot upgrade the data directory to format 2; the broker keeps running with the \
+                         old format, which writes each record to disk twice");
                 }
             }
             Err(error) => return Err(error.to_string()),

@@ -125,7 +125,8 @@ async fn propose_isr(
         .find(|(broker, _)| *broker == local)
         .map(incarnation)
     else {
-        tracing::error!(%partition, "the proposed ISR does not contain the leader");
+        tracing::error!(%partition, "internal error: dropped an ISR update that left out the partition's leader; the ISR is \
+             unchanged. Please report this bug");
         return IsrChangeOutcome::Unknown;
     };
     let command = proposal::alter_partition(AlterPartition {
@@ -147,7 +148,7 @@ async fn propose_isr(
             IsrChangeOutcome::Rejected(refused.code)
         }
         Err(error) => {
-            tracing::debug!(%partition, %error, "ISR update failed or timed out; result unknown");
+            tracing::debug!(%partition, %error, "an ISR update was not confirmed; the broker retries it automatically");
             IsrChangeOutcome::Unknown
         }
     }

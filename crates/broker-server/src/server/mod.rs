@@ -436,8 +436,20 @@ impl Server {
 async fn close_store(store: Arc<RocksStore>) {
     match tokio::task::spawn_blocking(move || store.close()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!(%error, "the record database did not close cleanly"),
-        Err(error) => tracing::error!(%error, "the record database did not close cleanly"),
+        Ok(Err(error)) => {
+            tracing::error!(
+                %error,
+                "the storage did not close cleanly; check the disk. The partition logs will be recovered \
+                 at the next start"
+            );
+        }
+        Err(error) => {
+            tracing::error!(
+                %error,
+                "closing the storage was interrupted; the partition logs will be recovered at the next \
+                 start"
+            );
+        }
     }
 }
 

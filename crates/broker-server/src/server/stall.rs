@@ -155,8 +155,11 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
             );
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot ask the cluster to fence this broker, whose disk hangs; the broker will be fenced \
-                 when its session times out");
+            tracing::warn!(
+                %error,
+                "this broker's disk hangs; check the disk. The request to fence this broker failed, so it \
+                 will be fenced when its session times out"
+            );
         }
     }
 }

@@ -97,7 +97,16 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             metadata.wait_for_index(outcome.index).await;
         }
         Err(error) => {
-            tracing::warn!(%error, %broker, "cannot update the slow-disk status of broker {broker}");
+            let state = if disk.is_slow() {
+                "is slow"
+            } else {
+                "has recovered"
+            };
+            tracing::warn!(
+                %error,
+                %broker,
+                "cannot record in the cluster metadata that the disk of broker {broker} {state}"
+            );
         }
     }
 }

@@ -333,7 +333,11 @@ impl SessionTask {
             ProposalOutcome::Unfencing(incarnation, Ok(Outcome { index, result })) => match result {
                 Ok(()) => self.session.unfenced(incarnation, index),
                 Err(refusal) => {
-                    tracing::warn!(%refusal, "the request to unfence this broker was rejected");
+                    tracing::warn!(
+                        %refusal,
+                        "the request to unfence this broker was rejected; it stays fenced until it has \
+                         registered again"
+                    );
                     return self.session.unfencing_refused(incarnation);
                 }
             },
@@ -390,9 +394,9 @@ impl SessionTask {
     /// with the metadata, so any new registration would be lost immediately.
     fn metadata_stopped(&self) {
         tracing::info!(
-            epoch = ?self.session.epoch(),
-            "this broker's metadata service (Raft) stopped, which ended its session with the metadata \
-             leader"
+            epoch = self.session.epoch().map(|epoch| epoch.0),
+            "this broker's session with the metadata leader ended, because the local metadata service \
+             (Raft) stopped"
         );
         self.fence.end();
         self.status.send_modify(|status| {

@@ -60,7 +60,11 @@ async fn propose(metadata: &Metadata, command: Command) -> bool {
     match metadata.propose(command, PROPOSE_TIMEOUT).await {
         Ok(outcome) => {
             if let Err(refusal) = &outcome.result {
-                tracing::warn!(%refusal, "a background update of the cluster metadata was rejected");
+                tracing::warn!(
+                    %refusal,
+                    "a background update of the cluster metadata was rejected; the broker retries it \
+                     automatically"
+                );
             }
             metadata.wait_for_index(outcome.index).await && outcome.result.is_ok()
         }

@@ -41,7 +41,7 @@ pub(super) async fn load<K: Kind, L: StateLog>(
         }
         let read = log.read(partition, epoch, next, READ_BYTES).await?;
         for bytes in &read.batches {
-            let more = replay::<K>(bytes.clone(), next, machine)?;
+            let more = replay::<K>(bytes.clone(), partition, next, machine)?;
             replayed_bytes = replayed_bytes.zip(more).map(|(bytes, more)| bytes + more);
         }
         step = loader.read(read.next.max(next), read.high_watermark);
@@ -50,6 +50,7 @@ pub(super) async fn load<K: Kind, L: StateLog>(
 
 fn replay<K: Kind>(
     bytes: bytes::Bytes,
+    partition: PartitionIndex,
     from: Offset,
     machine: &mut K::Machine,
 ) -> Result<Option<usize>, Refusal> {
@@ -63,14 +64,21 @@ fn replay<K: Kind>(
             continue;
         }
         let Some(key) = record.key else { continue };
-        match K::decode(key, record.value).map_err(damaged)? {
+        let offset = record.offset;
+        let decoded = K::decode(key, record.value);
+        match decoded.map_err(|error| damaged(format!("at offset {offset}, {error}")))? {
             Some(record) => {
                 let size_bytes = K::Machine::size_bytes(&record);
                 replayed_bytes = replayed_bytes.map(|bytes| bytes + size_bytes);
                 machine.replay(&record);
             }
             None => {
-                tracing::warn!(offset = %record.offset, "skipped a coordinator record written by a newer version");
+                let topic = K::state_topic();
+                tracing::warn!(
+                    %offset,
+                    "skipped a record of {topic}-{partition} that was written by a newer version of \
+                     Tidelog; upgrade this broker"
+                );
                 replayed_bytes = None;
             }
         }

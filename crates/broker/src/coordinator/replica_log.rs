@@ -45,7 +45,10 @@ impl ReplicaLog {
     fn partition(&self, partition: PartitionIndex) -> Result<Arc<Partition>, Refusal> {
         let image = (self.images)();
         let topic = image.topic_by_name(&self.topic).ok_or_else(|| {
-            let message = format!("the topic {} does not exist yet", self.topic);
+            let message = format!(
+                "this broker cannot lead a partition of {} yet: the topic is not in its metadata",
+                self.topic
+            );
             Refusal::new(ErrorCode::NotLeaderOrFollower, message)
         })?;
         self.replicas()?.target(TopicIdPartition {
@@ -124,7 +127,8 @@ impl StateLog for ReplicaLog {
             .unwrap_or_else(|| {
                 Err(Refusal::new(
                     ErrorCode::UnknownServerError,
-                    "a single-partition fetch returned no result",
+                    "internal error: reading the partition returned neither records nor an error; please \
+                     report this bug",
                 ))
             })?;
         Ok(ReadRecords {

@@ -101,7 +101,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
                         tracing::error!(
                             %topic, %partition, %epoch, %error,
-                            "the group coordinator cannot load its partition"
+                            "the group coordinator cannot load its partition; the groups stored there are \
+                             unavailable until the partition gets a new leader"
                         );
                         break;
                     }
@@ -150,7 +151,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         } else {
             tracing::info!(
                 %topic, %partition, %epoch, coordinated, elapsed_ms,
-                "the group coordinator took unusually long to load its partition"
+                "the group coordinator took unusually long to load its partition, which has {coordinated} \
+                 groups"
             );
         }
         self.phase.set(Phase::Serving);
@@ -186,11 +188,20 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             self.requests.close();
             Next::End
         };
+        let cause = match &ended {
+            Shutdown::Resigned => "this broker is stopping or no longer leads it",
+            Shutdown::Refused(_) => "the partition no longer accepts its writes",
+        };
         let why = K::Machine::refusal(match ended {
             Shutdown::Resigned => NotServed::NotHere,
             Shutdown::Refused(error) => NotServed::Log(error),
         });
-        tracing::debug!(%topic, %partition, %epoch, %why, ?next, "the coordinator unloaded its partition");
+        tracing::debug!(
+            %topic, %partition, %epoch,
+            next = if reloads { "reload" } else { "stop coordinating" },
+            %why,
+            "the group coordinator unloaded its partition, because {cause}"
+        );
         while let Ok(request) = self.requests.try_recv() {
             request.refuse(&mut replies, &why);
         }
@@ -380,8 +391,8 @@ fn batch<K: Kind>(
             if as_one {
                 let count = records.len();
                 return Err(format!(
-                    "the group change needs {count} records in one batch, but they exceed the batch limit \
-                     of {BATCH_BYTES} bytes"
+                    "its {count} records take more than the limit of {BATCH_BYTES} bytes; use fewer \
+                     members or subscribed partitions in this group"
                 ));
             }
             break;

@@ -80,7 +80,11 @@ impl Replies<Coordinator> for GroupReplies {
             // return, so the stream stays registered until then.
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
             Err(TrySendError::Full(effect)) => {
-                tracing::warn!(%stream, "closing a group member's stream because the member is not reading its events");
+                tracing::warn!(
+                    %stream,
+                    "disconnecting a group member that has stopped reading the coordinator's messages; \
+                     check for a stuck consumer"
+                );
                 self.streams.remove(&stream);
                 Err(effect)
             }

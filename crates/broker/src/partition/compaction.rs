@@ -173,7 +173,12 @@ impl ReplicaManager {
                 Err(error) => {
                     log.is_damaged |= error.is_damage();
                     let partition = partition.name();
-                    tracing::warn!(%partition, %error, "compaction failed; retrying in ten minutes");
+                    let advice = if error.is_damage() {
+                        ". A retry does not repair damaged data, so check the disk"
+                    } else {
+                        ""
+                    };
+                    tracing::warn!(%partition, %error, "compaction failed; retrying in ten minutes{advice}");
                     Some(RETRY)
                 }
             };

@@ -227,8 +227,8 @@ impl Context {
 
     pub(crate) fn check_serving(&self) -> Result<(), Refusal> {
         if self.is_fenced() {
-            let message = "this broker has lost contact with the cluster and cannot serve requests until it \
-                 registers again";
+            let message = "this broker has lost contact with the cluster and is reconnecting; refresh \
+                           metadata and retry";
             return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
         }
         Ok(())

@@ -15,11 +15,15 @@ impl Partition {
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
         tracing::error!(partition = %self.name(), %error, "read failed");
         match error {
-            StoreError::Corrupt { .. } if self.context.hooks.has_successor(self.id()) => Refusal::new(
-                ErrorCode::StorageError,
-                format!("{error}; another replica is taking over as leader, so try again"),
-            ),
-            StoreError::Corrupt { .. } => Refusal::new(ErrorCode::CorruptMessage, error.to_string()),
+            StoreError::Corrupt { offset, what, .. } => {
+                let damage = format!("damaged data in {} at offset {offset}: {what}", self.name());
+                if self.context.hooks.has_successor(self.id()) {
+                    let text = format!("{damage}; another replica is taking over as leader, so try again");
+                    Refusal::new(ErrorCode::StorageError, text)
+                } else {
+                    Refusal::new(ErrorCode::CorruptMessage, damage)
+                }
+            }
             StoreError::Failed(_) | StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. } => {
                 Refusal::new(ErrorCode::StorageError, error.to_string())
             }

@@ -110,7 +110,8 @@ impl Partition {
             } => {
                 tracing::error!(
                     partition = %self.name(), %new_end, %high_watermark,
-                    "log truncation removed committed records from this replica"
+                    "log truncation removed committed records from this replica, to match the leader's \
+                     log; they may be lost. Check for an unclean leader election"
                 );
             }
         }
@@ -184,7 +185,11 @@ impl Partition {
                 // The follower stays stuck. Its log is unreadable, so every other read of the log
                 // also returns an error.
                 Err(error) => {
-                    tracing::error!(partition = %partition.name(), %error, "cannot rebuild producer state from the log");
+                    tracing::error!(
+                        partition = %partition.name(), %error,
+                        "cannot rebuild producer state from the log, so this replica has stopped following \
+                         its leader; check the disk"
+                    );
                 }
             }
         };

@@ -63,9 +63,11 @@ impl ReplicaManager {
         let manager = Arc::clone(self);
         let applied = tokio::task::spawn_blocking(move || manager.apply_image(&image)).await;
         applied.unwrap_or_else(|error| {
-            Err(StoreError::Failed(format!(
-                "cannot apply the metadata update: {error}"
-            )))
+            Err(StoreError::Failed(if error.is_panic() {
+                format!("internal error while applying a metadata update: {error}")
+            } else {
+                "a metadata update was interrupted, because the process is shutting down".to_owned()
+            }))
         })
     }
 

@@ -94,7 +94,10 @@ impl ReplicaManager {
     /// first image.
     pub fn connect(&self, links: Arc<dyn FollowerLinks>) {
         if self.context.links.set(links).is_err() {
-            tracing::error!("internal error: the replication links were set twice");
+            tracing::error!(
+                "internal error: replication was initialized twice; the second attempt was ignored. Please \
+                 report this bug"
+            );
         }
     }
 

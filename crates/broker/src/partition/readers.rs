@@ -32,7 +32,12 @@ impl Readers {
             drop(permit);
             result
         });
-        task.await
-            .unwrap_or_else(|error| Err(StoreError::Failed(format!("the read task failed: {error}"))))
+        task.await.unwrap_or_else(|error| {
+            Err(StoreError::Failed(if error.is_panic() {
+                format!("internal error while reading a partition: {error}")
+            } else {
+                "a read was interrupted, because the broker's process is shutting down".to_owned()
+            }))
+        })
     }
 }

@@ -95,7 +95,7 @@ impl ReplicaManager {
             let Plan { expired, next } = match partition.apply_retention(self.retention_of(id), moment) {
                 Ok(plan) => plan,
                 Err(error) => {
-                    tracing::debug!(partition = %id, %error, "retention check failed; retrying later");
+                    tracing::debug!(partition = %partition.name(), %error, "retention check failed; retrying later");
                     retry_later(now_ms)
                 }
             };

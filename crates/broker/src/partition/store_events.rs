@@ -32,7 +32,8 @@ impl StoreEvents {
     pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
-                "internal error: the record database was attached twice in this process".to_owned(),
+                "internal error: the broker's storage was initialized twice (please report this bug)"
+                    .to_owned(),
             ));
         }
         self.failed.get().map_or(Ok(()), |error| Err(error.clone()))
@@ -79,7 +80,7 @@ impl StoreListener for StoreEvents {
     }
 
     fn failed(&self, error: &StoreError) {
-        tracing::error!(%error, "the record database failed");
+        tracing::error!(%error, "this broker can no longer store records");
         if self.failed.set(error.clone()).is_ok()
             && let Some(hooks) = self.hooks.get().and_then(Weak::upgrade)
         {

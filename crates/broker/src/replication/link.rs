@@ -71,7 +71,11 @@ impl Link {
                 Some(Step::CheckMembers(partitions)) => self.check_members(partitions),
                 Some(Step::Open(epoch)) => {
                     let ended = self.stream(&peers, epoch).await;
-                    tracing::debug!(leader = %self.leader, status = %ended.message(), "replication stream ended");
+                    tracing::debug!(
+                        leader = %self.leader,
+                        status = ended.message(),
+                        "this follower stopped fetching from the leader"
+                    );
                     peers.missed(self.leader);
                     let jitter_per_mille = rand::random_range(0..1000);
                     self.machine.lock().closed(self.now(), jitter_per_mille);
@@ -130,7 +134,9 @@ impl Link {
             let has_pending = self.machine.lock().has_pending();
             tokio::select! {
                 room = outbound.reserve(), if has_pending => {
-                    let Ok(room) = room else { return Status::cancelled("the replication stream was closed") };
+                    let Ok(room) = room else {
+                        return Status::cancelled("the connection closed before a fetch request could be sent");
+                    };
                     let request = self.request();
                     if !request.is_empty() {
                         room.send(wire::request(&request));
@@ -229,7 +235,12 @@ impl Link {
             let outcome = match wire::fetched(answer.result) {
                 Ok(fetched) => self.append_fetched(&partition, LeaderEpoch(answer.leader_epoch), fetched),
                 Err(code) => {
-                    tracing::debug!(partition = %partition.id(), leader = %self.leader, code, "the leader rejected a replica fetch");
+                    let code = tidelog_types::ErrorCode::from_number(code)
+                        .map_or_else(|| code.to_string(), |known| known.name().to_owned());
+                    tracing::debug!(
+                        partition = %partition.name(), leader = %self.leader, %code,
+                        "the leader rejected a replica fetch"
+                    );
                     FetchOutcome::Refused
                 }
             };

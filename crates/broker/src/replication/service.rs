@@ -57,14 +57,13 @@ impl ReplicationService {
     fn check_hello(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
         let hello = first.hello.as_ref().ok_or_else(|| {
             Status::invalid_argument(
-                "the follower's first message on a replication stream must be Hello, which identifies the \
-                 follower",
+                "protocol error: the follower did not identify itself in its first message to the leader",
             )
         })?;
         let local = self.manager.local();
         if hello.leader_id != local.get() {
             let message = format!(
-                "the follower connected to the wrong address: this is broker {local}, not broker {}",
+                "broker {local} answered at the address of broker {}; check the advertised peer addresses",
                 hello.leader_id
             );
             return Err(Status::failed_precondition(message));
@@ -72,13 +71,16 @@ impl ReplicationService {
         let broker = BrokerId::new(hello.broker_id)
             .filter(|broker| *broker != local)
             .ok_or_else(|| {
-                Status::invalid_argument(
-                    "the follower sent an invalid broker id: either 0 or the leader's own id",
-                )
+                Status::invalid_argument(format!(
+                    "the follower gave {} as its broker id, but the id cannot be 0 or the leader's; check \
+                     the follower's broker id",
+                    hello.broker_id
+                ))
             })?;
         if broker != from {
             let message = format!(
-                "broker {from} cannot fetch as broker {broker}: a follower must use its own broker id"
+                "the follower connected as broker {from}, but its fetch request gives broker id {broker}; \
+                 check the follower's certificate and broker id"
             );
             return Err(Status::permission_denied(message));
         }
@@ -100,7 +102,7 @@ impl Replication for ReplicationService {
         let from = PeerRequest::of(&request)?.from;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| {
-            Status::invalid_argument("the replication stream ended before its first message")
+            Status::invalid_argument("the follower closed the replication stream without sending a message")
         })?;
         let peer = self.check_hello(&first, from)?;
         if let Some(what) = &*self.hanging.borrow() {

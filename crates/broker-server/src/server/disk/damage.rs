@@ -30,7 +30,10 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
                 );
             }
             (None, true) => {
-                tracing::warn!("the damaged data was deleted; this broker can lead partitions again");
+                tracing::warn!(
+                    "the damaged records reported earlier are no longer in this broker's logs (retention, \
+                     truncation or a deletion removed them); this broker can lead partitions again"
+                );
             }
             _ => {}
         }

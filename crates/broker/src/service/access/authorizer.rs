@@ -116,7 +116,8 @@ impl Authorizer {
                 count,
                 address,
                 %client_id,
-                "allowed a request that would be refused if authentication were on: {sentence}"
+                "allowed a request only because authentication is not enforced yet. Once it is, the client \
+                 will get this error: {sentence}"
             );
         }
     }

@@ -61,7 +61,7 @@ impl Caller {
             }
             let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
             refused.message = format!(
-                "cannot access the topic with id {}: {}",
+                "cannot access the topic with id {} (NAME stands for its name, which you may not see): {}",
                 topic.id, refused.message
             );
             refused
@@ -94,8 +94,8 @@ impl Caller {
             }
         }
         if matches!(self.principal, Principal::ConsoleUser(_)) && operations.contains(&Operation::Alter) {
-            let text = "a console login token cannot change users, tokens or ACL rules; log in with a password, a \
-                 certificate or a token from `tidelog token create`";
+            let text = "a web console login cannot change users, tokens or ACL rules; authenticate with a \
+                 password, a certificate or an API token (`tidelog token create`)";
             return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text));
         }
         Ok(())
@@ -229,7 +229,7 @@ impl Caller {
             Create => "choose another name",
             _ => "it cannot be altered or deleted",
         };
-        tracing::debug!(caller = %self, ?operation, %topic, "rejected an operation on an internal topic");
+        tracing::debug!(%topic, ?operation, caller = %self, "rejected an operation on an internal topic");
         let text = format!("{topic} is an internal topic; {what}");
         Err(Refusal::new(ErrorCode::InvalidTopicException, text))
     }

@@ -189,8 +189,8 @@ fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut DecodedRecords<R>) -> 
         let (offset, items) = (record.offset, 1 + record.headers.len());
         if items > MAX_ITEMS {
             let text = format!(
-                "the record at offset {offset} has too many headers to be returned in decoded form; fetch \
-                 raw record batches instead of plain records"
+                "the record at offset {offset} has too many headers for the broker to decode; fetch it as \
+                 a raw batch, with plain_records=false"
             );
             return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
         }

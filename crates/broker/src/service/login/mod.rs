@@ -40,7 +40,7 @@ pub enum LoginError {
     /// The caller has proved that it holds this certificate, so the text may be specific.
     #[error("the client certificate {0}")]
     Certificate(String),
-    #[error("the login is malformed: {0}")]
+    #[error("cannot log in: {0}")]
     Malformed(&'static str),
     #[error("too many password logins are in progress; try again")]
     Busy,

@@ -34,13 +34,17 @@ pub(crate) struct ClientFirst {
 impl ClientFirst {
     pub(crate) fn parse(message: &[u8]) -> Result<Self, ScramError> {
         let message = text(message)?;
-        let malformed = ScramError::Malformed("the SCRAM client-first message is malformed");
+        let malformed = ScramError::Malformed(
+            "the client's first SCRAM message is malformed; check the client's sasl.mechanism",
+        );
         let mut parts = message.splitn(3, ',');
         let (Some(binding), Some(acting_as), Some(bare)) = (parts.next(), parts.next(), parts.next()) else {
             return Err(malformed);
         };
         if !matches!(binding, "n" | "y") {
-            return Err(ScramError::Malformed("channel binding is not supported"));
+            return Err(ScramError::Malformed(
+                "SCRAM channel binding is not supported; turn it off in the client",
+            ));
         }
         // A mandatory extension, "m=", would stand before the name, and so is refused here.
         let mut attributes = bare.split(',');
@@ -103,7 +107,7 @@ impl Exchange {
 
     /// Checks the client's final message, and returns the server's.
     pub(crate) fn finish(&self, message: &[u8]) -> Result<String, ScramError> {
-        let malformed = ScramError::Malformed("the SCRAM client-final message is malformed");
+        let malformed = ScramError::Malformed("the client's final SCRAM message is malformed");
         let (signed, proof) = text(message)?.rsplit_once(",p=").ok_or(malformed)?;
         let proof = BASE64.decode(proof).map_err(|_| malformed)?;
         let mut attributes = signed.split(',');

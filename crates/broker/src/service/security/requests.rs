@@ -124,10 +124,14 @@ fn check_counts(requests: &[ChangeRequest]) -> Result<(), Refusal> {
     if (1..=MAX_EDITS).contains(&count) && passwords <= MAX_PASSWORDS {
         return Ok(());
     }
-    Err(invalid(format!(
-        "the request has {count} security changes, of which {passwords} set a password; a request must \
-         have 1 to {MAX_EDITS} changes and set at most {MAX_PASSWORDS} passwords"
-    )))
+    Err(invalid(if passwords > MAX_PASSWORDS {
+        format!(
+            "the request sets {passwords} passwords, but at most {MAX_PASSWORDS} are allowed; split the \
+             request"
+        )
+    } else {
+        format!("the request has {count} changes, but it must have 1 to {MAX_EDITS}")
+    }))
 }
 
 /// The edits for the requests so far.
