@@ -160,6 +160,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("delivery_timeout", "--timeout"),
     ("enable_idempotence(false)", "--no-idempotence"),
     ("the bootstrap addresses", "--bootstrap"),
+    (" (in Rust, the client builder's `certs`)", ""),
 ];
 
 /// Rewrites a client error message so that it names flags instead of library options.

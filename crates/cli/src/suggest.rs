@@ -52,6 +52,7 @@ pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: 
         return error.into();
     };
     let (exit, text) = exit::describe(&error.into());
+    let text = text.trim_end_matches("; omit it");
     Failure::new(exit, format!("{text}; did you mean {suggestion:?}?")).into()
 }
 

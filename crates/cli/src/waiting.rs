@@ -150,7 +150,7 @@ pub(crate) async fn look_up_topic(client: &Client, topic: &str) -> TopicLookup {
         Ok(Err(error)) => return TopicLookup::Unsure(error.to_string()),
         Err(_) => {
             return TopicLookup::Unsure(format!(
-                "listing topics timed out after {} s",
+                "a separate check whether the topic exists got no response within {} s",
                 LOOKUP_TIMEOUT.as_secs()
             ));
         }

@@ -129,8 +129,8 @@ fn refuse_verb(folder: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "`tidelog cert` takes a CA folder, not a subcommand: `tidelog cert certs --user NAME`. For a \
-         folder named {verb}, write ./{verb}"
+        "`{verb}` is not a subcommand of `tidelog cert`; the usage is `tidelog cert CA_FOLDER --user \
+         NAME`. If the folder is really named {verb}, write ./{verb}"
     )))
 }
 
@@ -178,8 +178,8 @@ fn list(folder: &Path) -> Result<Vec<ShownCertificate>> {
     if !folder.join(CA_FILE).exists() {
         let folder = folder.display();
         let text = format!(
-            "{folder} has no {CA_FILE}; create certificates with `tidelog cert {folder} --broker 1=HOST \
-             --user admin`"
+            "the folder `{folder}` has no {CA_FILE}; create certificates with `tidelog cert {folder} \
+             --broker 1=HOST --user admin`"
         );
         return Err(Failure::usage(text).into());
     }

@@ -160,9 +160,17 @@ fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartit
         .map(|stored| (stored.partition, (stored, name(&stored))))
         .collect();
     if wanted.is_empty() && (place.topic.is_some() || place.topic_id.is_some() || place.partition.is_some()) {
+        let filters = [
+            place.topic.as_ref().map(|topic| format!("--topic {topic}")),
+            place.topic_id.map(|id| format!("--topic-id {id}")),
+            place.partition.map(|number| format!("--partition {number}")),
+        ];
+        let filters: Vec<String> = filters.into_iter().flatten().collect();
         let text = format!(
-            "no such partition or topic in {}; `tidelog log stats` lists the partitions in this directory",
-            place.dir.display()
+            "no such partition in {}: nothing matches {}; `tidelog log stats` lists the partitions in this \
+             directory",
+            place.dir.display(),
+            filters.join(" ")
         );
         return Err(Failure::new(Exit::NotFound, text).into());
     }
@@ -184,7 +192,11 @@ fn dump(flags: &DumpFlags) -> Result<()> {
         // times, so their dumps would differ.
         let log_start = store.load(partition.local)?.log_start;
         for bytes in store.batches(partition.local, log_start)? {
-            let bytes = bytes.map_err(damaged)?;
+            // The store knows a partition only by its local id.
+            let bytes = bytes.map_err(|error| {
+                let known_as = format!("{name}-{}", partition.partition.partition.0);
+                damaged(error.to_string().replace(&partition.local.to_string(), &known_as))
+            })?;
             let batch = Batch::framed(bytes.clone()).map_err(damaged)?;
             if flags.records {
                 let place = (name.as_str(), partition.partition.partition.0);

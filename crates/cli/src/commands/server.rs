@@ -167,7 +167,10 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
         Some(reason) => {
             // A hanging disk must not keep the process from exiting.
             if tokio::time::timeout(ABANDON, server.abandon()).await.is_err() {
-                tracing::warn!("closing the databases timed out; exiting anyway");
+                tracing::warn!(
+                    "timed out closing this broker's log and metadata databases; exiting anyway. The next \
+                     start recovers them as after a crash"
+                );
             }
             anyhow::bail!("broker {id} stopped: {reason}")
         }

@@ -39,9 +39,12 @@ impl Stdout {
     /// Writes and flushes the bytes. Returns the emptied buffer for reuse.
     pub(crate) async fn write(&self, bytes: Vec<u8>) -> Result<Vec<u8>> {
         let (done, outcome) = oneshot::channel();
-        let gone = |_| io::Error::other("the output thread has exited");
+        let gone = |_| io::Error::other("an internal error stopped the output; run the command again");
         let handed_over = self.jobs.send(Job { bytes, done }).await;
-        printed(handed_over.map_err(|_| io::Error::other("the output thread has exited")))?;
+        printed(
+            handed_over
+                .map_err(|_| io::Error::other("an internal error stopped the output; run the command again")),
+        )?;
         let outcome = outcome.await.unwrap_or_else(|lost| Err(gone(lost)));
         let (outcome, buffer) = match outcome {
             Ok(buffer) => (Ok(()), buffer),

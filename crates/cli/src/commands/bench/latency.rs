@@ -60,9 +60,11 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     let mut collector = Collector::new(u64::from(flags.rate) * flags.warmup, progress)?;
     super::settled(signalled, collector.collect(receiver)).await;
     let elapsed = collector.began.map_or(Duration::ZERO, |began| began.elapsed());
-    let refused = pacing
-        .join()
-        .map_err(|_| anyhow::anyhow!("the benchmark's sending thread panicked"))?;
+    let refused = pacing.join().map_err(|_| {
+        anyhow::anyhow!(
+            "the benchmark stopped because its sending thread crashed; this is a bug, please report it"
+        )
+    })?;
     collector.progress.end();
     let failed = collector.failed + refused;
     let bytes = collector.timed * u64::from(flags.new_topic.record_size);

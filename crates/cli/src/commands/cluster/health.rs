@@ -109,7 +109,7 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
     }
     let text = if ready {
         format!(
-            "the broker at {} is unhealthy: {}",
+            "the broker at {} is unhealthy and reports \"{}\"",
             flags.http,
             troubles.join("; ")
         )

@@ -51,9 +51,8 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
         match response {
             Ok(found) => rights.extend(found.into_iter().map(|right| (broker, right))),
             Err(error) => {
-                failure = Some(error.context(format!(
-                    "cannot get the list of refused requests from broker {broker}"
-                )));
+                failure =
+                    Some(error.context(format!("cannot list the requests that broker {broker} denied")));
             }
         }
     }

@@ -99,7 +99,7 @@ fn flag_of(name: &str, value: &str) -> Option<Failure> {
         _ => return None,
     };
     Some(Failure::usage(format!(
-        "{name} is not a topic config; use {flag} {value}"
+        "{name:?} is not a topic config; use {flag} {value}"
     )))
 }
 
