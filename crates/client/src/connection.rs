@@ -4,7 +4,7 @@
 //! Every call goes through a [`Channel`], which does three things:
 //!
 //! 1. It records whether a broker of the cluster responded ([`Reachability`]).
-//! 2. If there was no response, it adds the call and the address to the error.
+//! 2. If there was no response, it adds the address to the error.
 //! 3. Once the client knows its cluster id, it sends the id with the call. A broker of another
 //!    cluster refuses the call.
 
@@ -68,8 +68,6 @@ pub(crate) struct Channel {
 #[derive(Debug)]
 pub(crate) struct NoResponse {
     address: Arc<str>,
-    /// The method name, e.g. `Admin.Metadata`.
-    call: String,
     waited: Duration,
     cause: tonic::transport::Error,
     /// The reason why the connection could not be secured, if that is the cause.
@@ -179,7 +177,6 @@ where
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), NoResponse>> {
         let unanswered = |cause| NoResponse {
             address: Arc::clone(&self.address),
-            call: "connecting".to_owned(),
             waited: Duration::ZERO,
             security_failure: None,
             is_encrypted: self.credentials.certs.is_some(),
@@ -203,7 +200,6 @@ where
             Arc::clone(&self.security_failure),
             self.credentials.certs.is_some(),
         );
-        let call = call_name(request.uri().path());
         let began = Instant::now();
         self.reachability.lock().called(&self.address, began);
         let calling = self.inner.call(request);
@@ -224,7 +220,6 @@ where
                 Err(cause) => {
                     let unanswered = NoResponse {
                         address,
-                        call,
                         waited: now - began,
                         security_failure: security_failure.lock().clone(),
                         is_encrypted,
@@ -289,7 +284,7 @@ impl NoResponse {
 
 impl fmt::Display for NoResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}: {}", self.call, self.address, self.root_cause())
+        write!(f, "the request to {} failed: {}", self.address, self.root_cause())
     }
 }
 
@@ -303,13 +298,6 @@ fn log_notices(notices: &[Notice]) {
     for notice in notices {
         tracing::warn!("{notice}");
     }
-}
-
-/// Returns a readable method name: `Admin.Metadata` for `/tidelog.v1.Admin/Metadata`.
-fn call_name(path: &str) -> String {
-    let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or((path, ""));
-    let service = service.rsplit('.').next().unwrap_or(service);
-    format!("{service}.{method}")
 }
 
 /// Returns the user agent: the client id and this crate's version. Characters that are invalid in a
@@ -342,11 +330,5 @@ mod tests {
             "{error}"
         );
         connections.to("[::1]:7171").unwrap();
-    }
-
-    #[test]
-    fn call_name_is_service_and_method() {
-        assert_eq!(call_name("/tidelog.v1.Admin/Metadata"), "Admin.Metadata");
-        assert_eq!(call_name("nonsense"), "nonsense.");
     }
 }

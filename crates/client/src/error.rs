@@ -163,6 +163,13 @@ impl Error {
         self
     }
 
+    /// Replaces the advice at the end of the message, for a caller that knows better what to do.
+    #[must_use]
+    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+        self.message = format!("{}; {advice}", without_advice(&self.message)).into();
+        self
+    }
+
     /// Returns the kind of error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
@@ -273,6 +280,11 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+/// Returns what a message says before its advice, which follows the first semicolon.
+pub(crate) fn without_advice(message: &str) -> &str {
+    message.split_once("; ").map_or(message, |(fact, _)| fact)
+}
 
 /// Returns true if `sentence` contains `what` as a whole word.
 fn mentions(sentence: &str, what: &str) -> bool {

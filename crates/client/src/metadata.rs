@@ -322,7 +322,7 @@ impl Metadata {
         let cause = self.wanted.lock().last_error.clone();
         let or_tls = match cause.as_ref().and_then(Error::security_hint) {
             Some(SecurityHint::MayNeedTls) => {
-                "; a secure cluster needs TLS: set TIDELOG_CERTS (in Rust, the client builder's `certs`)"
+                ". If the cluster needs TLS, set TIDELOG_CERTS (in Rust, the client builder's `certs`)"
             }
             _ => "",
         };
@@ -330,12 +330,20 @@ impl Metadata {
             || "the request timed out".to_owned(),
             |error| error.message().to_owned(),
         );
+        let addresses = self.bootstrap.join(", ");
+        // A single address is named only once.
+        let repeated = format!("the request to {addresses} failed: ");
+        let cause = cause.trim_start_matches(repeated.as_str());
+        let otherwise = if cause.contains("unset TIDELOG_CERTS") {
+            "otherwise "
+        } else {
+            ""
+        };
         Error::new(
             ErrorKind::Unreachable,
             format!(
-                "cannot reach any broker at {}: {cause}; check the bootstrap addresses, and that a broker \
-                 is running{or_tls}",
-                self.bootstrap.join(", ")
+                "cannot reach any broker at {addresses}: {cause}; {otherwise}check the bootstrap \
+                 addresses, and that a broker is running{or_tls}"
             ),
         )
     }
@@ -409,7 +417,7 @@ impl Metadata {
         let choices = self.snapshot.borrow().brokers.len() + self.bootstrap.len();
         let foreign_error = self.home.failed(&error, choices, Instant::now());
         if let Some(foreign_error) = foreign_error.filter(|_| self.check_cluster().is_ok()) {
-            tracing::warn!(error = %foreign_error, "the brokers at the configured addresses now belong to a different cluster");
+            tracing::warn!(error = %foreign_error, "cannot continue: the brokers now belong to a different cluster");
             self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
         }
         let is_refusal = error.is_login_refusal();
@@ -446,7 +454,12 @@ impl Metadata {
                 if let Err(error) = answered
                     && error.kind() == ErrorKind::ForeignCluster
                 {
-                    return Err(error.context("found two clusters at the bootstrap addresses"));
+                    let text = format!(
+                        "found two clusters in the bootstrap addresses ({}); list the brokers of one \
+                         cluster only",
+                        crate::error::without_advice(error.message())
+                    );
+                    return Err(Error::new(ErrorKind::ForeignCluster, text));
                 }
             }
             Ok(())

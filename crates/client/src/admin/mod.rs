@@ -91,7 +91,9 @@ impl Admin {
                 Err(error) if unclear && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                     let found = self.applied_change(&name, |found| topic.is_met_by(found)).await;
                     let unlike = || {
-                        Err(error.context("an earlier attempt of this request may have created the topic"))
+                        Err(error.with_advice(
+                            "an earlier attempt of this request may have created it, so check its settings",
+                        ))
                     };
                     let found = found.unwrap_or_else(unlike)?;
                     let created = CreatedTopic {

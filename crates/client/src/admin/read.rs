@@ -216,7 +216,12 @@ impl Iterator for OpenBatch {
 
 impl Origin {
     fn damaged(&self, cause: impl std::fmt::Display) -> Error {
-        let text = format!("a batch of {} is damaged: {cause}", self.partition);
+        let cause = cause.to_string();
+        let text = format!(
+            "cannot read partition {}: {}; report this to the cluster's operator",
+            self.partition,
+            crate::error::without_advice(&cause)
+        );
         Error::new(ErrorKind::Corrupt, text)
     }
 }

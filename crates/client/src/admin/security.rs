@@ -143,7 +143,10 @@ impl Admin {
             match wire::alter(channel, changes, is_unclear, tries.left()).await {
                 Ok(response) => return Ok(response),
                 Err(error) if is_unclear && error.code() == Some(ErrorCode::DuplicateResource) => {
-                    return Err(error.context("an earlier attempt of this request may have created the user"));
+                    return Err(error.with_advice(
+                        "an earlier attempt of this request may have created it, so check whether the user \
+                         can log in",
+                    ));
                 }
                 Err(error) => {
                     is_unclear |= error.is_outcome_unknown();

@@ -393,7 +393,8 @@ impl Tasks {
         self.set.spawn(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
                 let message = format!(
-                    "the consumer's {name} task or one of its callbacks panicked; create a new consumer"
+                    "the consumer stopped because an application callback or a background task panicked \
+                     (task: {name}); create a new consumer"
                 );
                 shared.end(Error::new(ErrorKind::Closed, message));
             }

@@ -41,7 +41,7 @@ pub(super) fn handle_refusal(
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => slot.back_off(now),
         _ if !error.is_retriable() => {
             let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);
-            tracing::warn!(%place, %error, "stopped fetching a partition after a non-retriable error");
+            tracing::warn!(%place, %error, "stopped fetching a partition, because retrying cannot fix the error");
             slot.fail(error.context(place));
         }
         // Retry only the first failure immediately. Otherwise two brokers that name each other as

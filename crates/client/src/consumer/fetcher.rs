@@ -361,7 +361,10 @@ fn check_batch(bytes: Bytes, next: Option<Offset>) -> Result<Batch, (Option<Offs
     match next {
         Some(next) if batch.header().base_offset < next => Err((
             base,
-            format!("the fetched batch overlaps the previous batch, which ends at offset {next}"),
+            format!(
+                "the batch that starts there overlaps the previous batch, which ends just before offset \
+                 {next}"
+            ),
         )),
         _ => Ok(batch),
     }

@@ -137,7 +137,7 @@ impl Consumer {
         self.shared.next(None).await?.ok_or_else(|| {
             Error::new(
                 ErrorKind::Closed,
-                "the consumer stopped without returning a record",
+                "the consumer stopped unexpectedly; create a new consumer, and please report this bug",
             )
         })
     }

@@ -378,6 +378,8 @@ impl Slot {
 
 /// Returns the error for a batch that fails its checksum or does not parse.
 pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
+    let cause = cause.to_string();
+    let cause = crate::error::without_advice(&cause);
     let message = format!(
         "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, \
          or seek past offset {at} to skip the damaged records"

@@ -93,7 +93,7 @@ impl HomeCluster {
 fn foreign(theirs: ClusterId, ours: ClusterId) -> Error {
     let message = format!(
         "the broker belongs to cluster {theirs}, but this client first connected to cluster {ours}; check \
-         the bootstrap addresses. If the cluster was replaced on purpose, create a new client"
+         the bootstrap addresses. If the cluster was replaced on purpose, restart the client"
     );
     Error::new(ErrorKind::ForeignCluster, message)
 }

@@ -358,7 +358,10 @@ impl Producer {
 fn not_known_yet(topic: &str) -> Error {
     Error::new(
         ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition),
-        format!("topic {topic} is not in the client's metadata yet; create it, or try again shortly"),
+        format!(
+            "topic {topic} is not known to this client; create it if it does not exist, or else try again \
+             shortly"
+        ),
     )
 }
 

@@ -250,7 +250,7 @@ impl Links {
         for (address, link) in &mut self.by_address {
             if link.deadline().is_some_and(|deadline| deadline <= now) {
                 let message = format!(
-                    "broker {address} did not respond within {:?} (request_timeout)",
+                    "broker {address} did not respond within the request_timeout of {:?}",
                     self.request_timeout
                 );
                 link.end(&Error::new(ErrorKind::TimedOut, message), now, &mut updates);

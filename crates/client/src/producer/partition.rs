@@ -165,7 +165,8 @@ impl Partition {
             let why = self.send_queue.last_error();
             let why = why.map_or_else(|| "no broker has responded yet".to_owned(), Error::to_string);
             tracing::warn!(
-                "records for {} are not delivered yet (delivery timeout {} s): {why}",
+                "records for {} are not delivered yet; retrying until the delivery timeout of {} s \
+                 expires. Cause: {why}",
                 self.queue.partition,
                 context.settings.delivery_timeout.as_secs()
             );
@@ -219,7 +220,9 @@ impl Partition {
         };
         let (shares, limit) = strategy
             .apply(sealed, context.settings.compression)
-            .inspect_err(|error| tracing::warn!(%error, partition = %self.queue.partition))
+            .inspect_err(|error| {
+                tracing::warn!(partition = %self.queue.partition, %error, "cannot split a rejected record batch");
+            })
             .ok()?;
         if let Some(bytes) = limit {
             self.topic.limit_batches(bytes);
@@ -245,8 +248,8 @@ impl Partition {
         let parts = parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler)));
         self.batches.extend(parts);
         let text = format!(
-            "{}; the producer will resend the other records of the same batch",
-            error.message()
+            "{}. This record was not written; the producer will resend the other records of its batch",
+            error.message().trim_end_matches("; the whole batch was rejected")
         );
         let error = Error::new(error.kind(), text).context(&self.queue.partition);
         in_flight.settler.settle(&Err(error));
@@ -364,7 +367,11 @@ impl Partition {
                 }
                 Effect::Split { batch, error } => self.replace(batch, error),
                 Effect::RaiseEpoch(identity) => {
-                    tracing::debug!(partition = %self.queue.partition, ?identity, "raising the producer epoch");
+                    tracing::debug!(
+                        partition = %self.queue.partition,
+                        identity = %format!("producer id {} with old epoch {}", identity.id.0, identity.epoch.0),
+                        "raising the producer epoch"
+                    );
                     context.request_identity(Some((self.queue.id, identity)), Duration::ZERO);
                 }
             }
@@ -396,7 +403,7 @@ impl Partition {
                     .put(leader.address, OutgoingBatch { queue, batch, data });
             }
             Err(error) => {
-                let error = Error::invalid(format!("cannot build a record batch: {error}"));
+                let error = Error::invalid(error.to_string());
                 let at_once = false;
                 let effects = self.send_queue.attempt_ended(
                     batch,
@@ -496,9 +503,14 @@ fn with_size_advice(refusal: RefusalWithHint, record_count: u32) -> Error {
     }
     match record_count {
         1 => error.context("the record is too large for the topic"),
-        count => error.context(format!(
-            "a batch of {count} records is too large for the topic: lower the producer's batch_size"
-        )),
+        count => {
+            let sizes = crate::error::without_advice(error.message()).trim_start_matches("record batch of ");
+            let text = format!(
+                "a batch of {count} records is too large for the topic: {sizes}; lower the producer's \
+                 batch_size, or raise the limit"
+            );
+            Error::new(error.kind(), text)
+        }
     }
 }
 

@@ -45,8 +45,7 @@ impl<'a> SplitStrategy<'a> {
         batch: &Batch,
         compression: Compression,
     ) -> Result<(Vec<SplitBatch>, Option<usize>)> {
-        let broken =
-            |error: &dyn std::fmt::Display| Error::invalid(format!("cannot split a record batch: {error}"));
+        let broken = |error: &dyn std::fmt::Display| Error::invalid(error.to_string());
         let records = batch.open(MAX_OPENED_BYTES).map_err(|error| broken(&error))?;
         let size_bytes = HEADER_BYTES + records.payload().len();
         let (limit, without) = match self {

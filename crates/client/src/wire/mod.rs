@@ -175,7 +175,10 @@ fn id_bytes(id: TopicId) -> Bytes {
 pub(crate) fn malformed(what: &str) -> Error {
     Error::new(
         ErrorKind::Corrupt,
-        format!("the broker's response has a missing or invalid field: {what}"),
+        format!(
+            "the broker's response has a missing or invalid field: {what}; check that the client and \
+             broker versions are compatible"
+        ),
     )
 }
 

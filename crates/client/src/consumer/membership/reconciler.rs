@@ -73,8 +73,11 @@ impl Reconciler {
             let ids = self.stop(&steps.revoke);
             self.settle(&ids).await;
             if let Err(error) = self.revoke(&ids).await {
-                tracing::warn!(%error, "cannot commit offsets for revoked partitions; their uncommitted records will be \
-                     consumed again");
+                let error = error.to_string();
+                let error =
+                    error.trim_end_matches("; the partition's next owner may read some records again");
+                tracing::warn!(%error, "cannot commit offsets for revoked partitions, so their next owner may read some \
+                     records again");
             }
         }
         let _ = self.commands.send(Command::Reconciled {

@@ -92,7 +92,7 @@ impl Session {
             match self.run_stream().await {
                 StreamEnd::Left => return,
                 StreamEnd::Fatal(error) => {
-                    self.lose(&error);
+                    self.lose(&error, "has stopped");
                     self.shared.end(error);
                     return;
                 }
@@ -101,11 +101,14 @@ impl Session {
                     self.no_stream(&error);
                 }
                 StreamEnd::Lost(error) => {
-                    self.lose(&error);
+                    self.lose(&error, "will rejoin the group");
                     self.no_stream(&error);
                 }
                 StreamEnd::Idle => {
-                    self.lose(&idle(self.membership.max_poll_interval));
+                    self.lose(
+                        &idle(self.membership.max_poll_interval),
+                        "will rejoin the group at the next poll",
+                    );
                     self.wait_for_poll().await;
                 }
             }
@@ -269,7 +272,13 @@ impl Session {
                 unknown_topics,
             } => {
                 if !unknown_topics.is_empty() {
-                    tracing::warn!(group = %self.membership.group, ?unknown_topics, "subscribed topics do not exist yet");
+                    let names: Vec<String> = unknown_topics.iter().map(ToString::to_string).collect();
+                    tracing::warn!(
+                        group = %self.membership.group,
+                        unknown_topics = %names.join(", "),
+                        "subscribed topics do not exist yet; the consumer will read them once they are \
+                         created"
+                    );
                 }
                 stream.revocations.assigned(version, &partitions);
                 self.raise_epoch(epoch);
@@ -381,7 +390,9 @@ impl Session {
 
     /// Gives up all partitions without committing, because they may already belong to other
     /// members. The member then joins again as a new incarnation.
-    fn lose(&mut self, why: &Error) {
+    ///
+    /// `next` says in the log what the consumer does next.
+    fn lose(&mut self, why: &Error, next: &str) {
         self.last_contact = None;
         let mut incarnation = 0;
         self.shared.set_identity(|identity| {
@@ -390,7 +401,15 @@ impl Session {
             incarnation = identity.incarnation;
         });
         let count = self.stop_reading();
-        tracing::warn!(group = %self.membership.group, error = %why, partitions = count, "the consumer lost its partition assignment");
+        // The coordinator's advice is for this library, not for the reader of the log.
+        let why = why.to_string();
+        tracing::warn!(
+            group = %self.membership.group,
+            partitions = count,
+            error = %why.trim_end_matches("; rejoin the group"),
+            "the consumer lost its {} and {next}",
+            tidelog_types::plural(count, "assigned partition")
+        );
         self.directives.send_replace(Directive {
             incarnation,
             stream: self.stream,
@@ -448,10 +467,7 @@ fn broken_or_fatal(error: Error) -> StreamEnd {
 }
 
 fn session_expired(shared: &Shared) -> Error {
-    let mut message =
-        "the group coordinator did not respond within the session timeout, so this consumer's group \
-         membership has expired"
-            .to_owned();
+    let mut message = "the group coordinator did not respond within the session timeout".to_owned();
     if let Some(error) = shared.join_error() {
         message = format!("{message}; last error: {error}");
     }
@@ -460,7 +476,8 @@ fn session_expired(shared: &Shared) -> Error {
 
 fn idle(interval: Duration) -> Error {
     let message = format!(
-        "the consumer left the group because the application did not poll within max_poll_interval ({} ms)",
+        "the application did not poll within max_poll_interval, which is {} ms; check whether it is \
+         blocked, or raise the interval",
         interval.as_millis()
     );
     Error::new(ErrorKind::TimedOut, message)

@@ -71,7 +71,7 @@ impl MemberStream {
     pub(super) fn send(&self, outgoing: MemberMessage) -> Result<()> {
         self.unsent.try_send(outgoing).map_err(|_| {
             let message = format!(
-                "cannot send to the group coordinator at {}: the stream is closed or blocked",
+                "the coordinator at {} has closed the connection or stopped reading from it",
                 self.address
             );
             Error::new(ErrorKind::TimedOut, message)

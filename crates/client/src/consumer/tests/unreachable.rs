@@ -119,13 +119,13 @@ async fn delivery_timeout_names_address_and_cause() {
     let sent = within(producer.send(Record::to("t").value("x"))).await;
     let error = sent.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::TimedOut);
-    for what in [NOWHERE, "Log.ProduceStream", "Connection refused", "t-0"] {
+    for what in [NOWHERE, "the request to ", "Connection refused", "t-0"] {
         assert!(error.message().contains(what), "no {what:?} in {error}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn unanswered_call_error_names_call_and_address() {
+async fn unanswered_call_error_names_address_and_cause() {
     // This listener accepts connections and never responds.
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = mute.local_addr().unwrap().to_string();
@@ -138,7 +138,7 @@ async fn unanswered_call_error_names_call_and_address() {
     assert_eq!(error.kind(), ErrorKind::Unreachable);
     let text = error.to_string();
     assert!(text.contains(&address) && text.contains(NOWHERE), "{text}");
-    assert!(text.contains("Admin.Metadata at "), "{text}");
+    assert!(text.contains("the request to "), "{text}");
     assert!(
         text.contains("no response within 2.0 s") || text.contains("Connection refused"),
         "{text}"
