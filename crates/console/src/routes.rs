@@ -75,7 +75,11 @@ async fn count_description(
     if size <= CHUNK_BYTES || !is_get {
         return Ok(Response::from_parts(head, body));
     }
-    let busy = || ApiError::unavailable("the console is busy sending other large responses; try again");
+    let busy = || {
+        ApiError::unavailable(
+            "the web console itself is busy sending other large responses; try again shortly",
+        )
+    };
     let claim = console
         .limits
         .descriptions

@@ -95,7 +95,7 @@ pub(super) async fn set(
     };
     if partitions.is_empty() {
         return Err(ApiError::invalid(format!(
-            "group {name} has no committed offsets; specify a topic"
+            "group {name} has no committed offsets, so its topics are unknown; specify a topic with `topic`"
         )));
     }
     let known = look_up(

@@ -147,9 +147,12 @@ async fn send(
     for delivery in deliveries {
         let outcome = async {
             let stored = timeout_at(deadline, delivery?).await.map_err(|_| {
-                ApiError::unavailable("timed out waiting for the broker to acknowledge the record")
-                    .with_status(StatusCode::GATEWAY_TIMEOUT)
-                    .with_detail("maybe_written", true)
+                ApiError::unavailable(
+                    "timed out waiting for the broker to acknowledge the record; it may have been written, \
+                     so a retry may duplicate it",
+                )
+                .with_status(StatusCode::GATEWAY_TIMEOUT)
+                .with_detail("maybe_written", true)
             })??;
             Ok(Receipt {
                 offset: stored.offset,

@@ -177,7 +177,8 @@ fn readable(
     };
     if chosen.len() > MAX_PARTITIONS {
         return Err(ApiError::invalid(format!(
-            "topic {} has more than {MAX_PARTITIONS} partitions; select a single partition",
+            "topic {} has more than {MAX_PARTITIONS} partitions, the most that one request can read; \
+             select a single partition with `partition`",
             topic.name
         )));
     }
