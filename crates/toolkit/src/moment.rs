@@ -15,7 +15,7 @@ use jiff::{Span, Timestamp};
 
 /// Description of the time syntax, for `--help` and error messages.
 pub const MOMENT_SYNTAX: &str =
-    "@2026-11-30T14:00Z, @2026-11-30, @ followed by Unix seconds or milliseconds, or -1h for one hour ago";
+    "@2026-11-30T14:00Z, @2026-11-30, @1796047200 (Unix seconds or milliseconds), or -1h (one hour ago)";
 
 /// Numbers in this range are interpreted as seconds since 1970, which covers September 2001 to the
 /// year 5138. Interpreted as milliseconds, they would only cover January 1970 to March 1973.

@@ -279,9 +279,12 @@ fn bytes(what: &str, text: Option<Text>, base64: Option<String>) -> Result<Optio
         )),
         (Some(Text(text)), None) => Ok(Some(text.into())),
         (None, Some(base64)) => {
-            let bytes = STANDARD
-                .decode(base64)
-                .map_err(|error| format!("{what} is not valid base64: {error}"))?;
+            let bytes = STANDARD.decode(base64).map_err(|_| {
+                format!(
+                    "{what} is not valid base64; use only A-Z, a-z, 0-9, + and /, padded with = to a \
+                     multiple of 4 characters"
+                )
+            })?;
             Ok(Some(bytes.into()))
         }
         (None, None) => Ok(None),

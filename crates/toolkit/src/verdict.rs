@@ -140,11 +140,16 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
     } else {
         (
             "DiskFillsUp",
-            format!("Broker {id} refuses requests"),
-            "Free space on its disk: delete or trim a topic, reduce retention, or enlarge the disk.",
+            format!("Broker {id} is low on disk space"),
+            "Delete or trim a topic, reduce retention, or enlarge the disk.",
         )
     };
-    HealthFinding::warning(name, title, sentence(trouble), action)
+    // The action replaces the broker's own advice about a full disk.
+    let effect = match trouble.split_once("; ") {
+        Some((effect, _)) if !is_damage(trouble) => effect,
+        _ => trouble,
+    };
+    HealthFinding::warning(name, title, sentence(effect), action)
         .error(format!("broker {id}: {trouble}"))
         .of_broker(id)
 }
@@ -287,7 +292,7 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             .iter()
             .any(|finding| finding.name == LISTENER_MISSING && finding.severity == Severity::Error) =>
         {
-            "Some clients cannot reach every broker.".to_owned()
+            "Some clients cannot reach a broker that lacks their listener.".to_owned()
         }
         ClusterDescription {
             under_replicated: 1..,
@@ -429,7 +434,7 @@ mod tests {
             let kinds: Vec<_> = found.iter().map(|one| (one.broker, one.severity)).collect();
             (kinds, headline(cluster, &found))
         };
-        let unreachable = "Some clients cannot reach every broker.".to_owned();
+        let unreachable = "Some clients cannot reach a broker that lacks their listener.".to_owned();
         assert_eq!(judge(&cluster, 0).0, [(Some(2), Severity::Warning)]);
         assert_eq!(
             judge(&cluster, 1),
