@@ -210,9 +210,9 @@ impl BrokerCerts {
         *logged = Some(Instant::now());
         match failure {
             TlsFailure::Hangup => tracing::warn!(
-                "broker {broker} closed the connection during the TLS handshake; it may be running without \
-                 --certs. If so, restart broker {broker} with certificates. Until then, this broker needs \
-                 --allow-open-network to connect to it"
+                "broker {broker} closed the connection during the TLS handshake, perhaps because it runs \
+                 without --certs; restart it with --certs, or start this broker with --allow-open-network \
+                 to connect without TLS"
             ),
             TlsFailure::Refusal(_) => tracing::warn!("cannot connect to broker {broker}: {failure}"),
         }
@@ -235,6 +235,10 @@ impl BrokerCerts {
                 format!("is revoked; renew it with `tidelog cert DIR --broker {id}=HOST`"),
             ),
             (Some(Holder::Broker(_)), _) => Ok(certificate),
+            (_, Some(expected)) => refusal(format!(
+                "is not a broker certificate; check broker {expected}'s certificate, and its address in \
+                 --cluster"
+            )),
             _ => refusal("is not a broker certificate; clients must use a client listener".to_owned()),
         }
     }
@@ -262,7 +266,7 @@ impl Configs {
     ) -> Result<Self, CertsError> {
         let Some(identity) = folder.identity()? else {
             let problem = format!(
-                "{CERTIFICATE_FILE} is missing; specify the broker's own folder, such as \
+                "this folder has no {CERTIFICATE_FILE}; specify the broker's own folder, such as \
                  certs/broker-{broker}"
             );
             return Err(CertsError::new(path, problem));

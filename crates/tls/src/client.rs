@@ -45,7 +45,7 @@ impl ClientCerts {
     pub async fn connect(self: &Arc<Self>, host: &str, socket: TcpStream) -> Result<Stream, TlsFailure> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| TlsFailure::Refusal(format!("{host:?} is not a valid TLS server name")))?;
+            .map_err(|_| TlsFailure::Refusal(format!("{host:?} is not a valid IP address or host name")))?;
         let certs = Arc::clone(self);
         let config = tokio::task::spawn_blocking(move || certs.newest()).await;
         handshake(config.map_err(|_| TlsFailure::Hangup)?, name, socket).await

@@ -9,8 +9,8 @@ use rustls::{AlertDescription, CertificateError};
 pub enum TlsFailure {
     /// The other side closed the connection during the handshake.
     #[error(
-        "the connection was closed during the TLS handshake; if the broker runs without --certs, connect \
-         without TLS: unset TIDELOG_CERTS and omit --certs (in the Rust client, `certs`)"
+        "the connection was closed during the TLS handshake. If the broker does not use TLS, unset \
+         TIDELOG_CERTS and omit --certs (in Rust, the client builder's `certs`)"
     )]
     Hangup,
     /// One side refused the other. The text gives the reason and the remedy.
@@ -21,7 +21,7 @@ pub enum TlsFailure {
 /// A certificate in the wrong role. The text continues "the certificate".
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WrongRole {
-    #[error("is signed by a certificate in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
+    #[error("has an issuer in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
     SignerIsNoCa,
     #[error("is a CA certificate; broker and user certificates must not have CA:TRUE, even if self-signed")]
     HolderIsCa,
@@ -67,8 +67,8 @@ fn explain(error: &rustls::Error) -> String {
     }
     let text = match error {
         InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
-            "the peer's certificate is not signed by the CA in ca.crt; use this cluster's ca.crt on both \
-             sides, and append any intermediate certificates to tls.crt"
+            "the other side's certificate is not signed by the CA in ca.crt; use this cluster's ca.crt on \
+             both sides, and append any intermediate certificates to the other side's tls.crt"
         }
         InvalidCertificate(Bad::Expired | Bad::ExpiredContext { .. }) => {
             "the peer's certificate has expired; renew it with `tidelog cert`, or check this machine's \

@@ -113,7 +113,10 @@ impl Authority {
         if is_broker || name.starts_with('.') || [CA_FILE, CA_KEY_FILE].contains(&name) {
             return Err(CertsError::new(
                 path,
-                format!("user name {name:?} cannot be used as a folder name; choose another name"),
+                format!(
+                    "user name {name:?} cannot be used as a folder name here: broker-N, {CA_FILE}, \
+                     {CA_KEY_FILE} and names that start with a dot are reserved; choose another name"
+                ),
             ));
         }
         Ok(path.join(name))

@@ -54,6 +54,11 @@ pub(crate) fn certified(
         (Error::InconsistentKeys(_), _) | (Error::General(_), Some(P256 | P384)) => FOREIGN.to_owned(),
         (Error::General(_), Some(P521)) => format!("the curve P-521 is not supported; use {KINDS}"),
         (Error::General(_), _) => format!("this key type is not supported; use {KINDS}"),
+        (Error::InvalidCertificate(_), _) => {
+            "cannot check this key, because the certificate in tls.crt is malformed or unsupported; \
+             replace tls.crt"
+                .to_owned()
+        }
         (error, _) => format!(
             "cannot check this key against the certificate in tls.crt, which may be malformed: {error}"
         ),

@@ -215,8 +215,9 @@ fn unusable_folder_is_refused_with_a_remedy() {
     let one = Holder::Broker(id(1));
     let problem = |folder: &Path, number| load(folder, number).unwrap_err().to_string();
     assert!(
-        problem(&ca.issue(&one, expired()), 1)
-            .contains("has expired; create a new one with `tidelog cert DIR --broker 1=alpha`")
+        problem(&ca.issue(&one, expired()), 1).contains(
+            "has expired; create a new broker certificate with `tidelog cert DIR --broker 1=alpha`"
+        )
     );
     assert!(problem(&ca.issue(&one, not_begun()), 1).contains("not valid yet"));
     assert!(problem(&ca.issue(&ada(), Validity::days(1)), 1).contains("names user ada"));
@@ -225,7 +226,12 @@ fn unusable_folder_is_refused_with_a_remedy() {
     assert!(problem(&folder, 2).contains("names broker 1, but this is broker 2"));
     assert!(problem(&folder.join(CA_FILE), 1).contains("this is a file"));
     let uncovered = BrokerCerts::load(&folder, id(1), vec!["beta".to_owned()]);
-    assert!(uncovered.unwrap_err().problem.contains("not valid for beta"));
+    assert!(
+        uncovered
+            .unwrap_err()
+            .problem
+            .contains("not valid for this broker's advertised host \"beta\"")
+    );
     std::fs::set_permissions(folder.join(KEY_FILE), Permissions::from_mode(0o644)).unwrap();
     assert!(problem(&folder, 1).contains("chmod 600"));
     let folder = ca.issue(&one, Validity::days(1));

@@ -31,10 +31,10 @@ impl Trust {
     pub(crate) fn new(path: &Path, folder: &Folder) -> Result<Self, CertsError> {
         let (mut authorities, mut all) = (RootCertStore::empty(), RootCertStore::empty());
         let mut pinned = Vec::new();
-        let malformed = |error| {
+        let malformed = |_| {
             CertsError::new(
                 &path.join(CA_FILE),
-                format!("a certificate in this file cannot be used as a CA certificate: {error}"),
+                "this file contains a malformed or unsupported certificate; copy the cluster's ca.crt again",
             )
         };
         for certificate in folder.trusted()? {

@@ -47,7 +47,8 @@ pub(super) fn certificate(
     } else {
         hosts.join(",")
     };
-    let renew = format!("create a new one with `tidelog cert DIR --broker {broker}={all_hosts}`");
+    let renew =
+        format!("create a new broker certificate with `tidelog cert DIR --broker {broker}={all_hosts}`");
     let me = Holder::Broker(broker);
     match &certificate.holder {
         Some(holder) if *holder == me => {}
@@ -82,7 +83,7 @@ pub(super) fn certificate(
     };
     match hosts.iter().find(|host| !is_covered(host)) {
         Some(host) => Err(format!(
-            "the certificate is not valid for {host}, which this broker advertises; {renew}"
+            "the certificate is not valid for this broker's advertised host {host:?}; {renew}"
         )),
         None => Ok(certificate),
     }
