@@ -23,7 +23,8 @@ pub(crate) fn rebalancing(group: &GroupId) -> Refusal {
 
 pub(crate) fn classic_members(group: &GroupId) -> Refusal {
     let message = format!(
-        "group {group} has members that use Kafka's classic protocol; stop them first, or use another group"
+        "cannot join group {group}: its members use Kafka's classic protocol, and this consumer does not; \
+         stop them first, or use another group"
     );
     Refusal::new(ErrorCode::GroupIdNotFound, message)
 }
@@ -51,7 +52,10 @@ pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
 
 /// Returns an error whose code makes the client send a full heartbeat next.
 pub(crate) fn unknown_stream(member: &MemberId) -> Refusal {
-    let message = format!("the group coordinator has no session for member {member}; send a full heartbeat");
+    let message = format!(
+        "the group coordinator has no session for member {member}; the client must resend its heartbeat \
+         with all fields, including its subscription"
+    );
     Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
 }
 
@@ -65,8 +69,8 @@ pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
 
 pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
     let message = format!(
-        "member {member} cannot commit this partition: the partition is not assigned to the member, and the \
-         commit has no topic id; include the topic id, or discard the offset"
+        "member {member} cannot commit a partition that is not assigned to it, unless the commit includes \
+         the topic id; include the topic id, or discard the offset"
     );
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }
@@ -86,8 +90,11 @@ pub(crate) fn fenced_instance(instance: &InstanceId) -> Refusal {
 }
 
 pub(crate) fn deleted_topic(partition: &TopicIdPartition) -> Refusal {
-    let message =
-        format!("partition {partition} belongs to a deleted topic; retry after the topic is restored");
+    let message = format!(
+        "the topic with id {} was deleted, so the committed offset of its partition {} is unavailable \
+         unless the topic is restored",
+        partition.topic_id, partition.partition
+    );
     Refusal::new(ErrorCode::UnknownTopicId, message)
 }
 

@@ -18,7 +18,10 @@ pub(crate) fn refusal(why: NotServed) -> Refusal {
         ),
         NotServed::TooLarge(why) => (
             ErrorCode::InvalidRequest,
-            format!("the group's state is too large to be written to __consumer_offsets in one batch: {why}"),
+            format!(
+                "cannot write the group's state to __consumer_offsets: {why}; use fewer members or \
+                 subscribed topics, or commit fewer offsets at once"
+            ),
         ),
         NotServed::Log(error) => return log_refused(error),
     };
@@ -35,17 +38,26 @@ fn log_refused(error: Refusal) -> Refusal {
         ErrorCode::InvalidRequest => ErrorCode::InvalidRequest,
         _ => ErrorCode::CoordinatorNotAvailable,
     };
+    let (cause, why) = (error.code, &error.message);
     let message = match code {
         ErrorCode::NotCoordinator => {
             format!(
-                "this broker is no longer the group's coordinator ({error}); look up the coordinator and \
-                 retry there"
+                "this broker is no longer the group's coordinator ({cause}), so a requested change may or \
+                 may not have been saved; look up the coordinator and retry there"
             )
         }
         ErrorCode::InvalidRequest => {
-            format!("the group coordinator's write to __consumer_offsets was rejected: {error}")
+            // The log's advice is for the writer, which is the coordinator.
+            let why = why.split("; ").next().unwrap_or_default();
+            format!(
+                "the group coordinator's own write to __consumer_offsets was rejected: {why}; report this \
+                 to the cluster's operator"
+            )
         }
-        _ => format!("the group coordinator cannot access __consumer_offsets: {error}; retry"),
+        _ => {
+            let retry = if why.contains("retry") { "" } else { "; retry" };
+            format!("the group coordinator cannot access __consumer_offsets ({cause}): {why}{retry}")
+        }
     };
     Refusal::new(code, message).with_leader(error.leader)
 }

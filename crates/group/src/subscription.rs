@@ -168,11 +168,8 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
             "the regular expression is too long ({length} bytes); the maximum is {MAX_REGEX_BYTES}"
         )));
     }
-    let (compiled, prefix) = whole_name(&source).map_err(|why| {
-        refused(format!(
-            "the regular expression {source:?} does not compile: {why}"
-        ))
-    })?;
+    let (compiled, prefix) =
+        whole_name(&source).map_err(|why| refused(format!("the regular expression `{source}` {why}")))?;
     Ok(Pattern {
         source,
         compiled: Some(compiled),
@@ -184,7 +181,7 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
 /// added after parsing. If they were added to the source text, input such as `)|(` or a trailing
 /// comment could change their meaning. Also returns the prefix of all matches.
 fn whole_name(source: &str) -> Result<(Regex, String), String> {
-    let parsed = syntax::parse(source).map_err(|error| error.to_string())?;
+    let parsed = syntax::parse(source).map_err(|error| format!("does not compile: {error}"))?;
     let prefix = prefix(&parsed);
     let anchored = Hir::concat(vec![Hir::look(Look::Start), parsed, Hir::look(Look::End)]);
     let limits = Regex::config().nfa_size_limit(Some(MAX_COMPILED_REGEX_BYTES));
@@ -193,8 +190,10 @@ fn whole_name(source: &str) -> Result<(Regex, String), String> {
         .build_from_hir(&anchored)
         .map(|compiled| (compiled, prefix))
         .map_err(|error| match error.size_limit() {
-            Some(limit) => format!("its compiled size exceeds {limit} bytes"),
-            None => error.to_string(),
+            Some(limit) => {
+                format!("is too complex: its compiled size exceeds {limit} bytes; use smaller repeat counts")
+            }
+            None => format!("does not compile: {error}"),
         })
 }
 
