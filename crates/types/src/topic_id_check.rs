@@ -23,13 +23,12 @@ pub fn check_topic_id(
     let cause = match known {
         Some(known) if known == requested => return Ok(()),
         Some(_) if mutant::is_on(Mutant::GoByTopicName) => return Ok(()),
-        Some(known) => format!("the current topic with that name has id {known}"),
-        None => "no topic has that name".to_owned(),
+        Some(known) => format!(
+            "has id {known} on this broker, not the requested id {requested}: the topic was re-created"
+        ),
+        None => format!("with id {requested} is unknown to this broker: the topic was deleted"),
     };
-    let message = format!(
-        "topic {name} with id {requested} is unknown to this broker: {cause}. The topic was deleted, or \
-         the broker's metadata is behind; refresh metadata"
-    );
+    let message = format!("topic {name} {cause}, or the broker's metadata is behind; refresh metadata");
     Err(Refusal::new(ErrorCode::UnknownTopicId, message))
 }
 
