@@ -62,7 +62,8 @@ pub enum ProtocolError {
     },
     /// The response contains a field that its version cannot represent. This is a bug in the
     /// broker.
-    #[error("cannot encode {} response version {version}: {why}", name(*key))]
+    #[error("cannot encode {} response version {version} because of a broker bug; please report it. Details: \
+         {why}", name(*key))]
     Unencodable {
         /// The API key.
         key: i16,

@@ -30,14 +30,14 @@ const MORE_TAGGED: usize = 88;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ShapeError {
     /// The frame ends in the middle of the named field.
-    #[error("the request is truncated in {0}")]
+    #[error("the request ends in the middle of the field `{0}`")]
     Truncated(&'static str),
     /// A length or count is invalid.
-    #[error("{0} has an invalid length")]
+    #[error("the field `{0}` has an invalid length")]
     Length(&'static str),
     /// The request has too many entries: decoding it would take many times its size in memory, or
     /// its response would be huge.
-    #[error("the request has too many entries in {0}; split it into smaller requests")]
+    #[error("the request has too many entries in the field `{0}`; split it into smaller requests")]
     TooMany(&'static str),
     /// A field has an invalid value, such as a name that is not UTF-8.
     #[error("{0}")]
@@ -123,7 +123,7 @@ impl<'a> Walk<'a> {
     /// Walks the tagged fields at the end of a struct. They are optional, and newer clients may
     /// send unknown ones.
     pub(crate) fn tagged(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
-        const NAME: &str = "the tagged fields";
+        const NAME: &str = "tagged_fields";
         let count = self.varint(NAME)?;
         self.expect_entries(count, NAME)?;
         if count > 0 {
