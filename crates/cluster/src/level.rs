@@ -107,7 +107,7 @@ pub fn uses_log_files(image: &ClusterImage) -> bool {
 /// Refuses group members that use Kafka's classic protocol below feature level 2. At level 1, the
 /// group's coordinator may run a Tidelog version that does not know that protocol.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
-    require_level(image, SECOND, "a consumer group with Kafka's classic protocol")
+    require_level(image, SECOND, "Kafka's classic protocol for consumer groups")
 }
 
 /// Refuses a name for a user's topic that the cluster's level reserves.
@@ -128,8 +128,9 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
         return Ok(());
     }
     let text = format!(
-        "the cluster stays at feature level {at}: level {FOURTH} reserves the topic name {name}, which is \
-         in use. Delete that topic; to keep its records, restore it under another name"
+        "the cluster stays at feature level {at}: level {FOURTH} reserves the topic name {name}, which \
+         is in use. Delete that topic. If you need its records, you can then restore the deleted topic \
+         under another name"
     );
     Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }
@@ -150,8 +151,9 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
     Err(Refusal::new(
         ErrorCode::UnsupportedVersion,
         format!(
-            "{what} needs feature level {needed}, but the cluster is at level {at}; finalize the upgrade, \
-             or wait: the level rises automatically one hour after the last broker is upgraded"
+            "{what} needs feature level {needed}, but the cluster is at level {at}. The level rises one \
+             hour after the last broker is upgraded; to raise it sooner, an operator can finalize the \
+             upgrade"
         ),
     ))
 }
@@ -248,8 +250,8 @@ fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLev
             Some(level) if *level >= to => {}
             Some(level) => {
                 return refused(format!(
-                    "broker {broker} supports only level {level}, not level {to}; upgrade it to the version \
-                     of the other brokers"
+                    "broker {broker} supports only level {level}, not level {to}; upgrade broker \
+                     {broker} to the version of the other brokers"
                 ));
             }
             None => {

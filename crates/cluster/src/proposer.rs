@@ -10,7 +10,7 @@ use crate::command::Command;
 
 /// Error for a command that the sending broker may not propose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("broker {from} may not propose this metadata command: {only}")]
+#[error("broker {from} may not request this metadata change: {only}")]
 pub struct UnauthorizedProposal {
     pub from: BrokerId,
     only: AllowedProposer,
@@ -18,9 +18,9 @@ pub struct UnauthorizedProposal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 enum AllowedProposer {
-    #[error("only broker {0} may propose it")]
+    #[error("it concerns broker {0}, and only that broker may request it")]
     Broker(BrokerId),
-    #[error("only the metadata leader may propose it")]
+    #[error("only the metadata leader may make it")]
     MetadataLeader,
 }
 
@@ -85,7 +85,10 @@ mod tests {
             assert_eq!(check(&command, id(1)), Ok(()));
             let refused = check(&command, id(2)).unwrap_err().to_string();
             assert!(refused.contains("broker 2 may not"), "{refused}");
-            assert!(refused.contains("only broker 1 may propose"), "{refused}");
+            assert!(
+                refused.contains("it concerns broker 1, and only that broker may"),
+                "{refused}"
+            );
         }
         let deletion = Command::DeleteTopic(DeleteTopic {
             topic_id: TopicId::from_slice(&[1; 16]).unwrap(),

@@ -484,7 +484,8 @@ impl<B: StoredBatch> Log<B> {
         for info in batches.iter().map(StoredBatch::info) {
             if !info.continues(self.start, end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to {partition} begins at offset {}, but the log ends at offset {end}",
+                    "an append begins at offset {}, but the log ends at offset {end} (internal \
+                     partition id {partition}); this is a bug, please report it",
                     info.base_offset
                 )));
             }
@@ -532,7 +533,8 @@ impl<B: StoredBatch> Log<B> {
         let places: Option<Vec<_>> = batches.iter().map(|batch| self.place_of(batch.info())).collect();
         let Some(places) = places else {
             return Err(StoreError::Failed(format!(
-                "a compacted batch in {partition} does not cover the offsets of the batches that it replaces"
+                "compaction produced a batch with the wrong offsets (internal partition id \
+                 {partition}); this is a bug, please report it"
             )));
         };
         // Go backwards, so that the indices of earlier batches stay valid.

@@ -288,7 +288,7 @@ impl Replacement {
         let new = self.batch.info;
         let (Some(first), Some(last)) = (self.replaced.first(), self.replaced.last()) else {
             return Err(format!(
-                "the compacted batch at offset {} replaces no batches",
+                "the compacted batch at offset {} matches no existing batch",
                 new.base_offset
             ));
         };
@@ -301,8 +301,7 @@ impl Replacement {
         let largest_ms = self.replaced.iter().map(|old| old.max_timestamp_ms).max();
         if !is_of_one_epoch || largest_ms != Some(new.max_timestamp_ms) {
             return Err(format!(
-                "the compacted batch at offset {} differs from the original batches in leader epoch or \
-                 maximum timestamp",
+                "the compacted batch at offset {} has the wrong leader epoch or maximum timestamp",
                 new.base_offset
             ));
         }
@@ -328,14 +327,34 @@ pub struct ReadBatches {
     pub append_ms: Option<i64>,
 }
 
+/// Returns what the operator should do about the storage failure that `cause` describes.
+fn failure_advice(cause: &str) -> &'static str {
+    if cause.contains("No space left on device") {
+        "Free disk space, then restart the broker"
+    } else if cause.contains("Input/output error") {
+        "Check the disk, then restart the broker"
+    } else if cause.contains("this is a bug") {
+        "Restart the broker"
+    } else if cause.contains("already closed") {
+        "If the stop was not requested, see the earlier errors in the log"
+    } else if cause.contains("clean-up jobs") {
+        "Then restart the broker"
+    } else {
+        "Check the disk and any earlier errors in the log, then restart the broker"
+    }
+}
+
 /// An error from the log store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed during this or an earlier call. The store is poisoned.
-    #[error("storage failed: {0}; the broker must stop. Fix the cause, then restart the broker")]
+    #[error("storage failed: {0}. {advice}", advice = failure_advice(.0))]
     Failed(String),
     /// Stored bytes are damaged.
-    #[error("damaged data in {partition} at offset {offset}: {what}")]
+    #[error(
+        "damaged data at offset {offset}: {what} (internal partition id {partition}). Check the \
+         broker's disk; if other replicas are intact, replace its data directory"
+    )]
     Corrupt {
         partition: LocalPartition,
         /// The batch's base offset.
@@ -344,10 +363,17 @@ pub enum StoreError {
         what: String,
     },
     /// No such partition in this directory.
-    #[error("the partition with storage id {0} is not in this data directory")]
+    #[error(
+        "this broker does not store the partition (internal id {0}); its topic may just have been deleted"
+    )]
     UnknownPartition(LocalPartition),
     /// The directory already holds a replica of this partition.
-    #[error("partition {partition} already exists in this data directory (storage id {local})")]
+    #[error(
+        "cannot create partition {} of the topic with id {}: it already exists in this data directory \
+         (internal id {local}); this is a bug, please report it",
+        .partition.partition,
+        .partition.topic_id
+    )]
     AlreadyExists {
         /// The partition that was to be created.
         partition: TopicIdPartition,

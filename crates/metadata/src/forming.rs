@@ -73,9 +73,9 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 pub enum FormError {
     /// This broker's data directory has been replaced in the cluster by another data directory.
     #[error(
-        "the data directory of broker {broker} (raft node {found}) has been replaced by a newer \
-         directory (raft node {known}). Start the broker on the newer directory, or move this directory \
-         aside and start on an empty one"
+        "this data directory has been replaced by a newer directory: broker {broker} has since joined \
+         the cluster with another one. Start the broker on that directory, or move this directory aside \
+         and start on an empty one"
     )]
     Replaced {
         broker: BrokerId,
@@ -86,14 +86,14 @@ pub enum FormError {
     /// Most voters are part of another cluster.
     #[error(
         "the data directory of broker {broker} belongs to a different cluster than the brokers in \
-         --cluster. Use the right data directory, or correct --cluster. A voter responded: {refusal}"
+         --cluster: {refusal}"
     )]
     OtherCluster {
         broker: BrokerId,
         /// The error message from a voter.
         refusal: String,
     },
-    #[error("this broker's metadata service stopped: {0}")]
+    #[error("this broker's metadata service stopped: {reason}", reason = crate::raft_types::stop_reason(.0))]
     Stopped(String),
 }
 
@@ -196,13 +196,17 @@ impl Bootstrap {
                     .collect();
                 tracing::info!(voters = self.config.voters.len(), "forming a new cluster");
                 if let Err(error) = self.raft.initialize(nodes).await {
-                    tracing::warn!(%error, "forming the cluster failed");
+                    tracing::warn!(
+                        %error,
+                        "did not form a new cluster, usually because this broker has already joined one \
+                         or voted in an election; it keeps trying to join"
+                    );
                 }
             }
             Step::Join { leader } => {
                 if let Err(why) = self.join(leader).await {
                     self.wait(format!(
-                        "the metadata leader, broker {leader}, to admit this broker: {why}"
+                        "the metadata leader (broker {leader}) to admit this broker. Last attempt: {why}"
                     ));
                 }
             }
@@ -252,7 +256,11 @@ impl Bootstrap {
         if let Some(leader) = leader.filter(|leader| !others.is_empty() && *leader != self.config.broker)
             && let Err(why) = self.join(leader).await
         {
-            tracing::debug!(%leader, why, "the metadata quorum still lists this broker's old data directory");
+            tracing::debug!(
+                %leader, why,
+                "the metadata leader has not yet accepted this broker's new data directory in place of \
+                 the old one; retrying"
+            );
         }
         member && others.is_empty()
     }
@@ -269,7 +277,7 @@ impl Bootstrap {
         let mut client = RaftClient::new(channel);
         match tokio::time::timeout(JOIN_TIMEOUT, client.join(join)).await {
             Ok(Ok(answer)) if answer.get_ref().accepted => Ok(()),
-            Ok(Ok(_)) => Err("that broker is no longer the metadata leader".to_owned()),
+            Ok(Ok(_)) => Err("the leadership has just moved; looking for the new leader".to_owned()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("the join request timed out".to_owned()),
         }
@@ -298,8 +306,10 @@ async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults
                     (id, HelloResult::OtherCluster(status.message().to_owned()))
                 }
                 Ok(Err(status)) => {
-                    tracing::debug!(broker = %id, %status, "cannot ask a metadata voter for its cluster \
-                         state");
+                    tracing::debug!(
+                        broker = %id, status = %crate::peer::status_text(&status),
+                        "cannot ask a metadata voter for its cluster state"
+                    );
                     (id, HelloResult::Nothing)
                 }
                 Err(_) => (id, HelloResult::Nothing),
@@ -348,7 +358,8 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
             refusal: (*refusal).clone(),
         }),
         Some(refusal) => Step::Wait(format!(
-            "a voter of this cluster to respond; another voter refused this broker: {refusal}"
+            "a metadata voter of its own cluster to respond. So far it has only reached another \
+             cluster: {refusal}"
         )),
         None => Step::Wait("another voter to respond".to_owned()),
     }
@@ -386,10 +397,11 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
             known,
         })
     } else {
-        Step::Wait(format!(
-            "more voters to respond: one voter reports that this broker is registered with another data \
-             directory (raft node {known})"
-        ))
+        Step::Wait(
+            "more voters to respond, to confirm one voter's report that this broker has since joined \
+             with another data directory"
+                .to_owned(),
+        )
     })
 }
 

@@ -56,10 +56,7 @@ pub enum StartError {
     #[error(transparent)]
     Database(#[from] DbError),
     /// The configured timings are inconsistent.
-    #[error(
-        "invalid raft timings: {0}; raft.heartbeat_ms must be below raft.election_min_ms, and \
-         raft.election_min_ms below raft.election_max_ms"
-    )]
+    #[error("invalid raft timings: {0}")]
     Timings(String),
     /// The runtime or Raft failed to start.
     #[error("raft failed to start: {0}")]
@@ -312,6 +309,7 @@ impl Metadata {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow();
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
+        let stopped = stopped.map(|text| crate::raft_types::stop_reason(&text).to_owned());
         self.inner.contradiction.get().cloned().or(stopped)
     }
 
@@ -358,13 +356,19 @@ impl Metadata {
     pub async fn shutdown(&self) {
         self.inner.stop.cancel();
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(%error, "raft did not shut down cleanly");
+            tracing::warn!(
+                %error,
+                "the metadata service was interrupted while it shut down; no acknowledged change is lost"
+            );
         }
         if tokio::time::timeout(CLOSE_TIMEOUT, self.inner.closed.cancelled())
             .await
             .is_err()
         {
-            tracing::warn!("the metadata database is still in use at shutdown");
+            tracing::warn!(
+                "timed out waiting for the metadata database to close; no acknowledged change is lost, \
+                 and no action is needed"
+            );
         }
     }
 
@@ -520,7 +524,7 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
         max_in_snapshot_log_to_keep: raft.keep_after_snapshot,
         ..Config::default()
     };
-    let timings = |error: openraft::ConfigError| StartError::Timings(error.to_string());
+    let timings = |error: openraft::ConfigError| StartError::Timings(timing_fault(&error));
     config = config.validate().map_err(timings)?;
     // openraft's leader lease equals its maximum election timeout, and applies even if the leader
     // is known to be dead. `service.rs` implements its own lease, so make openraft's lease as short
@@ -528,6 +532,20 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
     config.election_timeout_min = config.heartbeat_interval + 1;
     config.election_timeout_max = ms(crate::config::openraft_lease(raft.heartbeat));
     config.validate().map_err(timings)
+}
+
+/// Describes an error of openraft's configuration with the keys of the broker's configuration.
+fn timing_fault(error: &openraft::ConfigError) -> String {
+    match error {
+        openraft::ConfigError::ElectionTimeout { min, max } => {
+            format!("raft.election_min_ms ({min}) must be below raft.election_max_ms ({max})")
+        }
+        openraft::ConfigError::ElectionTimeoutLTHeartBeat {
+            election_timeout_min: min,
+            heartbeat_interval: heartbeat,
+        } => format!("raft.heartbeat_ms ({heartbeat}) must be below raft.election_min_ms ({min})"),
+        other => other.to_string(),
+    }
 }
 
 /// Updates the peer pool from each image: the cluster id, new registrations, and the addresses of

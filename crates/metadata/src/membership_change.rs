@@ -40,9 +40,11 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Admits a node to the group. An error explains why that is not possible yet, and what to do.
 pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
-    let broker = node
-        .broker()
-        .ok_or_else(|| Status::invalid_argument(format!("raft node {node} does not belong to a broker")))?;
+    let broker = node.broker().ok_or_else(|| {
+        Status::invalid_argument(format!(
+            "the join request has no valid broker id (raft node {node}); broker ids start at 1"
+        ))
+    })?;
     let before = membership(metadata);
     let others = other_nodes(&before, node);
     if others.is_empty() {
@@ -72,8 +74,9 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
             .chain([node.0])
             .collect();
         change(metadata, node, ChangeMembers::ReplaceAllVoters(next)).await?;
-        tracing::info!(%node, replaced = ?others, "a metadata voter rejoined the quorum with a new data \
-             directory");
+        let replaced: Vec<String> = others.iter().map(|id| RaftNodeId(*id).to_string()).collect();
+        tracing::info!(%node, replaced = %replaced.join(","), "broker {broker}, a metadata voter, \
+             rejoined the quorum with a new data directory");
     } else {
         add_learner(metadata, node, address).await?;
     }
@@ -96,8 +99,13 @@ fn membership(metadata: &Metadata) -> Membership {
 }
 
 fn not_taken(node: RaftNodeId, error: &dyn std::fmt::Display) -> Status {
+    let text = error.to_string();
+    let reason = match text.as_str() {
+        "raft stopped" => "the leader's metadata service has stopped; see the leader's log",
+        other => crate::raft_types::stop_reason(other),
+    };
     Status::unavailable(format!(
-        "raft node {node} could not be added to the metadata quorum: {error}"
+        "the leader could not add this broker (raft node {node}) to the metadata quorum: {reason}"
     ))
 }
 
@@ -128,7 +136,7 @@ async fn has_caught_up(
     let led = led.map_err(|error| not_taken(node, &error))?;
     match &led.replication {
         Some(_) => Ok(()),
-        None => Err(not_taken(node, &"this broker is no longer the metadata leader")),
+        None => Err(not_taken(node, &"the leadership moved meanwhile; retrying")),
     }
 }
 
@@ -154,8 +162,9 @@ async fn others_are_gone(
 ) -> Result<(), Status> {
     let alive = |how: String| {
         Status::failed_precondition(format!(
-            "broker id {broker} is already in use by a process with another data directory; that process \
-             {how}. Stop that process, or use a different broker id"
+            "broker id {broker} is already in use by a process with another data directory, and that \
+             process {how}. To fix a duplicate id, give this broker a different id, or stop that \
+             process"
         ))
     };
     if broker == metadata.broker() {
@@ -165,8 +174,8 @@ async fn others_are_gone(
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
     if let Some(old) = registered.filter(|registered| RaftNodeId::new(broker, registered.directory) != node) {
         return Err(alive(format!(
-            "still has a session with the metadata leader (directory id {}; sessions expire a few \
-             seconds after a broker stops)",
+            "still has a session with the cluster (directory id {}). If it has just stopped, wait a few \
+             seconds",
             old.directory
         )));
     }
@@ -175,12 +184,12 @@ async fn others_are_gone(
         Ok(found) if found == node => Ok(()),
         Ok(found) if others.contains(&found.0) => Err(alive(format!("is running at {place}"))),
         Ok(found) => Err(Status::failed_precondition(format!(
-            "broker {broker} cannot join as raft node {node}: a different process (raft node {found}) \
-             responds at its address {place}; check that only one process uses this broker id"
+            "another process (raft node {found}) responds at {place}, the address of this broker \
+             ({broker}); check that only one process uses this broker id"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "broker {broker} (raft node {node}) is not responding at {place}: {why}; check the addresses \
-             in --cluster"
+            "this broker ({broker}) is not responding at {place} when the leader calls it ({why}); \
+             check the addresses in --cluster"
         ))),
     }
 }
@@ -199,7 +208,7 @@ async fn node_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, St
     match tokio::time::timeout(HELLO_TIMEOUT, client.hello(hello)).await {
         Ok(Ok(answer)) => Ok(RaftNodeId(answer.into_inner().node_id)),
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(elapsed) => Err(elapsed.to_string()),
+        Err(_) => Err("timed out".to_owned()),
     }
 }
 

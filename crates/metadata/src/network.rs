@@ -95,7 +95,8 @@ async fn within<T>(
     match tokio::time::timeout(limit, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => {
-            tracing::debug!(%status, "raft request failed");
+            let cause = crate::peer::status_text(&status);
+            tracing::debug!(status = %cause, "a request to another broker's metadata service failed");
             Err(status.message().to_owned())
         }
         Err(_) => Err(format!("the request timed out after {} ms", limit.as_millis())),

@@ -82,7 +82,10 @@ async fn request_pre_vote(peers: &PeerPool, node: RaftNodeId, last: Option<LogId
         }
         Err(status) if status.code() == Code::Unimplemented => Some(PreVote::GRANTED),
         Err(status) => {
-            tracing::debug!(%node, %status, "pre-vote request to a voter failed");
+            tracing::debug!(
+                %node, status = %crate::peer::status_text(&status),
+                "cannot ask a voter whether it would support a metadata leader election"
+            );
             None
         }
     }

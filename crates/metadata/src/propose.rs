@@ -45,7 +45,10 @@ pub type Authorize<'a> = &'a (dyn Fn() -> Result<(), Refusal> + Sync);
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
     /// No leader accepted the command in time. It is not in the log.
-    #[error("no metadata leader accepted the change within {0:?}, so nothing was changed")]
+    #[error(
+        "no metadata leader (controller) was available within {0:.1?}, so nothing was changed; check \
+         that a majority of the voters is running, then try again"
+    )]
     NoLeader(Duration),
     /// The command may be in the log, and may be applied later.
     #[error(
@@ -53,7 +56,7 @@ pub enum ProposeError {
     )]
     Indeterminate(String),
     /// This broker's metadata stopped.
-    #[error("this broker's metadata service stopped: {0}")]
+    #[error("the broker's metadata service stopped: {reason}", reason = crate::raft_types::stop_reason(.0))]
     Stopped(String),
 }
 
@@ -183,8 +186,8 @@ impl Metadata {
                         .catches_up(index, deadline.saturating_duration_since(Instant::now()))
                         .await
                     {
-                        let text = "this broker's metadata is out of date, so nothing was changed; try again, or \
-                             use another broker";
+                        let text = "the contacted broker's metadata is out of date, so nothing was changed; \
+                             try again, or use another broker";
                         return Ok(self.refused(Refusal::new(ErrorCode::NotController, text)));
                     }
                 }
@@ -264,8 +267,9 @@ impl Metadata {
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {} cannot register with the data directory that has id {}: the cluster knows \
-                     this broker by a different data directory, and each broker can have only one",
+                    "broker {} cannot register with this data directory (id {}): the cluster knows the \
+                     broker by a different data directory. Start it on that directory, or on an empty \
+                     one",
                     register.broker, register.directory
                 ),
             )),
@@ -336,7 +340,10 @@ impl Metadata {
         let channel = match self.peers().channel(to, Lane::Control) {
             Ok(channel) => channel,
             Err(error) => {
-                tracing::debug!(%error, "cannot forward a proposal to the metadata leader");
+                tracing::debug!(
+                    %error,
+                    "cannot forward a metadata change to the metadata leader, broker {to}"
+                );
                 return LocalProposal::NotLeader;
             }
         };
@@ -349,7 +356,7 @@ impl Metadata {
         let answer = match tokio::time::timeout(timeout, client.propose(request)).await {
             Err(_) => {
                 return LocalProposal::Indeterminate(format!(
-                    "broker {to} did not respond within {timeout:?}"
+                    "broker {to} did not respond within {timeout:.1?}"
                 ));
             }
             // The connection or the request was refused before processing, so nothing was done.

@@ -34,3 +34,13 @@ pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, BasicNode>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type StoredMembership = openraft::StoredMembership<u64, BasicNode>;
 pub(crate) type Vote = openraft::Vote<u64>;
+
+/// Rewords openraft's text for the error that stopped it. openraft puts a dump of the failed
+/// operation before an error of the metadata database.
+pub(crate) fn stop_reason(text: &str) -> &str {
+    match text.find(": metadata ") {
+        Some(at) if text.starts_with("when ") => &text[at + 2..],
+        _ if text == "raft stopped" => "the broker is shutting down or has failed (see its log)",
+        _ => text,
+    }
+}

@@ -29,7 +29,7 @@ impl Reach {
             Err(error) => {
                 let changed = silent.insert(broker);
                 if changed {
-                    tracing::warn!(peer = broker.get(), %error, "broker {broker} is unreachable");
+                    tracing::warn!(peer = broker.get(), %error, "requests to broker {broker} are failing");
                 }
                 changed
             }

@@ -82,7 +82,9 @@ fn undecodable(error: DecodeError) -> Status {
 }
 
 fn stopped(error: &impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("this broker's metadata service stopped: {error}"))
+    let text = error.to_string();
+    let reason = crate::raft_types::stop_reason(&text);
+    Status::unavailable(format!("that broker's metadata service stopped: {reason}"))
 }
 
 /// Refuses a request whose Raft vote names a node of a different broker than the sender.
@@ -92,7 +94,8 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "broker {from} sent a request as raft node {node}, but that node id belongs to another broker"
+        "the caller (broker {from}) used another broker's raft node id ({node}); check whether its data \
+         directory was copied from another broker"
     )))
 }
 
@@ -104,8 +107,8 @@ impl RaftCalls {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "a raft request for node {} reached node {}; the receiving broker now runs on a different data \
-             directory",
+            "that broker now runs on a different data directory and has not rejoined the metadata \
+             quorum yet, which is normal after a disk replacement (raft node id was {}, is now {})",
             RaftNodeId(to_node),
             self.node
         )))
@@ -270,15 +273,16 @@ impl raft_server::Raft for RaftCalls {
         if self.metadata.peers().has_certificate() && request.extensions().get::<CertifiedBroker>().is_none()
         {
             return Err(Status::permission_denied(format!(
-                "broker {from} needs a certificate to join this cluster; create one with `tidelog cert`, \
-                 and start the broker with --certs"
+                "this broker ({from}) needs a certificate to join this cluster; create one with \
+                 `tidelog cert`, and start the broker with --certs"
             )));
         }
         let join = request.into_inner();
         let node = RaftNodeId(join.node_id);
         if node.broker() != Some(from) {
             return Err(Status::invalid_argument(format!(
-                "broker {from} cannot join as raft node {node}: that node id belongs to another broker"
+                "this broker ({from}) cannot join with another broker's raft node id ({node}); check \
+                 whether its data directory was copied from another broker"
             )));
         }
         if !self.metadata.is_leader() {
@@ -290,9 +294,9 @@ impl raft_server::Raft for RaftCalls {
         tokio::time::timeout(JOIN_TIMEOUT, admit(&self.metadata, node, &join.address))
             .await
             .map_err(|_| {
-                Status::deadline_exceeded(format!(
-                    "raft node {node} has not caught up with the metadata log yet; retry"
-                ))
+                Status::deadline_exceeded(
+                    "this broker is still copying the metadata log; no action is needed",
+                )
             })??;
         Ok(Response::new(pb::JoinResponse {
             accepted: true,

@@ -189,7 +189,7 @@ impl Group {
             match self.propose_registration(self.leader().await, broker).await {
                 Ok(outcome) => break outcome,
                 // The leader has changed.
-                Err(ProposeError::Indeterminate(why)) if why.contains("may not propose") => {}
+                Err(ProposeError::Indeterminate(why)) if why.contains("may not request") => {}
                 Err(error) => panic!("{error}"),
             }
         };

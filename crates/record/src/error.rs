@@ -129,7 +129,7 @@ pub enum BatchError {
     #[error("record batch has unknown attribute bits {bits:#06x}; the producer is too new or faulty")]
     Attributes { bits: u16 },
     /// The batch uses a feature that is reserved for brokers, or that Tidelog does not support yet.
-    #[error("producers may not send a record batch with {what}")]
+    #[error("Tidelog does not support {what} in record batches from producers")]
     NotForProducers { what: &'static str },
     /// The first timestamp is before 1970.
     #[error(
@@ -150,7 +150,7 @@ pub enum BatchError {
         base_sequence: i32,
     },
     /// A stored batch has no leader epoch.
-    #[error("record batch at offset {base_offset} has no leader epoch; the partition's log may be damaged")]
+    #[error("record batch at offset {base_offset} has no leader epoch")]
     NoLeaderEpoch {
         /// The batch's base offset.
         base_offset: Offset,
@@ -372,8 +372,8 @@ pub enum BuildError {
     Timestamp { timestamp_ms: i64 },
     /// The offset range cannot be covered by one batch.
     #[error(
-        "invalid batch offset range {base_offset} to {last_offset}; it must be ascending and span at most \
-         2147483648 offsets"
+        "invalid batch offset range {base_offset} to {last_offset}: the last offset is before the \
+         first, or more than 2147483647 after it"
     )]
     Range {
         base_offset: Offset,

@@ -253,9 +253,8 @@ pub enum InvalidFetch {
     },
     /// A batch's leader epoch is lower than the one before it, or higher than the leader's (P21).
     #[error(
-        "the fetched batch at offset {base_offset} has leader epoch {epoch}, but must be between the \
-         previous batch's epoch ({}) and the current leader epoch",
-        .after.map_or_else(|| "none".to_owned(), |previous| previous.to_string())
+        "the fetched batch at offset {base_offset} has leader epoch {epoch}, which is {}",
+        epoch_fault(*.epoch, *.after)
     )]
     EpochOutOfOrder {
         /// The batch's base offset.
@@ -265,4 +264,12 @@ pub enum InvalidFetch {
         /// The epoch of the preceding batch.
         after: Option<LeaderEpoch>,
     },
+}
+
+/// Says why a fetched batch cannot have `epoch`, if the batch before it has the epoch `after`.
+fn epoch_fault(epoch: LeaderEpoch, after: Option<LeaderEpoch>) -> String {
+    match after {
+        Some(previous) if epoch < previous => format!("older than the previous batch's epoch {previous}"),
+        _ => "newer than the current leader epoch".to_owned(),
+    }
 }

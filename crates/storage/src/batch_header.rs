@@ -24,12 +24,15 @@ impl BatchHeader {
     /// checksum, which covers everything from the attributes on. The error describes the mismatch.
     pub(crate) fn verify(bytes: &[u8], base_offset: Offset) -> Result<Self, String> {
         if bytes.len() < HEADER_BYTES {
-            return Err(format!("the batch is too short ({} bytes)", bytes.len()));
+            return Err(format!(
+                "the batch is too short ({} bytes) to hold a batch header",
+                bytes.len()
+            ));
         }
         let length = i32::from_be_bytes(field(bytes, 8));
         if usize::try_from(length) != Ok(bytes.len() - LENGTH_EXCLUDES_BYTES) {
             return Err(format!(
-                "the batch's length field is {length}, but {} bytes follow it",
+                "the batch's length field declares {length} bytes, but {} are stored",
                 bytes.len() - 12
             ));
         }

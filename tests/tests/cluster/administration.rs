@@ -517,7 +517,7 @@ async fn topic_is_created_while_cluster_forms() -> Result<()> {
     let messages = BufReader::new(waiting.stderr.take().context("its standard error")?);
     let mut messages = messages.lines().map_while(Result::ok);
     ensure!(
-        messages.any(|line| line.contains("2 of 3 registered brokers are alive")),
+        messages.any(|line| line.contains("only 2 alive (3 registered)")),
         "it says for what it waits"
     );
     cluster.broker(3).start()?;
@@ -586,7 +586,10 @@ async fn broker_without_majority_refuses_changes_in_time() -> Result<()> {
         refused(
             &alone.run(words)?,
             3,
-            &["no metadata leader accepted the change", "nothing was changed"],
+            &[
+                "no metadata leader (controller) was available",
+                "nothing was changed",
+            ],
         )?;
     }
     Ok(())

@@ -142,10 +142,12 @@ fn number_or_flag(key: &str, value: &str) -> Result<(), Refusal> {
     if value.parse::<i64>().is_ok() || value.parse::<bool>().is_ok() {
         return Ok(());
     }
-    Err(invalid(format!(
-        "{key} = {:?} must be a number, true or false",
-        quoted(value)
-    )))
+    let what = if key == "preallocate" {
+        "true or false"
+    } else {
+        "a whole number without a unit"
+    };
+    Err(invalid(format!("{key} = {:?} must be {what}", quoted(value))))
 }
 
 fn no_config(key: &str) -> Refusal {
@@ -171,7 +173,7 @@ fn in_range(key: &str, value: &str, min: u64, max: impl Into<u64>) -> Result<(),
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is not a number from {min} to {max}",
+            "{key} = {:?} is not allowed; use a number from {min} to {max}",
             quoted(value)
         )))
     }

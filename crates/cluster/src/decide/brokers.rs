@@ -71,7 +71,8 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
         .any(|text| text.len() > MAX_ADDRESS_BYTES)
     {
         return invalid(format!(
-            "broker {id} has an address or a listener name of more than {MAX_ADDRESS_BYTES} bytes"
+            "an advertised address or listener name of broker {id} has more than {MAX_ADDRESS_BYTES} \
+             bytes; shorten it in the configuration"
         ));
     }
     if register.supported_level < image.feature_level {
@@ -125,7 +126,7 @@ pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> D
         return Err(Refusal::new(
             ErrorCode::InvalidRequest,
             format!(
-                "broker {} is shutting down; it must register again before it can serve requests",
+                "broker {} is shutting down, so it stays fenced until it registers again at its next start",
                 broker.id
             ),
         ));

@@ -126,7 +126,10 @@ fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&B
         )),
         None => Err(Refusal::new(
             ErrorCode::StaleBrokerEpoch,
-            format!("broker {id} is not registered; it must register first"),
+            format!(
+                "broker {id} is not registered with the cluster; a broker registers automatically when \
+                 it starts"
+            ),
         )),
     }
 }

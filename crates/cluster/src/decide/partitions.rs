@@ -19,13 +19,19 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decision {
     let Some(topic) = image.topic(partition.topic_id) else {
         return refuse(
             ErrorCode::UnknownTopicId,
-            format!("no topic has the id {}", partition.topic_id),
+            format!(
+                "no topic has the id {}; the topic may have been deleted",
+                partition.topic_id
+            ),
         );
     };
     let Some(old) = topic.partition(partition.partition) else {
         return refuse(
             ErrorCode::UnknownTopicOrPartition,
-            format!("topic {} has no partition {}", topic.name, partition.partition),
+            format!(
+                "topic {} has no partition {} in the cluster metadata",
+                topic.name, partition.partition
+            ),
         );
     };
     let name = format!("{}-{}", topic.name, partition.partition);

@@ -165,9 +165,9 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
     refuse(
         ErrorCode::InvalidPartitions,
         format!(
-            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} partitions, \
-             and {present} exist. Deleted topics that can still be restored hold {deleted} of them; \
-             permanently delete unused topics",
+            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} \
+             partitions, and {present} exist, including {deleted} in deleted topics that can still be \
+             restored. To make room, permanently delete topics that you no longer need",
             plural(more, "partition")
         ),
     )
@@ -184,9 +184,9 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
     refuse(
         too_few_brokers(image, factor),
         format!(
-            "topic {} cannot have replication factor {factor}: each replica needs its own broker, and \
-             {active} of {registered} registered brokers are alive; start more brokers, or use a \
-             replication factor from 1 to {}",
+            "topic {} cannot have replication factor {factor}: each replica needs its own broker, but \
+             the cluster has only {active} alive ({registered} registered); start more brokers, or use \
+             a replication factor from 1 to {}",
             create.name,
             active.max(1)
         ),

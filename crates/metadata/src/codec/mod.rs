@@ -40,7 +40,7 @@ pub enum DecodeError {
     )]
     Version(u32),
     /// Valid protobuf, but a field is missing or out of range.
-    #[error("metadata value has a missing or invalid field: {0}")]
+    #[error("a metadata value is damaged: cannot decode the {0}")]
     Field(&'static str),
 }
 

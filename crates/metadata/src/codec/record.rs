@@ -87,7 +87,9 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             } => {
                 let is_taken = deletion.is_none() && !names.insert(name);
                 if partitions.insert(*topic_id, 0).is_some() || purged.contains(topic_id) || is_taken {
-                    return Err(DecodeError::Field("topic (duplicate id or name)"));
+                    return Err(DecodeError::Field(
+                        "topic list (two topics have the same id or name)",
+                    ));
                 }
             }
             Change::Partition { partition, .. } => {
@@ -101,11 +103,15 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             }
             Change::TopicPurged { topic_id, .. } => {
                 if partitions.contains_key(topic_id) || !purged.insert(*topic_id) {
-                    return Err(DecodeError::Field("topic (both purged and present)"));
+                    return Err(DecodeError::Field(
+                        "topic list (a permanently deleted topic is listed twice)",
+                    ));
                 }
             }
             Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
-                return Err(DecodeError::Field("record (removals cannot be stored)"));
+                return Err(DecodeError::Field(
+                    "stored metadata (it has a deletion marker where a value should be)",
+                ));
             }
             Change::ClusterNamed(_)
             | Change::FeatureLevel(_)

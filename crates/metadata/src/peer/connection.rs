@@ -99,7 +99,7 @@ impl Connector {
             }
         };
         tokio::select! {
-            () = invalidated => "the broker's certificate is revoked, expired or no longer signed by a trusted CA",
+            () = invalidated => "the other broker's certificate is revoked, expired or no longer signed by a trusted CA",
             () = self.given_up.cancelled() => {
                 tokio::time::sleep(GRACE).await;
                 "the broker has since registered from another process or address"

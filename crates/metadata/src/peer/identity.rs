@@ -33,9 +33,12 @@ impl Interceptor for Identity {
         // Before the cluster has formed there is no id to carry.
         if let Some(id) = self.cluster_id.get() {
             let text = id.to_string();
-            let value = text
-                .parse()
-                .map_err(|_| Status::internal("the cluster id is not ASCII"))?;
+            let value = text.parse().map_err(|_| {
+                Status::internal(
+                    "cannot send this broker's cluster id, because it is not ASCII; this is a bug, \
+                     please report it",
+                )
+            })?;
             metadata.insert(CLUSTER_ID, value);
         }
         Ok(request)
@@ -55,7 +58,10 @@ impl PeerRequest {
     pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let known = request.extensions().get::<Self>().copied();
         known.ok_or_else(|| {
-            Status::internal("internal error: a peer listener service is running without its identity check")
+            Status::internal(
+                "internal error: the called broker did not check the caller's identity; this is a bug, \
+                 please report it",
+            )
         })
     }
 }
@@ -86,21 +92,23 @@ impl Interceptor for IdentityCheck {
             && !mutant::is_on(Mutant::TrustUncertifiedPeer)
         {
             return Err(Status::permission_denied(format!(
-                "the call claims to come from broker {from}, but the caller's certificate names broker \
-                 {holder}"
+                "the caller is broker {from}, but its certificate names broker {holder}; give broker \
+                 {from} its own certificate"
             )));
         }
         let to = broker(metadata, TO)?;
         if to != self.me {
             return Err(Status::failed_precondition(format!(
-                "broker {from} called broker {to} but reached broker {}; check the addresses in --cluster",
+                "the address that broker {from} has for broker {to} leads to broker {}; check the \
+                 addresses in --cluster",
                 self.me
             )));
         }
         let theirs = cluster(metadata)?;
         if let (None, Some(ours), true) = (theirs, self.cluster_id.get(), self.for_members) {
             return Err(Status::failed_precondition(format!(
-                "broker {from} sent no cluster id; broker {} belongs to cluster {ours}",
+                "the caller (broker {from}) sent no cluster id, probably because it has not joined yet; \
+                 broker {} serves only members of cluster {ours}",
                 self.me
             )));
         }
@@ -108,8 +116,8 @@ impl Interceptor for IdentityCheck {
             && theirs != *ours
         {
             let mut refusal = Status::failed_precondition(format!(
-                "broker {from} belongs to cluster {theirs}, but broker {} belongs to cluster {ours}; check \
-                 the addresses in --cluster and both brokers' data directories",
+                "the calling broker {from} belongs to cluster {theirs}, but broker {} belongs to \
+                 cluster {ours}; check the addresses in --cluster and both brokers' data directories",
                 self.me
             ));
             refusal
@@ -144,8 +152,12 @@ fn cluster(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
         return Ok(None);
     };
     let id = value.to_str().ok().and_then(|text| Uuid::parse_str(text).ok());
-    id.map(|id| Some(ClusterId(id)))
-        .ok_or_else(|| Status::failed_precondition(format!("the call has no valid {CLUSTER_ID} header")))
+    id.map(|id| Some(ClusterId(id))).ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "the request has no valid {CLUSTER_ID} header; this port is only for brokers, and clients \
+             must use a client listener"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -184,7 +196,7 @@ mod tests {
         let wrong_broker = call(2, None, 3, None).unwrap_err();
         assert_eq!(wrong_broker.code(), tonic::Code::FailedPrecondition);
         assert!(
-            wrong_broker.message().contains("reached broker 3"),
+            wrong_broker.message().contains("leads to broker 3"),
             "{wrong_broker}"
         );
         let wrong_cluster = call(2, Some(1), 2, Some(2)).unwrap_err();

@@ -64,7 +64,10 @@ pub enum Lane {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PeerError {
     /// The broker's address is unknown.
-    #[error("no address is known for broker {0}; it is not a configured voter, and has not registered")]
+    #[error(
+        "no address is known for broker {0}: that broker is not in the configured voter list, and has \
+         not registered yet"
+    )]
     UnknownBroker(BrokerId),
     /// The broker's address is malformed.
     #[error("broker {broker} has the address {address:?}, which is not HOST:PORT")]
@@ -175,7 +178,11 @@ impl PeerPool {
     pub fn set_cluster_id(&self, id: ClusterId) {
         let known = self.inner.cluster_id.get_or_init(|| id);
         if *known != id {
-            tracing::error!(%known, other = %id, "cluster id mismatch: this broker already belongs to another cluster");
+            tracing::error!(
+                %known, other = %id,
+                "cluster id mismatch: this broker belongs to cluster {known}, but the metadata names \
+                 cluster {id}; check --cluster and the data directory"
+            );
         }
     }
 
@@ -379,6 +386,18 @@ async fn ping(channel: PeerChannel) -> Result<(), tonic::Status> {
         Err(status) if status.code() != Code::Unimplemented => Err(status),
         _ => Ok(()),
     }
+}
+
+/// Describes a failed call by its message and its innermost cause. The `Display` output of a status
+/// is a dump of its fields.
+pub(crate) fn status_text(status: &tonic::Status) -> String {
+    let mut text = status.message().to_owned();
+    let mut source = std::error::Error::source(status);
+    while let Some(error) = source {
+        text = format!("{}: {error}", status.message());
+        source = error.source();
+    }
+    text
 }
 
 /// True if a call failed because the connection was refused. The call was then not executed.

@@ -43,8 +43,17 @@ const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
-const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one. The broker then rejoins the \
-     cluster, if a majority of the metadata voters is running";
+pub(super) const REMEDY: &str = "move this broker's data directory aside and start on an empty one (a majority of the metadata \
+     voters must be running)";
+
+/// Returns the advice to append to `error`. The error for a newer format has its advice already.
+fn decode_advice(error: &DecodeError) -> String {
+    if matches!(error, DecodeError::Version(_)) {
+        String::new()
+    } else {
+        format!(". To recover, {REMEDY}")
+    }
+}
 
 /// Error from the metadata database.
 #[derive(Debug, Error)]
@@ -53,7 +62,7 @@ pub enum DbError {
     #[error("metadata database: {0}")]
     Rocks(#[from] rocksdb::Error),
     /// A value that this build cannot read.
-    #[error("metadata database: {0}")]
+    #[error("metadata database: {0}{advice}", advice = decode_advice(.0))]
     Decode(#[from] DecodeError),
     /// A file system operation failed.
     #[error("metadata database: {what}: {source}")]
@@ -65,16 +74,16 @@ pub enum DbError {
     },
     /// An earlier write failed.
     #[error(
-        "metadata database: an earlier write failed ({0}); the broker must stop. Fix the cause, then \
+        "metadata database: an earlier write failed ({0}). Check the disk and its free space, then \
          restart the broker"
     )]
     Poisoned(String),
     /// The metadata database belongs to a different broker or data directory than the record
     /// database next to it.
     #[error(
-        "metadata database {path} {found}, but the rest of the data directory belongs to broker {broker} \
-         with directory id {directory}. Part of the data directory was swapped or lost; restore the \
-         matching folders, or {REMEDY}"
+        "metadata database {path} {found}, but the rest of the data directory belongs to broker \
+         {broker} (directory id {directory}). Put the original `metadata` and `db` folders back, or \
+         {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.
@@ -112,8 +121,8 @@ pub enum DbError {
     },
     /// The sync mark file is missing.
     #[error(
-        "metadata database {0}: the sync checkpoint file `mark` is missing, so the broker cannot check for \
-         lost writes; restore the file, or {REMEDY}"
+        "metadata database {0}: the file `mark` is missing from this folder, so the broker cannot check \
+         for lost writes. Restore the file, or {REMEDY}"
     )]
     NoMark(PathBuf),
     /// Raft log entries are missing, although later entries exist or the missing entries are
@@ -132,9 +141,10 @@ pub enum DbError {
     },
     /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
-        "metadata log diverged at index {index}: the leader's entry has term {other}, but this broker \
-         applied an entry with term {own}. A majority of the voters was started from older copies of their \
-         data directories. Restore newer copies on those voters, or {REMEDY}"
+        "metadata log diverged at index {index} (term {own} on this broker, term {other} on the \
+         leader), because a majority of the voters was started from older copies of their data \
+         directories. To keep the newer metadata, restore newer copies on those voters. To accept the \
+         older metadata, {REMEDY}"
     )]
     Contradicted {
         index: u64,
@@ -201,7 +211,7 @@ impl Db {
         if Self::is_in(folder) && !mark_path.exists() {
             return Err(DbError::NoMark(folder.to_owned()));
         }
-        let mark = SyncMark::open(&mark_path).map_err(io("reading the sync checkpoint file `mark`"))?;
+        let mark = SyncMark::open(&mark_path).map_err(io("reading the file `metadata/mark`"))?;
         check_before_opening(folder, &mark)?;
         let rocks = Arc::new(DB::open_cf_descriptors(&database_options(), &path, families())?);
         let (queue, jobs) = mpsc::channel(QUEUE_LENGTH);
@@ -248,7 +258,9 @@ impl Db {
     /// `sync` is set, when it is durable.
     pub(crate) async fn write(&self, batch: WriteBatch, sync: bool) -> Result<(), DbError> {
         let (done, written) = oneshot::channel();
-        let gone = || DbError::Poisoned("the writer thread has exited".to_owned());
+        let gone = || {
+            DbError::Poisoned("its writer thread has exited; see the earlier errors in the log".to_owned())
+        };
         self.queue
             .send(Job { batch, sync, done })
             .await
@@ -345,7 +357,7 @@ impl Writer {
             let waiting = self.waits.write();
             let marked = self.mark.record(self.synced);
             drop(waiting);
-            marked.map_err(|error| format!("writing the sync checkpoint file `mark` failed: {error}"))?;
+            marked.map_err(|error| format!("writing the file `metadata/mark` failed: {error}"))?;
             self.marked_at = Instant::now();
             point("crash:metadata/mark/recorded");
         }
@@ -355,7 +367,11 @@ impl Writer {
 
 fn poison(poisoned: &mut Option<String>, result: &Result<(), String>) {
     if let (Err(reason), None) = (result, &poisoned) {
-        tracing::error!(%reason, "the metadata database failed and rejects all further writes");
+        tracing::error!(
+            %reason,
+            "the metadata database failed and rejects all further writes; check the disk, then restart \
+             the broker"
+        );
         *poisoned = Some(reason.clone());
     }
 }
@@ -369,7 +385,7 @@ fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
     if !Db::is_in(folder) {
         return Err(DbError::Lost {
             path: folder.to_owned(),
-            why: "its sync checkpoint file `mark` shows that the database once held data".to_owned(),
+            why: "its file `mark` shows that the database once held data".to_owned(),
         });
     }
     let found = open_unchanged(&folder.join(DATABASE), families())?.latest_sequence_number();

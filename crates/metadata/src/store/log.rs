@@ -66,7 +66,8 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "has not reached log index {index}, so old metadata log entries cannot be deleted: {why}"
+                "up to log index {index} was not written: {why}. Check the disk and any earlier errors, \
+                 then restart the broker"
             ))
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, covers).await {
@@ -74,8 +75,8 @@ impl LogStore {
                 Durable::Upto(_) => Ok(()),
                 Durable::Never(why) => Err(never(why.clone())),
             },
-            Ok(Err(_)) => Err(never("the state machine has stopped".to_owned())),
-            Err(elapsed) => Err(never(elapsed.to_string())),
+            Ok(Err(_)) => Err(never("metadata processing has stopped".to_owned())),
+            Err(_) => Err(never("timed out".to_owned())),
         }
     }
 

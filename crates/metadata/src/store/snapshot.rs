@@ -79,7 +79,6 @@ impl SnapshotState {
 
     /// Decodes a snapshot into its id and its state.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<(String, Self), DbError> {
-        let damaged = |what: &str| DbError::Snapshot(format!("is damaged: {what}"));
         let (body, crc) = bytes
             .split_last_chunk::<CRC_BYTES>()
             .ok_or_else(|| damaged("the file is too short"))?;
@@ -125,8 +124,15 @@ fn push(bytes: &mut Vec<u8>, value: &[u8]) {
     bytes.extend_from_slice(value);
 }
 
+fn damaged(what: &str) -> DbError {
+    let remedy = super::db::REMEDY;
+    DbError::Snapshot(format!(
+        "is damaged: {what}; check the disk. If the broker cannot start, {remedy}"
+    ))
+}
+
 fn pull(rest: &mut &[u8]) -> Result<Value, DbError> {
-    let truncated = || DbError::Snapshot("is damaged: the file is truncated".to_owned());
+    let truncated = || damaged("the file is truncated");
     let length = prost::decode_length_delimiter(&mut *rest).map_err(|_| truncated())?;
     let (value, after) = rest.split_at_checked(length).ok_or_else(truncated)?;
     *rest = after;

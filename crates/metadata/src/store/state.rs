@@ -190,7 +190,8 @@ fn report(changes: &[Change], index: MetadataIndex) {
         } = change
         {
             tracing::warn!(
-                %partition, %index, leader = ?registration.leader, epoch = %registration.leader_epoch,
+                %partition, %index, leader = registration.leader.map(tidelog_types::BrokerId::get),
+                epoch = %registration.leader_epoch,
                 "unclean leader election: acknowledged records may be lost"
             );
         }
@@ -263,7 +264,10 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, DbError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
-        Err(error) => Err(DbError::Snapshot(format!("could not be written: {error}"))),
+        Err(error) => Err(DbError::Snapshot(format!(
+            "could not be written, because its background task ended early ({error}); restart the \
+             broker, and report this if it repeats"
+        ))),
     }
 }
 

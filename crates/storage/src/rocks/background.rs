@@ -40,8 +40,9 @@ impl BackgroundWatch {
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {
             return Err(format!(
-                "RocksDB reported {}; see the file LOG in its database folder",
-                plural(errors, "background error")
+                "RocksDB reported {}; see {}/LOG for the cause",
+                plural(errors, "background error"),
+                db.path().display()
             ));
         }
         if property(IS_WRITE_STOPPED) == 0 {

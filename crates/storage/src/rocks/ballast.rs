@@ -81,13 +81,16 @@ impl Ballast {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 kept_bytes = self.size_bytes,
-                "the disk is full; deleted the placeholder file `ballast` so that the broker can start. \
-                 Delete topics, or free disk space"
+                "the disk is full; the broker deleted its reserve file `ballast` (size in kept_bytes) \
+                 in order to start. Delete topics, or free disk space"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(%error, "the disk is full, and deleting the placeholder file `ballast` to \
-                     free space failed");
+                tracing::error!(
+                    %error,
+                    "the disk is full, and the broker cannot delete its reserve file `ballast`; delete \
+                     that file by hand"
+                );
             }
         }
     }
@@ -101,13 +104,16 @@ impl Ballast {
         match std::fs::remove_dir_all(&self.folder) {
             Ok(()) => tracing::warn!(
                 free_files,
-                "the disk is almost out of inodes (`df -i`); deleted the placeholder files in `{FOLDER}` so \
-                 that the broker can start. Delete other programs' files from this disk"
+                "the disk is almost out of inodes (see `df -i`); the broker deleted its own reserve \
+                 files in `{FOLDER}` in order to start. Free more inodes on this disk"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(%error, "the disk is out of inodes, and deleting the placeholder folder \
-                     `{FOLDER}` to free some failed");
+                tracing::error!(
+                    %error,
+                    "the disk is out of inodes, and the broker cannot delete the folder `{FOLDER}`, \
+                     which reserves spare inodes; delete that folder by hand"
+                );
             }
         }
     }

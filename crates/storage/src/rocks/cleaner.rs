@@ -107,7 +107,10 @@ impl Cleaner {
                 (moved_bytes, is_flush_due) = (0, false);
             }
             if !has_room() {
-                tracing::warn!("not enough free disk space to compact log files; retrying later");
+                tracing::warn!(
+                    "not enough free disk space to compact the data directory's record files; free some \
+                     space. Retrying later"
+                );
                 break;
             }
             match self.empty(shared, journal, usage.file) {
@@ -182,7 +185,9 @@ impl Cleaner {
             let mut entries = Entries::new(db, local, span.offsets.start, span.offsets.end);
             loop {
                 if shared.cleaning.is_stopped() {
-                    return Err(StoreError::Failed("the store was closed".to_owned()));
+                    return Err(StoreError::Failed(
+                        "the record database is already closed, because the broker is stopping".to_owned(),
+                    ));
                 }
                 let bytes = move_some(shared, journal, local, file, &mut entries)?;
                 if bytes == 0 {

@@ -16,13 +16,14 @@ const VERSION: u8 = 1;
 /// Error from decoding a stored value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("the database value for the {what} is empty")]
+    #[error("the database entry for the {what} is damaged (it is empty)")]
     Empty { what: &'static str },
     #[error(
-        "the database value for the {what} has version {found}, but this build supports version {VERSION}"
+        "the database entry for the {what} has version {found}, but this build supports version \
+         {VERSION}; a newer Tidelog version may have written it"
     )]
     Version { what: &'static str, found: u8 },
-    #[error("the database value for the {what} is malformed: {detail}")]
+    #[error("the database entry for the {what} is damaged ({detail})")]
     Malformed { what: &'static str, detail: String },
 }
 
@@ -180,10 +181,10 @@ pub(crate) fn encode_position(at: Position) -> Vec<u8> {
 }
 
 pub(crate) fn decode_position(value: &[u8]) -> Result<Position, DecodeError> {
-    const WHAT: &str = "log position";
+    const WHAT: &str = "last write position";
     let pb::LogPositionRecord { frame, file, offset } = decode(WHAT, value)?;
     if frame == 0 {
-        return Err(malformed(WHAT, "its write number is 0"));
+        return Err(malformed(WHAT, "it counts zero writes"));
     }
     Ok(Position { frame, file, offset })
 }

@@ -130,12 +130,13 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
     let lacks = |is_wanted: fn(&str) -> bool| {
         (0..2).all(|_| present(db).is_ok_and(|names| !names.iter().any(|name| is_wanted(name))))
     };
+    let mut note = String::new();
     let (what, how) = if lacks(|name| has_extension(name, "log")) {
-        let outcome = match flush(db) {
-            Ok(()) => "its content was saved".to_owned(),
-            Err(error) => format!("saving its content failed: {error}"),
+        note = match flush(db) {
+            Ok(()) => " (its content was saved)".to_owned(),
+            Err(error) => format!(" (saving its content failed: {error})"),
         };
-        (format!("the write-ahead log ({outcome})"), "deleted")
+        ("the write-ahead log".to_owned(), "deleted")
     } else if lacks(|name| name.starts_with("MANIFEST-")) {
         ("the MANIFEST file".to_owned(), "deleted")
     } else if let Ok(Some((name, how))) = harmed(db) {
@@ -144,7 +145,7 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
         return Ok(live(db).unwrap_or_default());
     };
     Err(format!(
-        "{what} in {} was {how} by another program; exclude the data directory from clean-up jobs",
+        "{what} in {} was {how} by another program{note}. Exclude the data directory from clean-up jobs",
         db.path().display()
     ))
 }

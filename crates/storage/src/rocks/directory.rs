@@ -50,23 +50,27 @@ pub const READ_ONLY_REMEDY: &str = "remount the filesystem read-write; if the ke
 /// Returns the advice for an error of RocksDB or of the operating system. Replacing the data
 /// directory is advised only if its data is damaged or unreadable.
 fn remedy(detail: &str) -> String {
-    if is_damage(detail) {
+    if detail.contains("a newer Tidelog version") {
+        return "run the version that last used this directory".to_owned();
+    }
+    if is_damage(detail) || detail.contains("the database entry") {
         return format!("check the disk (`dmesg`). To recover, {REMEDY}");
     }
     let advice = [
         (
             "No space left on device",
-            "free up space (`df -h`) or inodes (`df -i`) on this filesystem, then restart; the directory is \
-             intact",
+            "free up space (`df -h`) or inodes (`df -i`) on this filesystem, then try again; the \
+             directory is intact",
         ),
         (
             "Disk quota exceeded",
-            "raise the disk quota of the broker's user (`quota -s`), then restart; the directory is intact",
+            "raise the disk quota of the broker's user (`quota -s`), then try again; the directory is \
+             intact",
         ),
         ("Read-only file system", READ_ONLY_REMEDY),
         (
             "Permission denied",
-            "give the broker's user read and write access to the whole directory, then restart",
+            "run as the broker's user, and give that user read and write access to the whole directory",
         ),
     ];
     let advice = advice.iter().find(|(error, _)| detail.contains(error));
@@ -136,7 +140,10 @@ pub enum OpenError {
     #[error("{dir} is not a broker's data directory")]
     Missing { dir: PathBuf },
     /// Some of the directory's files are missing.
-    #[error("{dir} is incomplete: {what}; restore the missing files, or {REMEDY}")]
+    #[error(
+        "{dir} is incomplete or damaged: {what}. If files were moved or deleted, put them back; \
+         otherwise {REMEDY}"
+    )]
     Incomplete {
         dir: PathBuf,
         /// Description of what is missing.
@@ -163,8 +170,10 @@ pub enum OpenError {
     },
     /// A partition's log has a hole or a damaged batch at its end, or its state cannot be read.
     #[error(
-        "{dir} is damaged in {partition} (storage id {local}) at offset {offset}: {what}; check the disk. \
-         To recover, {REMEDY}"
+        "{dir} is damaged in partition {} of the topic with id {}, at offset {offset}: {what}; check \
+         the disk. To recover, {REMEDY}",
+        .partition.partition,
+        .partition.topic_id
     )]
     Damaged {
         dir: PathBuf,
@@ -385,7 +394,7 @@ impl Layout {
     fn meta_error(&self, error: DecodeError) -> OpenError {
         OpenError::Incomplete {
             dir: self.dir.clone(),
-            what: format!("its database has a damaged entry ({error})"),
+            what: error.to_string(),
         }
     }
 

@@ -228,7 +228,9 @@ impl Eraser<'_> {
             left.retain(|file| Some(file.number) <= newest);
             if left.len() == files.len() {
                 return Err(StoreError::Failed(
-                    "RocksDB did not delete its oldest blob file".to_owned(),
+                    "RocksDB has not removed its oldest data file yet; no action is needed unless this \
+                     repeats"
+                        .to_owned(),
                 ));
             }
             self.rest(size(&files) - size(&left) + deleted_ranges::key_bytes(db))?;
@@ -279,7 +281,9 @@ impl Eraser<'_> {
 
     fn sleep(&self, time: Duration) -> Result<(), StoreError> {
         if self.shared.upkeep.wait(time) {
-            return Err(StoreError::Failed("the store was closed".to_owned()));
+            return Err(StoreError::Failed(
+                "the record database is already closed, because the broker is stopping".to_owned(),
+            ));
         }
         self.shared.health.check()
     }

@@ -39,9 +39,9 @@ impl Health {
     /// Marks the store as closed. Later calls fail, but the listener is not notified.
     pub(crate) fn retire(&self) {
         // If the store is already poisoned, keep that error.
-        let _ = self
-            .failure
-            .set(StoreError::Failed("the store was closed".to_owned()));
+        let _ = self.failure.set(StoreError::Failed(
+            "the record database is already closed, because the broker is stopping".to_owned(),
+        ));
     }
 
     pub(crate) fn written(&self, progress: &[Progress]) {

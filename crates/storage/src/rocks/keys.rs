@@ -205,6 +205,16 @@ const fn sortable_back(sorted: u64) -> i64 {
     (sorted ^ (1 << 63)) as i64
 }
 
+/// Describes a key that this version cannot parse.
+pub(crate) fn unknown(key: &[u8]) -> String {
+    let digits: Vec<String> = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!(
+        "the database has an entry with an unknown key (0x{}), which is damaged or from a newer Tidelog \
+         version",
+        digits.concat()
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -51,8 +51,8 @@ impl Links {
             }
         }
         Err(io::Error::other(
-            "cannot get a consistent view of the data directory, because the broker keeps changing its \
-             files; try again when the broker is less busy",
+            "the broker keeps changing them, so there is no consistent view; try again when the broker \
+             is less busy",
         ))
     }
 

@@ -181,13 +181,11 @@ impl RocksStore {
         if !layout.mark().exists() && layout.has_database_files() {
             return Err(OpenError::Incomplete {
                 dir: dir.to_owned(),
-                what:
-                    "the sync checkpoint file `mark` is missing, so the broker cannot check for lost writes"
-                        .to_owned(),
+                what: "the file `mark` is missing, so the broker cannot check for lost writes".to_owned(),
             });
         }
-        let mut mark = SyncMark::open(&layout.mark())
-            .map_err(|error| layout.io("reading the sync checkpoint file `mark`", error))?;
+        let mut mark =
+            SyncMark::open(&layout.mark()).map_err(|error| layout.io("reading the file `mark`", error))?;
         let checked = recovery::check_before_opening(&layout, &mark, &options)?;
 
         layout.make_database_folder()?;
@@ -211,7 +209,7 @@ impl RocksStore {
         let sequence = engine.sequence();
         engine.sync().map_err(|error| layout.store_error(error))?;
         mark.record(sequence)
-            .map_err(|error| layout.io("writing the sync checkpoint file `mark`", error))?;
+            .map_err(|error| layout.io("writing the file `mark`", error))?;
 
         let erasures = Erasures::load(&engine.db).map_err(|error| layout.store_error(error))?;
         let tickets = Arc::new(Tickets::default());
@@ -354,7 +352,8 @@ impl RocksStore {
         self.shared.health.check()?;
         let mut mark = mark.ok_or_else(|| {
             StoreError::Failed(
-                "cannot record a clean shutdown: the sync checkpoint file `mark` is not open".to_owned(),
+                "cannot record a clean shutdown in the file `mark`, because that file is no longer open"
+                    .to_owned(),
             )
         })?;
         self.shared.health.retire();
@@ -369,7 +368,7 @@ impl RocksStore {
             Some(journal) => journal.keep_mark(&engine.waits),
             None => mark.record(engine.sequence()),
         };
-        marked.map_err(|error| io_failed("writing the sync checkpoint file `mark`", &error))
+        marked.map_err(|error| io_failed("writing the file `mark`", &error))
     }
 
     /// Stops the threads once all queued commands are written and synced. Returns the sync mark for
@@ -675,7 +674,8 @@ impl LogStore for RocksStore {
             }
         }
         Err(StoreError::Failed(format!(
-            "cannot read {partition}: its log was truncated during each read attempt"
+            "a read was retried too often, because the log kept being truncated (internal partition id \
+             {partition})"
         )))
     }
 

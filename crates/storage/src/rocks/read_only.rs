@@ -51,7 +51,7 @@ fn link_files(
         // Linking can fail, for example on a read-only disk. No broker is running, so read the
         // files in place.
         Err(_) if !layout.is_in_use() => Ok(None),
-        Err(error) => Err(layout.io("hard-linking the files of the running broker", error)),
+        Err(error) => Err(layout.io("reading the running broker's files", error)),
     }
 }
 
@@ -86,12 +86,13 @@ impl ReadOnlyStore {
             let in_log = scan.damage().filter(|_| is_still || scan.lacks(marked_frame));
             let flaw = integrity::flaw(&db).unwrap_or_else(|error| Some(cause(error)));
             let unmarked = marked.err().filter(|_| is_still);
-            damage = flaw.or(in_log.map(str::to_owned)).or(unmarked
-                .map(|error| format!("the sync checkpoint file `batches/mark` cannot be read: {error}")));
+            damage = flaw
+                .or(in_log.map(str::to_owned))
+                .or(unmarked.map(|error| format!("the file `batches/mark` cannot be read: {error}")));
             if scan.later_frames().next().is_some() {
                 let parent = links.as_ref().map_or_else(std::env::temp_dir, |_| dir.to_owned());
                 let folder = Links::scratch(&parent, &database)
-                    .map_err(|error| layout.io("creating a temporary folder for log replay", error))?;
+                    .map_err(|error| layout.io("creating a temporary folder", error))?;
                 replay_in(&layout, &mut db, scratch.insert(folder), &scan)?;
             }
         }

@@ -140,8 +140,7 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
     );
     iterator.seek_to_first();
     while let Some((key, value)) = iterator.item() {
-        let (_, id) =
-            keys::parse_state_key(key).ok_or_else(|| corrupt(format!("unknown state key {key:?}")))?;
+        let (_, id) = keys::parse_state_key(key).ok_or_else(|| corrupt(keys::unknown(key)))?;
         let bad = |error: codec::DecodeError| corrupt(error.to_string());
         match id {
             StateId::Partition | StateId::LogStart => {}
@@ -159,7 +158,9 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
         iterator.next();
     }
     iterator.status().map_err(|error| {
-        StoreError::Failed(format!("reading the state of partition {local} failed: {error}"))
+        StoreError::Failed(format!(
+            "reading the database failed (internal partition id {local}): {error}"
+        ))
     })?;
     log.normalize();
     Ok(log)
@@ -176,7 +177,7 @@ pub(crate) fn epochs(db: &Db, local: LocalPartition) -> Result<Vec<EpochEntry>, 
     let mut epochs = Vec::new();
     while let Some((key, value)) = iterator.item() {
         let Some((_, StateId::Epoch(epoch))) = keys::parse_state_key(key) else {
-            return Err(corrupt_state(local, format!("unknown state key {key:?}")));
+            return Err(corrupt_state(local, keys::unknown(key)));
         };
         let start_offset =
             codec::decode_epoch_start(value).map_err(|error| corrupt_state(local, error.to_string()))?;

@@ -122,7 +122,7 @@ pub(crate) fn check_before_opening(
         .then(|| SyncMark::open(&layout.log_mark()));
     let log_mark = log_mark
         .transpose()
-        .map_err(|error| layout.io("reading the sync checkpoint file `batches/mark`", error))?;
+        .map_err(|error| layout.io("reading the file `batches/mark`", error))?;
     let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
     // If nothing was ever synced, missing database files only mean that the directory's creation
     // was interrupted.
@@ -147,7 +147,9 @@ pub(crate) fn check_before_opening(
         .all(|family| known.iter().any(|name| name == family.name()));
     if !whole {
         return if was_synced {
-            Err(incomplete("a RocksDB column family is missing"))
+            Err(incomplete(
+                "part of the database in its folder `db` is missing (a RocksDB column family)",
+            ))
         } else {
             Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
@@ -184,9 +186,7 @@ pub(crate) fn check_before_opening(
         return find_partitions(layout, &db).map(CheckResult::Wal);
     };
     let mark = log_mark.ok_or_else(|| {
-        incomplete(
-            "the sync checkpoint file `batches/mark` is missing, so the broker cannot check for lost writes",
-        )
+        incomplete("the file `batches/mark` is missing, so the broker cannot check for lost writes")
     })?;
     integrity::restore(&db, &layout.deleted(), directory).map_err(|error| layout.store_error(error))?;
     if let Some(what) = integrity::flaw(&db).map_err(|error| layout.store_error(error))? {
@@ -295,22 +295,16 @@ fn registered(layout: &Layout, db: &Db) -> Result<Vec<(LocalPartition, TopicIdPa
             Some((local, keys::StateId::Partition)) => (local, codec::decode_partition(value)),
             Some((local, _)) => {
                 return Err(incomplete(format!(
-                    "the database entry of partition {local} is missing"
+                    "the database entry of a partition (internal id {local}) is missing"
                 )));
             }
             None => {
-                return Err(incomplete(format!(
-                    "its database has an unknown partition state key {key:?}"
-                )));
+                return Err(incomplete(keys::unknown(key)));
             }
         };
         found.push((
             local,
-            partition.map_err(|error| {
-                incomplete(format!(
-                    "the database entry of partition {local} is damaged: {error}"
-                ))
-            })?,
+            partition.map_err(|error| incomplete(format!("{error} (internal partition id {local})")))?,
         ));
         iterator.seek(keys::partition_end(local));
     }

@@ -51,7 +51,9 @@ impl SharedState {
         self.queue.push(command(reply));
         answer.recv().unwrap_or_else(|_| {
             self.health.check()?;
-            Err(StoreError::Failed("the store was closed".to_owned()))
+            Err(StoreError::Failed(
+                "the record database is already closed, because the broker is stopping".to_owned(),
+            ))
         })
     }
 }

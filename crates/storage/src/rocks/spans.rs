@@ -172,9 +172,7 @@ pub(crate) fn entries<T>(
     iterator.seek_to_first();
     let mut found = Vec::new();
     while let Some((key, value)) = iterator.item() {
-        let (_, local) = keys::parse_file_key(key).ok_or_else(|| {
-            StoreError::Failed(format!("the index of log files has an unknown key {key:?}"))
-        })?;
+        let (_, local) = keys::parse_file_key(key).ok_or_else(|| StoreError::Failed(keys::unknown(key)))?;
         found.push((local, decode(value).map_err(unreadable)?));
         iterator.next();
     }

@@ -312,7 +312,7 @@ impl Entry {
         };
         let corrupt = |what| reader::corrupt_state(local, what);
         let (largest_ms, base_offset) = keys::parse_time_key(key)
-            .ok_or_else(|| corrupt(format!("unknown key {key:?} in the timestamp index")))?;
+            .ok_or_else(|| corrupt(format!("{} (timestamp index)", keys::unknown(key))))?;
         let TimeEntry {
             interval_bytes,
             append_ms,

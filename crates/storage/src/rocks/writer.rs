@@ -185,7 +185,8 @@ impl Writer {
         for batch in &append.batches {
             if !batch.info.continues(log.start, log.end) {
                 return Err(StoreError::Failed(format!(
-                    "an append to partition {local} begins at offset {}, but the log ends at offset {}",
+                    "an append begins at offset {}, but the log ends at offset {} (internal partition \
+                     id {local}); this is a bug, please report it",
                     batch.info.base_offset, log.end
                 )));
             }
@@ -562,13 +563,18 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
         let info = new.batch.info;
         let fits = if info.base_offset < from || info.end_offset() > log.end {
             Err(format!(
-                "the compacted batch (offsets {} to {}) is outside the replaceable range {from} to {}",
+                "the compacted batch (offsets {} to {}) lies outside the offsets that can be compacted \
+                 ({from} to {})",
                 info.base_offset, info.last_offset, log.end
             ))
         } else {
             new.check()
         };
-        fits.map_err(|what| StoreError::Failed(format!("cannot compact partition {local}: {what}")))?;
+        fits.map_err(|what| {
+            StoreError::Failed(format!(
+                "cannot compact a partition (internal id {local}): {what}; this is a bug, please report it"
+            ))
+        })?;
         from = info.end_offset();
     }
     let first = replace.batches.first();

@@ -116,7 +116,11 @@ impl Appender {
     /// Writes a frame at the position returned by [`Appender::prepare`]. Returns its length in
     /// bytes.
     pub(crate) fn append(&mut self, batches: &[Bytes], changes: &[u8]) -> io::Result<u32> {
-        let too_long = || io::Error::other("a single write exceeds the maximum size of a log file");
+        let too_long = || {
+            io::Error::other(
+                "a single write exceeds the maximum size of a log file; this is a bug, please report it",
+            )
+        };
         let batches = || batches.iter().map(|batch| &batch[..]);
         let header = FrameHeader {
             frame: self.next.frame,

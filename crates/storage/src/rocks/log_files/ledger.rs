@@ -68,15 +68,15 @@ impl Ledger {
             Ok(_) => return Ok(()),
             Err(error) if error.kind() == ErrorKind::NotFound => "was deleted by another program".to_owned(),
             Err(error) if !super::is_damage(&error) => return Ok(()),
-            Err(error) => format!("cannot be accessed ({error})"),
+            Err(error) => format!("cannot be accessed: {error}"),
         };
         // The store itself may have deleted the file since the lookup above.
         if !self.files.lock().contains_key(&file) {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "log file {} {what}; its records may be lost on this broker. Exclude the data directory from \
-             clean-up jobs",
+            "log file {} {what}; its records may be lost on this broker. Make sure that no clean-up \
+             jobs touch the data directory",
             path.display()
         )))
     }

@@ -118,13 +118,13 @@ fn invalid_replacement_fails_store_without_writing() {
     };
     fails(
         |batch| batch.replaced[1].leader_epoch.0 += 1,
-        "differs from the original batches in leader epoch",
+        "has the wrong leader epoch",
     );
     fails(|batch| batch.replaced.truncate(2), "maximum timestamp");
     fails(|batch| drop(batch.replaced.drain(..1)), "does not cover");
     fails(|batch| batch.replaced.swap(0, 1), "does not cover");
-    fails(|batch| batch.replaced.clear(), "replaces no batches");
+    fails(|batch| batch.replaced.clear(), "matches no existing batch");
     // Change only the batch's `info`. The header inside the batch's bytes is not checked here.
     let beyond = |batch: &mut Replacement| batch.batch.info.last_offset = Offset(100);
-    fails(beyond, "replaceable range 0 to 100");
+    fails(beyond, "can be compacted (0 to 100)");
 }
