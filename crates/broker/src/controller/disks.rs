@@ -105,7 +105,8 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             tracing::warn!(
                 %error,
                 %broker,
-                "cannot record in the cluster metadata that the disk of broker {broker} {state}"
+                "the disk of broker {broker} {state}, but partition leaderships cannot be moved yet, \
+                 because the cluster metadata update failed"
             );
         }
     }

@@ -335,8 +335,8 @@ impl SessionTask {
                 Err(refusal) => {
                     tracing::warn!(
                         %refusal,
-                        "the request to unfence this broker was rejected; it stays fenced until it has \
-                         registered again"
+                        "this broker could not be unfenced; no action is needed, because it registers \
+                         again automatically unless it is stopping"
                     );
                     return self.session.unfencing_refused(incarnation);
                 }
@@ -395,8 +395,8 @@ impl SessionTask {
     fn metadata_stopped(&self) {
         tracing::info!(
             epoch = self.session.epoch().map(|epoch| epoch.0),
-            "this broker's session with the metadata leader ended, because the local metadata service \
-             (Raft) stopped"
+            "this broker's metadata service (Raft) has stopped, which ends its session with the metadata \
+             leader (normal during a shutdown; otherwise see the earlier errors)"
         );
         self.fence.end();
         self.status.send_modify(|status| {

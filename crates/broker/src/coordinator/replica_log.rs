@@ -46,7 +46,7 @@ impl ReplicaLog {
         let image = (self.images)();
         let topic = image.topic_by_name(&self.topic).ok_or_else(|| {
             let message = format!(
-                "this broker cannot lead a partition of {} yet: the topic is not in its metadata",
+                "this broker has not received the metadata of topic {} yet",
                 self.topic
             );
             Refusal::new(ErrorCode::NotLeaderOrFollower, message)

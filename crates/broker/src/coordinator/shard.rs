@@ -102,7 +102,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                         tracing::error!(
                             %topic, %partition, %epoch, %error,
                             "the group coordinator cannot load its partition; the groups stored there are \
-                             unavailable until the partition gets a new leader"
+                             unavailable until you fix the error and restart this broker, or another \
+                             broker leads the partition"
                         );
                         break;
                     }
@@ -189,7 +190,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             Next::End
         };
         let cause = match &ended {
-            Shutdown::Resigned => "this broker is stopping or no longer leads it",
+            Shutdown::Resigned => "this broker is stopping or no longer leads that partition",
             Shutdown::Refused(_) => "the partition no longer accepts its writes",
         };
         let why = K::Machine::refusal(match ended {
@@ -198,9 +199,10 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         });
         tracing::debug!(
             %topic, %partition, %epoch,
-            next = if reloads { "reload" } else { "stop coordinating" },
+            next = if reloads { "reload" } else { "stop serving its groups" },
             %why,
-            "the group coordinator unloaded its partition, because {cause}"
+            "the group coordinator unloaded {topic}-{partition}, because {cause}; waiting clients get the \
+             error shown"
         );
         while let Ok(request) = self.requests.try_recv() {
             request.refuse(&mut replies, &why);
@@ -351,9 +353,11 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
         match self.log.trim(partition, epoch, log_start) {
             Ok(()) => {
-                tracing::debug!(%topic, %partition, %log_start, "trimmed the coordinator's log after a snapshot");
+                tracing::debug!(%topic, %partition, %log_start, "deleted old records that a snapshot has replaced");
             }
-            Err(error) => tracing::debug!(%topic, %partition, %error, "cannot trim the coordinator's log"),
+            Err(error) => {
+                tracing::debug!(%topic, %partition, %error, "skipped deleting old records from {topic}-{partition}; no action is needed");
+            }
         }
     }
 

@@ -82,8 +82,8 @@ impl Replies<Coordinator> for GroupReplies {
             Err(TrySendError::Full(effect)) => {
                 tracing::warn!(
                     %stream,
-                    "disconnecting a group member that has stopped reading the coordinator's messages; \
-                     check for a stuck consumer"
+                    "disconnecting a consumer that has stopped reading its group coordinator's messages; \
+                     to find the stuck consumer, look for a group that loses a member or has growing lag"
                 );
                 self.streams.remove(&stream);
                 Err(effect)

@@ -174,7 +174,7 @@ impl ReplicaManager {
                     log.is_damaged |= error.is_damage();
                     let partition = partition.name();
                     let advice = if error.is_damage() {
-                        ". A retry does not repair damaged data, so check the disk"
+                        ", but it will keep failing while the data is damaged"
                     } else {
                         ""
                     };

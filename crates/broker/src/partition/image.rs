@@ -64,9 +64,14 @@ impl ReplicaManager {
         let applied = tokio::task::spawn_blocking(move || manager.apply_image(&image)).await;
         applied.unwrap_or_else(|error| {
             Err(StoreError::Failed(if error.is_panic() {
-                format!("internal error while applying a metadata update: {error}")
+                format!(
+                    "internal error while applying a metadata update; this is a bug, please report it \
+                     (details: {error})"
+                )
             } else {
-                "a metadata update was interrupted, because the process is shutting down".to_owned()
+                "a metadata update was cancelled, because the broker is stopping and has already closed \
+                 its I/O threads"
+                    .to_owned()
             }))
         })
     }

@@ -34,9 +34,13 @@ impl Readers {
         });
         task.await.unwrap_or_else(|error| {
             Err(StoreError::Failed(if error.is_panic() {
-                format!("internal error while reading a partition: {error}")
+                format!(
+                    "internal error while reading a partition; this is a bug, please report it (details: \
+                     {error})"
+                )
             } else {
-                "a read was interrupted, because the broker's process is shutting down".to_owned()
+                "a read was cancelled, because the broker is stopping and has already closed its I/O threads"
+                    .to_owned()
             }))
         })
     }

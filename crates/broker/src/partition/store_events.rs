@@ -32,8 +32,7 @@ impl StoreEvents {
     pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
-                "internal error: the broker's storage was initialized twice (please report this bug)"
-                    .to_owned(),
+                "it was initialized twice; this is a bug, please report it".to_owned(),
             ));
         }
         self.failed.get().map_or(Ok(()), |error| Err(error.clone()))

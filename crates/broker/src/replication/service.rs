@@ -72,8 +72,7 @@ impl ReplicationService {
             .filter(|broker| *broker != local)
             .ok_or_else(|| {
                 Status::invalid_argument(format!(
-                    "the follower gave {} as its broker id, but the id cannot be 0 or the leader's; check \
-                     the follower's broker id",
+                    "the leader rejected the follower's broker id {}; give each broker a unique, nonzero id",
                     hello.broker_id
                 ))
             })?;
@@ -102,7 +101,9 @@ impl Replication for ReplicationService {
         let from = PeerRequest::of(&request)?.from;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| {
-            Status::invalid_argument("the follower closed the replication stream without sending a message")
+            Status::invalid_argument(
+                "the replication stream was closed before the leader received a fetch request",
+            )
         })?;
         let peer = self.check_hello(&first, from)?;
         if let Some(what) = &*self.hanging.borrow() {

@@ -61,7 +61,8 @@ impl Caller {
             }
             let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
             refused.message = format!(
-                "cannot access the topic with id {} (NAME stands for its name, which you may not see): {}",
+                "cannot access the topic with id {}: {} (replace NAME with the topic's name, which is \
+                 hidden from this user)",
                 topic.id, refused.message
             );
             refused

@@ -379,7 +379,7 @@ fn oldest_logins(security: &SecurityImage, user: &UserName, new: Option<Digest>)
 }
 
 fn stopping() -> Refusal {
-    let text = "the broker is stopping, and the change may or may not have been applied; ask another broker \
-         whether it was before you retry";
+    let text = "the broker is stopping, so the change may or may not have been applied; check on another \
+     broker before retrying";
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }
