@@ -32,8 +32,8 @@ pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeReq
     for change in changes {
         let unknown = || {
             invalid(
-                "the request has a user, token, ACL or quota change that is empty or of an unknown type; \
-                 fill in the change, or upgrade the broker",
+                "one of the requested security changes is empty or has a type that this broker does not \
+                 know; fill it in, or upgrade the broker",
             )
         };
         let request = match change.change.ok_or_else(unknown)? {

@@ -88,8 +88,9 @@ pub(super) fn page(
         }
         v1::SecurityKind::Unspecified => {
             return Err(invalid(
-                "the request's `kind` field is missing or unknown; set it to list users, tokens, rules \
-                 (ACLs), quotas or revoked certificates",
+                "the request's `kind` field is missing or unknown; use SECURITY_KIND_USERS, \
+                 SECURITY_KIND_TOKENS, SECURITY_KIND_RULES (ACLs), SECURITY_KIND_QUOTAS or \
+                 SECURITY_KIND_REVOKED_CERTIFICATES",
             ));
         }
     }
