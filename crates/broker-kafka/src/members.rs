@@ -56,8 +56,8 @@ fn unexpected_response(answer: &ClassicResponse) -> Refusal {
         ClassicResponse::Left(_) => "LeaveGroup",
     };
     let message = format!(
-        "internal error: the group coordinator sent a {api} response to a different kind of request; \
-         retry, and report this bug"
+        "internal error: the group coordinator returned the wrong type of response ({api}); retry, and \
+         report this bug"
     );
     Refusal::new(ErrorCode::UnknownServerError, message)
 }

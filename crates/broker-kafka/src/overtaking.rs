@@ -75,8 +75,8 @@ impl RefusedBatches<ErrorCode> {
         {
             *error = Refusal::new(
                 code,
-                "this batch was rejected to keep the order, because the producer's previous batch for this \
-                 partition failed; resend that batch, then this one",
+                "the producer's previous batch for this partition failed, so this batch was rejected to \
+                 preserve ordering; resend the previous batch, then this one",
             );
         }
         let code = result.as_ref().err().map(|error| error.code);
