@@ -154,8 +154,8 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "the memory limit for incomplete requests was reached; closing the connection that holds the \
-             most bytes of them"
+            "partly received requests have reached their memory limit; closing the connection that uses \
+             the most memory. If this repeats, look for slow or stalled clients"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);

@@ -56,7 +56,7 @@ where
                 tokio::spawn(async move {
                     if let Err(error) = while_polling(beside, reply(respond, pending)).await {
                         tracing::debug!(%error, "cannot send a response; the client has probably cancelled the request or \
-                             disconnected");
+                         disconnected, which is harmless");
                     }
                 });
             }

@@ -142,8 +142,8 @@ impl ListenerHint {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
             tracing::warn!(
                 remote,
-                "a client that speaks {} connected to the wrong port; correct the client's address. \
-                 Details: {}. Further cases are not logged",
+                "a client using {} connected to the wrong port: {}. Correct the port in the client's \
+                 settings (logged once per protocol)",
                 kind.name(),
                 self.sentence
             );
