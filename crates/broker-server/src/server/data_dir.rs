@@ -44,7 +44,7 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
         return Err(failed(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!(
-                "the directory is owned by user {owner} and is not writable by the broker's user {user}; \
+                "it is owned by uid {owner} and is not writable by the broker, which runs as uid {user}; \
                  run chown -R {user} {}",
                 data_dir.display()
             ),

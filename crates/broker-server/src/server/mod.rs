@@ -92,7 +92,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The data directory cannot be created.
-    #[error("cannot use the data directory {path}: {source}; check --data-dir and its permissions")]
+    #[error("cannot use the data directory {path} (set by --data-dir): {source}")]
     DataDir { path: PathBuf, source: std::io::Error },
     /// The certificates cannot be used.
     #[error("security.certs: {0}")]

@@ -157,8 +157,8 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
         Err(error) => {
             tracing::warn!(
                 %error,
-                "this broker's disk hangs; check the disk. The request to fence this broker failed, so it \
-                 will be fenced when its session times out"
+                "this broker's disk is not responding; check the disk. The broker could not hand over its \
+                 partitions, so they get new leaders only when the broker's session times out"
             );
         }
     }

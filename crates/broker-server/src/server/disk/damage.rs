@@ -31,8 +31,8 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
             }
             (None, true) => {
                 tracing::warn!(
-                    "the damaged records reported earlier are no longer in this broker's logs (retention, \
-                     truncation or a deletion removed them); this broker can lead partitions again"
+                    "the damaged records reported earlier have been removed by retention, truncation or \
+                     deletion; this broker can lead partitions again"
                 );
             }
             _ => {}
