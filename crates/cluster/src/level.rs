@@ -128,9 +128,9 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
         return Ok(());
     }
     let text = format!(
-        "the cluster stays at feature level {at}: level {FOURTH} reserves the topic name {name}, which \
-         is in use. Delete that topic. If you need its records, you can then restore the deleted topic \
-         under another name"
+        "the cluster stays at feature level {at} because a topic is named {name}, which level {FOURTH} \
+         reserves. Delete that topic; to keep its records, then restore it under another name (`tidelog \
+         topic restore`)"
     );
     Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }
@@ -152,8 +152,7 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
         ErrorCode::UnsupportedVersion,
         format!(
             "{what} needs feature level {needed}, but the cluster is at level {at}. The level rises one \
-             hour after the last broker is upgraded; to raise it sooner, an operator can finalize the \
-             upgrade"
+             hour after the last broker is upgraded; to skip that hour, run `tidelog cluster finalize`"
         ),
     ))
 }

@@ -18,9 +18,9 @@ pub struct UnauthorizedProposal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 enum AllowedProposer {
-    #[error("it concerns broker {0}, and only that broker may request it")]
+    #[error("only broker {0} may")]
     Broker(BrokerId),
-    #[error("only the metadata leader may make it")]
+    #[error("only the metadata leader may")]
     MetadataLeader,
 }
 
@@ -85,10 +85,7 @@ mod tests {
             assert_eq!(check(&command, id(1)), Ok(()));
             let refused = check(&command, id(2)).unwrap_err().to_string();
             assert!(refused.contains("broker 2 may not"), "{refused}");
-            assert!(
-                refused.contains("it concerns broker 1, and only that broker may"),
-                "{refused}"
-            );
+            assert!(refused.contains("only broker 1 may"), "{refused}");
         }
         let deletion = Command::DeleteTopic(DeleteTopic {
             topic_id: TopicId::from_slice(&[1; 16]).unwrap(),

@@ -127,8 +127,8 @@ fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&B
         None => Err(Refusal::new(
             ErrorCode::StaleBrokerEpoch,
             format!(
-                "broker {id} is not registered with the cluster; a broker registers automatically when \
-                 it starts"
+                "broker {id} is not registered with the cluster; a running broker registers again \
+                 automatically"
             ),
         )),
     }
