@@ -340,7 +340,7 @@ fn failure_advice(cause: &str) -> &'static str {
     } else if cause.contains("clean-up jobs") {
         "Then restart the broker"
     } else {
-        "Check the disk and any earlier errors in the log, then restart the broker"
+        "Check the disk and any earlier errors in the broker log, then restart the broker"
     }
 }
 
@@ -352,8 +352,8 @@ pub enum StoreError {
     Failed(String),
     /// Stored bytes are damaged.
     #[error(
-        "damaged data at offset {offset}: {what} (internal partition id {partition}). Check the \
-         broker's disk; if other replicas are intact, replace its data directory"
+        "damaged data at offset {offset}: {what} (internal partition id {partition}). Check the disk; \
+         if other replicas are intact, restart this broker on an empty data directory"
     )]
     Corrupt {
         partition: LocalPartition,
