@@ -73,9 +73,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 pub enum FormError {
     /// This broker's data directory has been replaced in the cluster by another data directory.
     #[error(
-        "this data directory has been replaced by a newer directory: broker {broker} has since joined \
-         the cluster with another one. Start the broker on that directory, or move this directory aside \
-         and start on an empty one"
+        "the data directory of broker {broker} has been replaced by a newer directory. Start the broker \
+         on the newer one, or on an empty one"
     )]
     Replaced {
         broker: BrokerId,
@@ -84,10 +83,7 @@ pub enum FormError {
         known: RaftNodeId,
     },
     /// Most voters are part of another cluster.
-    #[error(
-        "the data directory of broker {broker} belongs to a different cluster than the brokers in \
-         --cluster: {refusal}"
-    )]
+    #[error("broker {broker} belongs to a different cluster than most voters: {refusal}")]
     OtherCluster {
         broker: BrokerId,
         /// The error message from a voter.
@@ -198,8 +194,8 @@ impl Bootstrap {
                 if let Err(error) = self.raft.initialize(nodes).await {
                     tracing::warn!(
                         %error,
-                        "did not form a new cluster, usually because this broker has already joined one \
-                         or voted in an election; it keeps trying to join"
+                        "did not form a new cluster, usually because one already exists; this broker \
+                         keeps trying to join it, so no action is needed"
                     );
                 }
             }
@@ -357,10 +353,7 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
             broker: config.broker,
             refusal: (*refusal).clone(),
         }),
-        Some(refusal) => Step::Wait(format!(
-            "a metadata voter of its own cluster to respond. So far it has only reached another \
-             cluster: {refusal}"
-        )),
+        Some(refusal) => Step::Wait(format!("a voter of the same cluster to respond: {refusal}")),
         None => Step::Wait("another voter to respond".to_owned()),
     }
 }
@@ -398,8 +391,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
         })
     } else {
         Step::Wait(
-            "more voters to respond, to confirm one voter's report that this broker has since joined \
-             with another data directory"
+            "more voters to respond. One voter reports that this data directory is out of date; if \
+             others confirm it, this broker cannot join"
                 .to_owned(),
         )
     })

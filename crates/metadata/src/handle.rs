@@ -358,7 +358,8 @@ impl Metadata {
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(
                 %error,
-                "the metadata service was interrupted while it shut down; no acknowledged change is lost"
+                "the metadata service did not shut down cleanly; no acknowledged change is lost, and no \
+                 action is needed"
             );
         }
         if tokio::time::timeout(CLOSE_TIMEOUT, self.inner.closed.cancelled())

@@ -42,7 +42,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
     let broker = node.broker().ok_or_else(|| {
         Status::invalid_argument(format!(
-            "the join request has no valid broker id (raft node {node}); broker ids start at 1"
+            "the broker id is invalid; set broker.id to 1 or higher (internal node id {node})"
         ))
     })?;
     let before = membership(metadata);
@@ -105,7 +105,7 @@ fn not_taken(node: RaftNodeId, error: &dyn std::fmt::Display) -> Status {
         other => crate::raft_types::stop_reason(other),
     };
     Status::unavailable(format!(
-        "the leader could not add this broker (raft node {node}) to the metadata quorum: {reason}"
+        "the leader could not add this broker to the metadata quorum: {reason} (internal node id {node})"
     ))
 }
 
@@ -162,9 +162,8 @@ async fn others_are_gone(
 ) -> Result<(), Status> {
     let alive = |how: String| {
         Status::failed_precondition(format!(
-            "broker id {broker} is already in use by a process with another data directory, and that \
-             process {how}. To fix a duplicate id, give this broker a different id, or stop that \
-             process"
+            "another process with broker id {broker} {how}. Stop that process, or give this broker a \
+             different id"
         ))
     };
     if broker == metadata.broker() {
@@ -174,8 +173,7 @@ async fn others_are_gone(
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
     if let Some(old) = registered.filter(|registered| RaftNodeId::new(broker, registered.directory) != node) {
         return Err(alive(format!(
-            "still has a session with the cluster (directory id {}). If it has just stopped, wait a few \
-             seconds",
+            "and directory id {} still has a session, which ends a few seconds after it stops",
             old.directory
         )));
     }
@@ -184,8 +182,8 @@ async fn others_are_gone(
         Ok(found) if found == node => Ok(()),
         Ok(found) if others.contains(&found.0) => Err(alive(format!("is running at {place}"))),
         Ok(found) => Err(Status::failed_precondition(format!(
-            "another process (raft node {found}) responds at {place}, the address of this broker \
-             ({broker}); check that only one process uses this broker id"
+            "another process (internal node id {found}) responds at {place}, the address of broker \
+             {broker}; stop that process, or correct the address in --cluster"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
             "this broker ({broker}) is not responding at {place} when the leader calls it ({why}); \

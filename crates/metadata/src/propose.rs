@@ -51,9 +51,7 @@ pub enum ProposeError {
     )]
     NoLeader(Duration),
     /// The command may be in the log, and may be applied later.
-    #[error(
-        "the metadata change may or may not have been applied: {0}; check the result before you try again"
-    )]
+    #[error("cannot confirm whether the metadata change was applied: {0}")]
     Indeterminate(String),
     /// This broker's metadata stopped.
     #[error("the broker's metadata service stopped: {reason}", reason = crate::raft_types::stop_reason(.0))]

@@ -94,8 +94,8 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "the caller (broker {from}) used another broker's raft node id ({node}); check whether its data \
-         directory was copied from another broker"
+        "broker {from} identified itself as another broker (internal node id {node}); check whether its \
+         data directory was copied from another broker"
     )))
 }
 
@@ -281,8 +281,8 @@ impl raft_server::Raft for RaftCalls {
         let node = RaftNodeId(join.node_id);
         if node.broker() != Some(from) {
             return Err(Status::invalid_argument(format!(
-                "this broker ({from}) cannot join with another broker's raft node id ({node}); check \
-                 whether its data directory was copied from another broker"
+                "this broker ({from}) tried to join as another broker (internal node id {node}); check \
+                 whether its data directory was copied from that broker"
             )));
         }
         if !self.metadata.is_leader() {

@@ -107,8 +107,8 @@ impl Interceptor for IdentityCheck {
         let theirs = cluster(metadata)?;
         if let (None, Some(ours), true) = (theirs, self.cluster_id.get(), self.for_members) {
             return Err(Status::failed_precondition(format!(
-                "the caller (broker {from}) sent no cluster id, probably because it has not joined yet; \
-                 broker {} serves only members of cluster {ours}",
+                "broker {from} sent no cluster id, which is normal until it has joined; broker {} \
+                 serves only members of cluster {ours}",
                 self.me
             )));
         }
@@ -116,8 +116,8 @@ impl Interceptor for IdentityCheck {
             && theirs != *ours
         {
             let mut refusal = Status::failed_precondition(format!(
-                "the calling broker {from} belongs to cluster {theirs}, but broker {} belongs to \
-                 cluster {ours}; check the addresses in --cluster and both brokers' data directories",
+                "broker {from} belongs to cluster {theirs}, but broker {} belongs to cluster {ours}; \
+                 check the addresses in --cluster and both brokers' data directories",
                 self.me
             ));
             refusal

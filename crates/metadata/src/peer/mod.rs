@@ -180,8 +180,8 @@ impl PeerPool {
         if *known != id {
             tracing::error!(
                 %known, other = %id,
-                "cluster id mismatch: this broker belongs to cluster {known}, but the metadata names \
-                 cluster {id}; check --cluster and the data directory"
+                "cluster id mismatch: this broker's data directory belongs to cluster {known}, but it \
+                 received metadata of cluster {id}; check --cluster and the data directory"
             );
         }
     }

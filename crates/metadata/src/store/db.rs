@@ -82,8 +82,7 @@ pub enum DbError {
     /// database next to it.
     #[error(
         "metadata database {path} {found}, but the rest of the data directory belongs to broker \
-         {broker} (directory id {directory}). Put the original `metadata` and `db` folders back, or \
-         {REMEDY}"
+         {broker} (directory id {directory}). Restore both from the same backup, or {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.
@@ -141,10 +140,9 @@ pub enum DbError {
     },
     /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
-        "metadata log diverged at index {index} (term {own} on this broker, term {other} on the \
-         leader), because a majority of the voters was started from older copies of their data \
-         directories. To keep the newer metadata, restore newer copies on those voters. To accept the \
-         older metadata, {REMEDY}"
+        "metadata log diverged at index {index} (term {own} here, {other} on the leader). This broker \
+         has newer metadata than the leader, because most voters were started from old backups. To keep \
+         it, restore newer backups on those voters. To discard it, {REMEDY}"
     )]
     Contradicted {
         index: u64,

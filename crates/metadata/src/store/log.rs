@@ -66,8 +66,8 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "up to log index {index} was not written: {why}. Check the disk and any earlier errors, \
-                 then restart the broker"
+                "{index} was not written ({why}). Check the disk and any earlier errors, then restart \
+                 the broker"
             ))
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, covers).await {
@@ -75,7 +75,7 @@ impl LogStore {
                 Durable::Upto(_) => Ok(()),
                 Durable::Never(why) => Err(never(why.clone())),
             },
-            Ok(Err(_)) => Err(never("metadata processing has stopped".to_owned())),
+            Ok(Err(_)) => Err(never("a shutdown or an earlier error interrupted it".to_owned())),
             Err(_) => Err(never("timed out".to_owned())),
         }
     }

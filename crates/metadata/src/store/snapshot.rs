@@ -127,7 +127,7 @@ fn push(bytes: &mut Vec<u8>, value: &[u8]) {
 fn damaged(what: &str) -> DbError {
     let remedy = super::db::REMEDY;
     DbError::Snapshot(format!(
-        "is damaged: {what}; check the disk. If the broker cannot start, {remedy}"
+        "is damaged: {what}; check the disk. To recover, {remedy}"
     ))
 }
 
