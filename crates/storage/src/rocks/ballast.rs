@@ -81,8 +81,8 @@ impl Ballast {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 kept_bytes = self.size_bytes,
-                "the disk is full; the broker deleted its reserve file `ballast` (size in kept_bytes) \
-                 in order to start. Delete topics, or free disk space"
+                "the disk is full; to start, the broker deleted its reserve file `ballast`. Delete \
+                 topics, or free disk space"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {

@@ -186,7 +186,7 @@ impl Cleaner {
             loop {
                 if shared.cleaning.is_stopped() {
                     return Err(StoreError::Failed(
-                        "the record database is already closed, because the broker is stopping".to_owned(),
+                        "the record database is already closed for shutdown".to_owned(),
                     ));
                 }
                 let bytes = move_some(shared, journal, local, file, &mut entries)?;

@@ -16,11 +16,11 @@ const VERSION: u8 = 1;
 /// Error from decoding a stored value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("the database entry for the {what} is damaged (it is empty)")]
+    #[error("the database entry for the {what} is empty")]
     Empty { what: &'static str },
     #[error(
         "the database entry for the {what} has version {found}, but this build supports version \
-         {VERSION}; a newer Tidelog version may have written it"
+         {VERSION}; if a newer Tidelog version wrote it, run that version"
     )]
     Version { what: &'static str, found: u8 },
     #[error("the database entry for the {what} is damaged ({detail})")]
@@ -35,7 +35,7 @@ pub(crate) fn encode_partition(partition: TopicIdPartition) -> Vec<u8> {
 }
 
 pub(crate) fn decode_partition(value: &[u8]) -> Result<TopicIdPartition, DecodeError> {
-    const WHAT: &str = "partition entry";
+    const WHAT: &str = "partition";
     let record: pb::PartitionRecord = decode(WHAT, value)?;
     let topic_id =
         TopicId::from_slice(&record.topic_id).ok_or_else(|| malformed(WHAT, "its topic id is not a UUID"))?;
@@ -149,7 +149,7 @@ pub(crate) fn encode_directory(identity: &DirectoryIdentity) -> Vec<u8> {
 }
 
 pub(crate) fn decode_directory(value: &[u8]) -> Result<DirectoryIdentity, DecodeError> {
-    const WHAT: &str = "directory entry";
+    const WHAT: &str = "data directory";
     let record: pb::DirectoryRecord = decode(WHAT, value)?;
     let cluster = match &record.cluster_id[..] {
         [] => None,
@@ -206,7 +206,7 @@ pub(crate) fn encode_span(span: &Span) -> Vec<u8> {
 }
 
 pub(crate) fn decode_span(value: &[u8]) -> Result<Span, DecodeError> {
-    const WHAT: &str = "offset range of a log file";
+    const WHAT: &str = "log file's offsets";
     let record: pb::SpanRecord = decode(WHAT, value)?;
     Ok(Span {
         offsets: checked_offset(WHAT, record.first_offset)?..checked_offset(WHAT, record.end_offset)?,

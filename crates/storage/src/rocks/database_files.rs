@@ -134,7 +134,7 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
     let (what, how) = if lacks(|name| has_extension(name, "log")) {
         note = match flush(db) {
             Ok(()) => " (its content was saved)".to_owned(),
-            Err(error) => format!(" (saving its content failed: {error})"),
+            Err(error) => format!(" (flushing the pending writes then failed too: {error})"),
         };
         ("the write-ahead log".to_owned(), "deleted")
     } else if lacks(|name| name.starts_with("MANIFEST-")) {

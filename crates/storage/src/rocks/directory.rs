@@ -74,7 +74,7 @@ fn remedy(detail: &str) -> String {
         ),
     ];
     let advice = advice.iter().find(|(error, _)| detail.contains(error));
-    let other = "fix this error, then restart; no damage to the directory was found";
+    let other = "no damage to the directory was found";
     advice.map_or(other, |(_, advice)| advice).to_owned()
 }
 

@@ -282,7 +282,7 @@ impl Eraser<'_> {
     fn sleep(&self, time: Duration) -> Result<(), StoreError> {
         if self.shared.upkeep.wait(time) {
             return Err(StoreError::Failed(
-                "the record database is already closed, because the broker is stopping".to_owned(),
+                "the record database is already closed for shutdown".to_owned(),
             ));
         }
         self.shared.health.check()

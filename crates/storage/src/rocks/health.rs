@@ -40,7 +40,7 @@ impl Health {
     pub(crate) fn retire(&self) {
         // If the store is already poisoned, keep that error.
         let _ = self.failure.set(StoreError::Failed(
-            "the record database is already closed, because the broker is stopping".to_owned(),
+            "the record database is already closed for shutdown".to_owned(),
         ));
     }
 

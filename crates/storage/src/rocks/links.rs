@@ -51,8 +51,7 @@ impl Links {
             }
         }
         Err(io::Error::other(
-            "the broker keeps changing them, so there is no consistent view; try again when the broker \
-             is less busy",
+            "they change too fast; try again when the broker is less busy",
         ))
     }
 

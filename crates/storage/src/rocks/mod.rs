@@ -351,10 +351,7 @@ impl RocksStore {
         };
         self.shared.health.check()?;
         let mut mark = mark.ok_or_else(|| {
-            StoreError::Failed(
-                "cannot record a clean shutdown in the file `mark`, because that file is no longer open"
-                    .to_owned(),
-            )
+            StoreError::Failed("cannot record a clean shutdown after an earlier failure".to_owned())
         })?;
         self.shared.health.retire();
         let engine = &self.shared.engine;
@@ -674,8 +671,7 @@ impl LogStore for RocksStore {
             }
         }
         Err(StoreError::Failed(format!(
-            "a read was retried too often, because the log kept being truncated (internal partition id \
-             {partition})"
+            "the partition was truncated repeatedly during the read (internal partition id {partition})"
         )))
     }
 

@@ -86,9 +86,12 @@ impl ReadOnlyStore {
             let in_log = scan.damage().filter(|_| is_still || scan.lacks(marked_frame));
             let flaw = integrity::flaw(&db).unwrap_or_else(|error| Some(cause(error)));
             let unmarked = marked.err().filter(|_| is_still);
-            damage = flaw
-                .or(in_log.map(str::to_owned))
-                .or(unmarked.map(|error| format!("the file `batches/mark` cannot be read: {error}")));
+            damage = flaw.or(in_log.map(str::to_owned)).or(unmarked.map(|error| {
+                format!(
+                    "cannot read `batches/mark`, which shows whether the newest records are all \
+                     present: {error}"
+                )
+            }));
             if scan.later_frames().next().is_some() {
                 let parent = links.as_ref().map_or_else(std::env::temp_dir, |_| dir.to_owned());
                 let folder = Links::scratch(&parent, &database)

@@ -52,7 +52,7 @@ impl SharedState {
         answer.recv().unwrap_or_else(|_| {
             self.health.check()?;
             Err(StoreError::Failed(
-                "the record database is already closed, because the broker is stopping".to_owned(),
+                "the record database is already closed for shutdown".to_owned(),
             ))
         })
     }
