@@ -292,7 +292,7 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             .iter()
             .any(|finding| finding.name == LISTENER_MISSING && finding.severity == Severity::Error) =>
         {
-            "Some clients cannot reach a broker that lacks their listener.".to_owned()
+            "A broker is missing a listener, so some clients cannot reach it.".to_owned()
         }
         ClusterDescription {
             under_replicated: 1..,
@@ -434,7 +434,7 @@ mod tests {
             let kinds: Vec<_> = found.iter().map(|one| (one.broker, one.severity)).collect();
             (kinds, headline(cluster, &found))
         };
-        let unreachable = "Some clients cannot reach a broker that lacks their listener.".to_owned();
+        let unreachable = "A broker is missing a listener, so some clients cannot reach it.".to_owned();
         assert_eq!(judge(&cluster, 0).0, [(Some(2), Severity::Warning)]);
         assert_eq!(
             judge(&cluster, 1),

@@ -38,7 +38,7 @@ async fn missing_listener_is_unhealthy_while_clients_use_it() -> Result<()> {
     health(&usual, 5, LACKS_KAFKA).await?;
     let (_, overview) = http_get(&http, "/api/v1/overview")?;
     assert!(
-        overview.contains("Some clients cannot reach a broker that lacks their listener."),
+        overview.contains("A broker is missing a listener, so some clients cannot reach it."),
         "{overview}"
     );
     drop(client);
