@@ -150,7 +150,7 @@ pub(crate) async fn look_up_topic(client: &Client, topic: &str) -> TopicLookup {
         Ok(Err(error)) => return TopicLookup::Unsure(error.to_string()),
         Err(_) => {
             return TopicLookup::Unsure(format!(
-                "a separate check whether the topic exists got no response within {} s",
+                "no broker answered within {} s; check that the brokers are reachable",
                 LOOKUP_TIMEOUT.as_secs()
             ));
         }

@@ -129,8 +129,8 @@ fn refuse_verb(folder: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "`{verb}` is not a subcommand of `tidelog cert`; the usage is `tidelog cert CA_FOLDER --user \
-         NAME`. If the folder is really named {verb}, write ./{verb}"
+        "the first argument of `tidelog cert` is a folder, not a subcommand: `tidelog cert CA_FOLDER --user \
+         NAME`. For a folder named {verb}, write ./{verb}"
     )))
 }
 

@@ -143,7 +143,7 @@ impl Schedule {
                 }
                 Err(error) => {
                     if refused == 0 {
-                        crate::report!("tidelog: a record could not be queued for sending: {error}");
+                        crate::report!("tidelog: cannot send a record: {error}");
                     }
                     refused += 1;
                 }
