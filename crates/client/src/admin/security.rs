@@ -60,7 +60,7 @@ impl Admin {
         let (token, listing) = response
             .secret
             .zip(response.token)
-            .ok_or_else(|| malformed("a new token"))?;
+            .ok_or_else(|| malformed("token"))?;
         Ok(CreatedToken {
             token,
             listing,

@@ -393,8 +393,8 @@ impl Tasks {
         self.set.spawn(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
                 let message = format!(
-                    "the consumer stopped because an application callback or a background task panicked \
-                     (task: {name}); create a new consumer"
+                    "the consumer stopped because its background task `{name}` crashed, possibly in one of \
+                     your callbacks; see the panic message, then create a new consumer"
                 );
                 shared.end(Error::new(ErrorKind::Closed, message));
             }

@@ -361,10 +361,7 @@ fn check_batch(bytes: Bytes, next: Option<Offset>) -> Result<Batch, (Option<Offs
     match next {
         Some(next) if batch.header().base_offset < next => Err((
             base,
-            format!(
-                "the batch that starts there overlaps the previous batch, which ends just before offset \
-                 {next}"
-            ),
+            format!("two record batches overlap (expected offset {next} or later)"),
         )),
         _ => Ok(batch),
     }

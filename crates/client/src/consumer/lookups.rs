@@ -80,7 +80,7 @@ pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) 
     }
     let unanswered = |target| LookupResult {
         target,
-        outcome: Err(crate::wire::malformed("the offset at which to start reading")),
+        outcome: Err(crate::wire::malformed("start offset")),
     };
     found.extend(targets.into_iter().map(unanswered));
     found

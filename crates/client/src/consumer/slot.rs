@@ -381,8 +381,8 @@ pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::f
     let cause = cause.to_string();
     let cause = crate::error::without_advice(&cause);
     let message = format!(
-        "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, \
-         or seek past offset {at} to skip the damaged records"
+        "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, or \
+         seek to a later offset to skip the damage"
     );
     Error::new(ErrorKind::Corrupt, message)
 }

@@ -358,10 +358,7 @@ impl Producer {
 fn not_known_yet(topic: &str) -> Error {
     Error::new(
         ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition),
-        format!(
-            "topic {topic} is not known to this client; create it if it does not exist, or else try again \
-             shortly"
-        ),
+        format!("topic {topic} was not found; create it, or retry shortly if it already exists"),
     )
 }
 

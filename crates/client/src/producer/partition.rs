@@ -221,7 +221,9 @@ impl Partition {
         let (shares, limit) = strategy
             .apply(sealed, context.settings.compression)
             .inspect_err(|error| {
-                tracing::warn!(partition = %self.queue.partition, %error, "cannot split a rejected record batch");
+                tracing::warn!(partition = %self.queue.partition, %error, "the broker rejected a batch, and \
+                                                                           it cannot be resent in smaller \
+                                                                           parts");
             })
             .ok()?;
         if let Some(bytes) = limit {
@@ -369,8 +371,8 @@ impl Partition {
                 Effect::RaiseEpoch(identity) => {
                     tracing::debug!(
                         partition = %self.queue.partition,
-                        identity = %format!("producer id {} with old epoch {}", identity.id.0, identity.epoch.0),
-                        "raising the producer epoch"
+                        identity = %format!("producer id {}, epoch {}", identity.id.0, identity.epoch.0),
+                        "requesting a new producer epoch to restart sequence numbers"
                     );
                     context.request_identity(Some((self.queue.id, identity)), Duration::ZERO);
                 }

@@ -176,8 +176,8 @@ pub(crate) fn malformed(what: &str) -> Error {
     Error::new(
         ErrorKind::Corrupt,
         format!(
-            "the broker's response has a missing or invalid field: {what}; check that the client and \
-             broker versions are compatible"
+            "the broker's response has no valid {what}; check that the client and broker versions are \
+             compatible"
         ),
     )
 }

@@ -234,7 +234,7 @@ fn token_from(token: v1::TokenSummary) -> TokenListing {
 }
 
 fn operation_from(code: i32) -> Result<AclOperation> {
-    AclOperation::from_code(code).ok_or_else(|| malformed("operation"))
+    AclOperation::from_code(code).ok_or_else(|| malformed("ACL operation"))
 }
 
 fn rule_to(rule: AclRule) -> v1::AccessRule {

@@ -344,5 +344,5 @@ async fn panicking_hook_ends_consumer_with_error() {
         Err(error) => error,
     };
     assert_eq!(error.kind(), ErrorKind::Closed);
-    assert!(error.message().contains("panicked"), "{error}");
+    assert!(error.message().contains("crashed"), "{error}");
 }
