@@ -75,11 +75,8 @@ async fn count_description(
     if size <= CHUNK_BYTES || !is_get {
         return Ok(Response::from_parts(head, body));
     }
-    let busy = || {
-        ApiError::unavailable(
-            "the web console itself is busy sending other large responses; try again shortly",
-        )
-    };
+    let busy =
+        || ApiError::unavailable("the web console is busy sending other large responses; try again shortly");
     let claim = console
         .limits
         .descriptions

@@ -42,8 +42,8 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
 fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
     let no_login = async || {
         ApiError::invalid(
-            "cannot log in: send a password or a client certificate. If authentication is disabled on this \
-             console, no login is needed",
+            "cannot log in: the request has no password or client certificate, or this console does not use \
+             logins",
         )
     };
     vec![
