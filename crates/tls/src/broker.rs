@@ -266,7 +266,7 @@ impl Configs {
     ) -> Result<Self, CertsError> {
         let Some(identity) = folder.identity()? else {
             let problem = format!(
-                "this folder has no {CERTIFICATE_FILE}; specify the broker's own folder, such as \
+                "no {CERTIFICATE_FILE} found in that folder; specify the broker's own folder, such as \
                  certs/broker-{broker}"
             );
             return Err(CertsError::new(path, problem));

@@ -21,7 +21,10 @@ pub enum TlsFailure {
 /// A certificate in the wrong role. The text continues "the certificate".
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WrongRole {
-    #[error("has an issuer in ca.crt that is not a CA (it lacks CA:TRUE or keyCertSign)")]
+    #[error(
+        "was signed by ca.crt, but ca.crt is not a CA certificate (it lacks CA:TRUE or keyCertSign); use \
+             a real CA"
+    )]
     SignerIsNoCa,
     #[error("is a CA certificate; broker and user certificates must not have CA:TRUE, even if self-signed")]
     HolderIsCa,
@@ -67,8 +70,8 @@ fn explain(error: &rustls::Error) -> String {
     }
     let text = match error {
         InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
-            "the other side's certificate is not signed by the CA in ca.crt; use this cluster's ca.crt on \
-             both sides, and append any intermediate certificates to the other side's tls.crt"
+            "the peer's certificate is not signed by the CA in ca.crt; use the cluster's ca.crt on both \
+             sides, and include any intermediate certificates in tls.crt"
         }
         InvalidCertificate(Bad::Expired | Bad::ExpiredContext { .. }) => {
             "the peer's certificate has expired; renew it with `tidelog cert`, or check this machine's \
