@@ -69,8 +69,8 @@ pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
 
 pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
     let message = format!(
-        "member {member} cannot commit a partition that is not assigned to it, unless the commit includes \
-         the topic id; include the topic id, or discard the offset"
+        "this partition is not assigned to member {member}; discard the offset, or commit it again with the \
+         topic id"
     );
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }

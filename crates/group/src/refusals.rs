@@ -18,10 +18,7 @@ pub(crate) fn refusal(why: NotServed) -> Refusal {
         ),
         NotServed::TooLarge(why) => (
             ErrorCode::InvalidRequest,
-            format!(
-                "cannot write the group's state to __consumer_offsets: {why}; use fewer members or \
-                 subscribed topics, or commit fewer offsets at once"
-            ),
+            format!("cannot write the group's update to __consumer_offsets: {why}"),
         ),
         NotServed::Log(error) => return log_refused(error),
     };
