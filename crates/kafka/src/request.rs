@@ -62,8 +62,7 @@ pub enum ProtocolError {
     },
     /// The response contains a field that its version cannot represent. This is a bug in the
     /// broker.
-    #[error("cannot encode {} response version {version} because of a broker bug; please report it. Details: \
-         {why}", name(*key))]
+    #[error("cannot encode {} response version {version} ({why}); please report this broker bug", name(*key))]
     Unencodable {
         /// The API key.
         key: i16,
