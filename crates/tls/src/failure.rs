@@ -23,7 +23,7 @@ pub enum TlsFailure {
 pub(crate) enum WrongRole {
     #[error(
         "was signed by ca.crt, but ca.crt is not a CA certificate (it lacks CA:TRUE or keyCertSign); use \
-             a real CA"
+         a real CA"
     )]
     SignerIsNoCa,
     #[error("is a CA certificate; broker and user certificates must not have CA:TRUE, even if self-signed")]

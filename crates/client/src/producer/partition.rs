@@ -221,9 +221,11 @@ impl Partition {
         let (shares, limit) = strategy
             .apply(sealed, context.settings.compression)
             .inspect_err(|error| {
-                tracing::warn!(partition = %self.queue.partition, %error, "the broker rejected a batch, and \
-                                                                           it cannot be resent in smaller \
-                                                                           parts");
+                tracing::warn!(
+                    partition = %self.queue.partition,
+                    %error,
+                    "the broker rejected a batch, and it cannot be resent in smaller parts"
+                );
             })
             .ok()?;
         if let Some(bytes) = limit {
