@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_types::{
-    BrokerId, ClusterId, PartitionIndex, PartitionRegistration, ProducerId, TopicId, TopicIdPartition,
-    TopicName,
+    BrokerId, ClusterId, PartitionIndex, PartitionRegistration, ProducerId, QueueId, TopicId,
+    TopicIdPartition, TopicName,
 };
 
 use crate::broker::{BrokerImage, DiskPace};
@@ -13,6 +13,7 @@ use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
+use crate::queue::QueueImage;
 use crate::security::SecurityImage;
 
 /// The cluster metadata that all brokers agree on. Readers share it by `Arc`. Its topics and
@@ -31,6 +32,8 @@ pub struct ClusterImage {
     pub next_producer_id: ProducerIdMark,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
     pub security: Arc<SecurityImage>,
+    /// The queues. No command creates one yet.
+    pub queues: Arc<BTreeMap<QueueId, Arc<QueueImage>>>,
     topics: BTreeMap<TopicId, Arc<TopicImage>>,
     topic_ids: BTreeMap<TopicName, TopicId>,
     /// Topics that are deleted but not purged yet.

@@ -23,6 +23,7 @@
 //! - [`plan`]: the replica changes that an image requires on a broker, and when the broker serves
 //!   (R3)
 //! - [`configs`]: topic configs by Kafka's names
+//! - [`queue`]: a queue's entry in the image, and its settings
 //! - [`security`]: users, tokens, access rules and quotas
 //! - [`level`]: feature levels, for clusters with brokers of several versions
 //! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
@@ -56,6 +57,7 @@ pub mod placement;
 pub mod plan;
 pub mod proposal;
 pub mod proposer;
+pub mod queue;
 pub mod reachability;
 pub mod security;
 pub mod session;

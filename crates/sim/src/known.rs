@@ -76,7 +76,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
 /// - Bugs with purged topics, or with a disk that loses entries which only one other voter has, are
 ///   caught by scripted scenarios.
 /// - Bugs in logins and rights are caught by the tests beside those rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 25] = [
+pub const ELSEWHERE: [(Mutant, &str, &str); 39] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -122,6 +122,20 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 25] = [
     (Mutant::EmptyMeansOpen, "security test", "SEC7"),
     (Mutant::SkipNonce, "security test", "SEC8"),
     (Mutant::PrintSecret, "security test", "SEC9"),
+    (Mutant::TakeOverAnywhere, "queue test", "Q2"),
+    (Mutant::AcceptUnread, "queue test", "Q1"),
+    (Mutant::RespondBeforeReplicated, "queue test", "Q2"),
+    (Mutant::RewindToHighWatermark, "queue test", "Q2"),
+    (Mutant::ReleaseByMember, "queue test", "Q3"),
+    (Mutant::TrustStoredTime, "queue test", "Q3"),
+    (Mutant::ForgetRunningDeliveries, "queue test", "Q4"),
+    (Mutant::GrantTwice, "queue test", "Q4"),
+    (Mutant::ReceiptByCount, "queue test", "Q5"),
+    (Mutant::ForgetStoredTimes, "queue test", "Q6"),
+    (Mutant::RemoveBeforeWritten, "queue test", "Q8"),
+    (Mutant::BatchLastDelivery, "queue test", "Q9"),
+    (Mutant::ForgetToWake, "queue test", "Q11"),
+    (Mutant::KeepOldHold, "queue test", "Q12"),
 ];
 
 /// Returns the invariant that is required to catch a mutant, if there is one. This is set for

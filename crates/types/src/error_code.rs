@@ -184,6 +184,8 @@ error_codes! {
     UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", false;
     /// The member epoch is outdated. Retry with the new epoch.
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", true;
+    /// A queue's record is not in the state that the receipt needs.
+    InvalidRecordState = 121, "INVALID_RECORD_STATE", false;
     /// A subscription's regular expression does not compile.
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", false;
     /// The broker's free disk space has fallen to its configured reserve. This code is specific to

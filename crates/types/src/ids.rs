@@ -97,6 +97,10 @@ uuid_id! {
     TopicId
 }
 uuid_id! {
+    /// A queue's id. A queue that is deleted and recreated with the same name gets a new id.
+    QueueId
+}
+uuid_id! {
     /// Identifies one incarnation of a data directory. A wiped disk gets a new id.
     DirectoryId
 }

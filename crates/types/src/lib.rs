@@ -50,15 +50,15 @@ pub use batch::{BatchInfo, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
 pub use host_port::{HostPort, InvalidHostPort};
 pub use ids::{
-    BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
-    TopicPartition,
+    BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, QueueId, TopicId,
+    TopicIdPartition, TopicPartition,
 };
 pub use lag::GroupLag;
 pub use log_state::{
     EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState, RememberedBatch,
     UNKNOWN_APPEND_MS,
 };
-pub use murmur2::{coordinator_partition, murmur2, partition_for_key};
+pub use murmur2::{coordinator_partition, murmur2, partition_for_key, queue_partition};
 pub use mutant::Mutant;
 pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};
 pub use network::Network;

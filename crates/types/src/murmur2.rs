@@ -1,6 +1,6 @@
 //! Kafka's murmur2 hash, which maps keys to partitions and groups to coordinators.
 
-use crate::limits::CONSUMER_OFFSETS_PARTITIONS;
+use crate::limits::{CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS};
 use crate::{GroupId, PartitionIndex};
 
 /// 32-bit murmur2 with Kafka's seed, as `org.apache.kafka.common.utils.Utils.murmur2` computes it.
@@ -39,6 +39,12 @@ pub fn partition_for_key(key: &[u8], partition_count: u32) -> PartitionIndex {
 /// never changes.
 pub fn coordinator_partition(group: &GroupId) -> PartitionIndex {
     partition_for_key(group.as_str().as_bytes(), CONSUMER_OFFSETS_PARTITIONS)
+}
+
+/// Returns the partition of `__share_group_state` whose leader coordinates a queue. The mapping
+/// never changes.
+pub fn queue_partition(queue: &GroupId) -> PartitionIndex {
+    partition_for_key(queue.as_str().as_bytes(), SHARE_GROUP_STATE_PARTITIONS)
 }
 
 #[cfg(test)]

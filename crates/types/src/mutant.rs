@@ -179,6 +179,34 @@ pub enum Mutant {
     SkipNonce,
     /// SEC9: the debug text of a secret shows it.
     PrintSecret,
+    /// Q2: a scan's result counts although it does not begin at the queue's end.
+    TakeOverAnywhere,
+    /// Q1: an offset that a read did not reach counts as having no record.
+    AcceptUnread,
+    /// Q2: a queue's coordinator responds before its records are replicated.
+    RespondBeforeReplicated,
+    /// Q2: a queue's end goes back to a new leader's low high watermark.
+    RewindToHighWatermark,
+    /// Q3: a session that ends releases all records of its worker, also newer ones.
+    ReleaseByMember,
+    /// Q3: a new coordinator ends locks by another broker's clock.
+    TrustStoredTime,
+    /// Q4: a new coordinator does not count the deliveries that are running.
+    ForgetRunningDeliveries,
+    /// Q4: a repeated request gets other records than the first.
+    GrantTwice,
+    /// Q5: any receipt is good for a first delivery, even one from before a redrive.
+    ReceiptByCount,
+    /// Q6: a new coordinator ends all locks and delays.
+    ForgetStoredTimes,
+    /// Q8: a dead record leaves the list although its copy failed.
+    RemoveBeforeWritten,
+    /// Q9: a record's last repetition is handed out with other records.
+    BatchLastDelivery,
+    /// Q11: a record does not come back when its lock or delay ends.
+    ForgetToWake,
+    /// Q12: retention uses a queue's answer from before a redrive.
+    KeepOldHold,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -225,7 +253,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 76] = [
+        pub const ALL: [Self; 90] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -302,6 +330,20 @@ mod switched {
             Self::EmptyMeansOpen,
             Self::SkipNonce,
             Self::PrintSecret,
+            Self::TakeOverAnywhere,
+            Self::AcceptUnread,
+            Self::RespondBeforeReplicated,
+            Self::RewindToHighWatermark,
+            Self::ReleaseByMember,
+            Self::TrustStoredTime,
+            Self::ForgetRunningDeliveries,
+            Self::GrantTwice,
+            Self::ReceiptByCount,
+            Self::ForgetStoredTimes,
+            Self::RemoveBeforeWritten,
+            Self::BatchLastDelivery,
+            Self::ForgetToWake,
+            Self::KeepOldHold,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -384,6 +426,20 @@ mod switched {
                 Self::EmptyMeansOpen => "mutant:empty-means-open",
                 Self::SkipNonce => "mutant:skip-nonce",
                 Self::PrintSecret => "mutant:print-secret",
+                Self::TakeOverAnywhere => "mutant:take-over-anywhere",
+                Self::AcceptUnread => "mutant:accept-unread",
+                Self::RespondBeforeReplicated => "mutant:respond-before-replicated",
+                Self::RewindToHighWatermark => "mutant:rewind-to-high-watermark",
+                Self::ReleaseByMember => "mutant:release-by-member",
+                Self::TrustStoredTime => "mutant:trust-stored-time",
+                Self::ForgetRunningDeliveries => "mutant:forget-running-deliveries",
+                Self::GrantTwice => "mutant:grant-twice",
+                Self::ReceiptByCount => "mutant:receipt-by-count",
+                Self::ForgetStoredTimes => "mutant:forget-stored-times",
+                Self::RemoveBeforeWritten => "mutant:remove-before-written",
+                Self::BatchLastDelivery => "mutant:batch-last-delivery",
+                Self::ForgetToWake => "mutant:forget-to-wake",
+                Self::KeepOldHold => "mutant:keep-old-hold",
             }
         }
 
