@@ -21,6 +21,7 @@ const PURE: &[&str] = &[
     "tidelog-log",
     "tidelog-producer",
     "tidelog-replica",
+    "tidelog-share",
 ];
 
 /// Crates without protocol rules that do no I/O either.
@@ -62,6 +63,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-cluster", &["types"]),
     ("tidelog-coordinator", &["types"]),
     ("tidelog-group", &["types", "coordinator"]),
+    ("tidelog-share", &["types", "cluster", "coordinator"]),
     ("tidelog-producer", &["types"]),
     ("tidelog-replica", &["types"]),
     ("tidelog-history", &["types"]),

@@ -148,6 +148,7 @@ fn built_apart(runner: Runner) -> Result<()> {
                 "tidelog-storage/mutants,tidelog-storage/failpoints",
             ),
             ("tidelog-group", "tidelog-group/mutants"),
+            ("tidelog-share", "tidelog-share/mutants"),
             ("tidelog-cluster", "tidelog-cluster/mutants"),
             ("tidelog-broker", "tidelog-broker/mutants"),
             ("tidelog-broker-server", "tidelog-broker-server/mutants"),

@@ -1,0 +1,241 @@
+//! The coordinator's inputs and outputs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition, TopicName};
+
+use crate::ids::{Grant, Place, RequestId, SessionId, Span};
+use crate::report::{Hindrance, QueueReport, RecordReport};
+use crate::scan::{Scan, ScanResult};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// A request that gets one [`Effect::Reply`].
+    Request {
+        id: RequestId,
+        queue: QueueId,
+        request: Request,
+    },
+    /// The result of an [`Effect::Scan`].
+    TakeOver {
+        place: Place,
+        /// The number from the effect.
+        job: u64,
+        result: Result<ScanResult, Refusal>,
+    },
+    /// The result of an [`Effect::CopyDeadLetters`].
+    DeadLettersWritten {
+        place: Place,
+        /// The number from the effect.
+        job: u64,
+        /// The records that were tried, in offset order.
+        copies: Vec<(Offset, CopyResult)>,
+        /// The last error, if any record was not copied.
+        error: Option<Refusal>,
+    },
+    /// Work that the coordinator schedules itself.
+    Tend(QueueId, Task),
+}
+
+impl Command {
+    pub const fn queue(&self) -> QueueId {
+        match self {
+            Self::Request { queue, .. } | Self::Tend(queue, _) => *queue,
+            Self::TakeOver { place, .. } | Self::DeadLettersWritten { place, .. } => place.queue,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Request {
+    /// Replies with [`Reply::Acquired`].
+    Acquire(Acquire),
+    /// Replies with [`Reply::Acknowledged`]. Each entry succeeds or fails by itself.
+    Acknowledge(Vec<Acknowledgement>),
+    /// Ends the session `old` and its wait. With `new`, that session gets the records in `held`,
+    /// and the others were never seen (S5). Without it, all are released. Replies with
+    /// [`Reply::Changed`].
+    Resume {
+        old: SessionId,
+        new: Option<SessionId>,
+        held: Vec<(TopicIdPartition, Offset)>,
+    },
+    /// Reports a partition's log start. Open records below it are lost. Replies with
+    /// [`Reply::Changed`].
+    Trimmed(TopicIdPartition, Offset),
+    /// Finishes every record below these offsets. Replies with [`Reply::Changed`].
+    Purge(Vec<(TopicIdPartition, Offset)>),
+    /// Forgets all about these partitions, and begins again at these offsets. Replies with
+    /// [`Reply::Changed`].
+    SetStart(Vec<(TopicIdPartition, Offset)>),
+    /// Changes the dead records among these, or among all. One request changes a limited number,
+    /// so repeat it until the reply is [`Reply::Changed`] with 0.
+    Dead(DeadAction, Option<Vec<(TopicIdPartition, Span)>>),
+    /// Opens finished records again, for a redrive. Replies with [`Reply::Acknowledged`].
+    Reopen(Vec<(TopicIdPartition, Offset)>),
+    /// Asks for the lowest offset that retention must keep. Replies with [`Reply::Hold`].
+    Hold(TopicIdPartition),
+    /// Replies with [`Reply::Queue`].
+    Describe,
+    /// Replies with one record in [`Reply::Records`].
+    Inspect(TopicIdPartition, Offset),
+    /// Lists dead records from this position on, in [`Reply::Records`].
+    ListDead {
+        from: Option<(TopicIdPartition, Offset)>,
+        limit: u32,
+    },
+}
+
+/// A request for records, now or as soon as there are some.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acquire {
+    pub session: SessionId,
+    /// A repeated request has the same grant, and gets the same records (S9).
+    pub grant: Grant,
+    pub max_records: u32,
+    /// `None` means the queue's lock duration.
+    pub lock: Option<Duration>,
+    pub wait: Duration,
+    /// The worker's name for operators.
+    pub worker: Arc<str>,
+    /// If set, only these records may be granted. Each partition appears once.
+    pub only: Option<Vec<(TopicIdPartition, Span)>>,
+    /// If set, the wait ends once the queue has scanned up to these offsets, or cannot (S11).
+    pub catch_up: Option<Vec<(TopicIdPartition, Offset)>>,
+}
+
+/// A worker's verdict on records of one hand-out.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acknowledgement {
+    pub partition: TopicIdPartition,
+    pub span: Span,
+    pub grant: Grant,
+    /// The epoch of the coordinator that made the grant.
+    pub epoch: LeaderEpoch,
+    pub outcome: Outcome,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The record is done.
+    Accept,
+    /// The record is to be delivered again, after the delay or else the queue's back-off.
+    Release {
+        delay: Option<Duration>,
+        reason: Option<Arc<str>>,
+    },
+    /// The record is dead.
+    Reject { reason: Option<Arc<str>> },
+    /// The lock begins again, with this duration or else the queue's.
+    Renew { lock: Option<Duration> },
+    /// The worker never saw the record, so the delivery does not count (S5).
+    Unused,
+    /// Like `Unused`, because the partition could not be read (S10).
+    Unread,
+    /// The offset has no record any more (S8).
+    Missing,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeadAction {
+    /// Gives the records new attempts.
+    Redrive,
+    Discard,
+}
+
+/// The result of copying one dead record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CopyResult {
+    /// The copy is replicated, at this place in the dead-letter topic.
+    Written(PartitionIndex, Offset),
+    /// The original has been deleted.
+    Missing,
+    /// The topic did not take the copy. It is tried again after a minute.
+    Refused,
+}
+
+/// A step of a queue's own work. Each makes progress or ends the need for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Task {
+    /// Removes the bounds of a partition that the queue no longer has.
+    Drop(TopicIdPartition),
+    /// Removes entries outside the bounds.
+    Clean(TopicIdPartition),
+    /// Marks records dead that have used up their deliveries or their time.
+    Expire(TopicIdPartition),
+    /// Removes the oldest dead records of a full list (S7).
+    MakeRoom(TopicIdPartition),
+    /// Serves the waiting workers.
+    Grant,
+    Scan(TopicIdPartition),
+    CopyDeadLetters(TopicIdPartition),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    Reply(RequestId, Result<Reply, Refusal>),
+    /// Asks the partition's leader, and submits [`Command::TakeOver`] whatever the result. It
+    /// replaces the running scan of the same place.
+    Scan {
+        place: Place,
+        job: u64,
+        scan: Scan,
+    },
+    /// Copies records, and submits [`Command::DeadLettersWritten`] whatever the result.
+    CopyDeadLetters(DeadLetters),
+    /// Cancels the running scan of a place.
+    Forget(Place),
+    /// Open records were deleted. The driver logs this.
+    Lost {
+        place: Place,
+        records: u64,
+    },
+}
+
+/// Dead records of one partition, in offset order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadLetters {
+    pub place: Place,
+    pub job: u64,
+    pub topic: TopicName,
+    pub letters: Vec<DeadLetter>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadLetter {
+    pub offset: Offset,
+    pub deliveries: u32,
+    pub reason: Arc<str>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reply {
+    Acquired(Acquired),
+    /// The entries of the request that failed, by index.
+    Acknowledged(Vec<(u32, Refusal)>),
+    /// The number of records that the request changed.
+    Changed(u64),
+    Hold(Offset),
+    Queue(Box<QueueReport>),
+    Records(Vec<RecordReport>),
+}
+
+/// The records of one hand-out. Their locks are replicated.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acquired {
+    pub epoch: LeaderEpoch,
+    pub lock: Duration,
+    /// Ordered by offset within each partition.
+    pub ranges: Vec<AcquiredRange>,
+    /// If there are no records: what keeps the queue from handing out some that may exist.
+    pub hindrance: Option<(TopicIdPartition, Hindrance)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AcquiredRange {
+    pub partition: TopicIdPartition,
+    pub span: Span,
+    /// The number of this delivery, from 1.
+    pub delivery: u32,
+}

@@ -1,0 +1,94 @@
+//! The dispatcher's rules: what to do with granted offsets once their leader has answered.
+
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{Offset, TopicIdPartition};
+
+use crate::command::{Acknowledgement, Acquired, CopyResult, Outcome, Request};
+use crate::ids::{Grant, Span};
+
+/// What a leader's read says about the offsets that it was asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Coverage {
+    pub log_start: Offset,
+    /// Every record that was asked for and lies below this offset was returned.
+    pub until: Offset,
+    /// True if the read ended at its size limit, and not at the high watermark.
+    pub is_full: bool,
+}
+
+impl Coverage {
+    /// True if an offset that the read did not return has no record (S8).
+    pub fn proves_missing(self, offset: Offset) -> bool {
+        offset < self.until.max(self.log_start) || mutant::is_on(Mutant::AcceptUnread)
+    }
+}
+
+/// Returns the partitions of a hand-out, each with its offsets in order.
+pub fn reads(acquired: &Acquired) -> Vec<(TopicIdPartition, Vec<Span>)> {
+    let partitions = acquired
+        .ranges
+        .chunk_by(|one, next| one.partition == next.partition);
+    partitions
+        .map(|ranges| {
+            (
+                ranges[0].partition,
+                ranges.iter().map(|range| range.span).collect(),
+            )
+        })
+        .collect()
+}
+
+/// Returns the requests that settle the granted offsets of a partition that no worker gets.
+/// `found` has the offsets of the records that were read, in order. `coverage` is `None` if the
+/// read failed.
+pub fn settle(
+    (grant, acquired): (Grant, &Acquired),
+    partition: TopicIdPartition,
+    found: &[Offset],
+    coverage: Option<Coverage>,
+) -> Vec<Request> {
+    let mut all: Vec<Acknowledgement> = Vec::new();
+    let mut is_trimmed = false;
+    let granted = acquired
+        .ranges
+        .iter()
+        .filter(|range| range.partition == partition);
+    let offsets = granted.flat_map(|range| range.span.offsets());
+    for offset in offsets.filter(|offset| found.binary_search(offset).is_err()) {
+        let outcome = match coverage {
+            Some(read) if offset < read.log_start => {
+                is_trimmed = true;
+                continue;
+            }
+            Some(read) if read.proves_missing(offset) => Outcome::Missing,
+            Some(read) if read.is_full => Outcome::Unused,
+            _ => Outcome::Unread,
+        };
+        match all.last_mut() {
+            Some(last) if last.span.last.next() == offset && last.outcome == outcome => {
+                last.span.last = offset;
+            }
+            _ => all.push(Acknowledgement {
+                partition,
+                span: Span::of(offset),
+                grant,
+                epoch: acquired.epoch,
+                outcome,
+            }),
+        }
+    }
+    let trimmed = coverage
+        .filter(|_| is_trimmed)
+        .map(|read| Request::Trimmed(partition, read.log_start));
+    let acknowledge = (!all.is_empty()).then_some(Request::Acknowledge(all));
+    trimmed.into_iter().chain(acknowledge).collect()
+}
+
+/// Returns what to report about a dead record whose copy failed. `is_lasting` is true if an early
+/// repetition would fail again. The record must stay in the list (Q8).
+pub fn failed_copy(is_lasting: bool) -> Option<CopyResult> {
+    if mutant::is_on(Mutant::RemoveBeforeWritten) {
+        return Some(CopyResult::Missing);
+    }
+    is_lasting.then_some(CopyResult::Refused)
+}

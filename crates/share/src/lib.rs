@@ -1,0 +1,71 @@
+//! Queues, which Kafka calls share groups: a topic's records, worked off one by one.
+//!
+//! A queue is a list of what is not finished. For each partition it keeps an offset `end`, up to
+//! which it has taken over the log, and the open records below `end`. A record below `end` that is
+//! not in the list is done. Three roles work on it. No broker drives them yet.
+//!
+//! The *coordinator* decides. It knows offsets and times, and no payload.
+//!
+//! - `coordinator`: the [`Coordinator`], a state machine on `__share_group_state`
+//! - [`command`], [`report`]: its commands, effects and replies
+//! - [`record`]: what it stores
+//! - `list`, `partition`, `queue`, `waiters`: its state
+//! - `decide`: one file for each kind of decision, made on a `draft` of a list
+//! - `schedule`: the work that it starts by itself
+//!
+//! The *leader* of a partition only reads.
+//!
+//! - [`scan`]: describes new records to the coordinator
+//! - [`holds`]: the coordinators' answers that retention waits for
+//!
+//! The *dispatcher* runs where a worker is connected.
+//!
+//! - [`dispatch`]: compares what was granted with what was read
+//! - `receipt`: the text by which a worker names a delivery
+//!
+//! # Rules
+//!
+//! - S1: A scan counts only if it begins at `end`. `end` goes back only on an operator's request,
+//!   or if leader epochs show that the log diverged.
+//! - S2: A receipt is good until its record is given back or granted again, even after its lock has
+//!   ended. Accepting twice is a success.
+//! - S3: Locks belong to a session. One that ends late cannot release what its worker got since.
+//! - S4: A record's last repetition goes alone to a session that holds nothing else, so that a
+//!   record that kills its worker takes no other along.
+//! - S5: A delivery that no worker saw does not count.
+//! - S6: A lock never ends early, not even if the next coordinator's clock is two minutes ahead.
+//! - S7: Dead records stay in the list until they are copied. Only a full list drops the oldest,
+//!   and only without a dead-letter topic and a hold.
+//! - S8: An offset counts as having no record only if a read covered it.
+//! - S9: A repeated request for records gets the same ones.
+//! - S10: A partition that has no leader, or just failed a read, is passed over.
+//! - S11: An empty poll can first wait for the scans to reach the leaders' high watermarks.
+//!
+//! # Invariants
+//!
+//! - Q1: Every record is accepted, open or dead, unless it was deleted.
+//! - Q2: After an acknowledged accept, the record is not handed out again.
+//! - Q3: A record has one holder, until its lock ends or it is given back.
+//! - Q4: Each delivery that a worker saw counts, and no other, also after a failover.
+//! - Q5: A receipt of an older grant changes nothing.
+//! - Q6: No record comes before it is visible.
+//! - Q8: A dead record leaves the list only after its copy is replicated.
+//! - Q9: A last repetition is alone with its worker.
+//! - Q11: If workers accept what they get, only dead records remain.
+//! - Q12: `retention.ms` deletes nothing that a holding queue has open.
+
+pub mod command;
+pub mod dispatch;
+pub mod holds;
+mod ids;
+pub mod limits;
+mod receipt;
+pub mod record;
+pub mod report;
+pub mod scan;
+
+pub use command::{Command, Effect, Reply, Request};
+pub use ids::{Grant, Place, RequestId, SessionId, Span};
+pub use limits::Limits;
+pub use receipt::Receipt;
+pub use record::Record;

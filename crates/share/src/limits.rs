@@ -1,0 +1,58 @@
+//! Bounds of requests and of a queue's state.
+
+use std::time::Duration;
+
+/// Maximum number of records in one hand-out.
+pub const MAX_ACQUIRED_RECORDS: u32 = 1000;
+/// Maximum number of acknowledgements in one request.
+pub const MAX_ACKNOWLEDGEMENTS: usize = 1000;
+/// Maximum number of records that one request acknowledges, which keeps it within one batch.
+pub const MAX_ACKNOWLEDGED_RECORDS: u64 = 10_000;
+/// Maximum number of receipts that a stream brings along when it resumes or closes.
+pub const MAX_HELD_RECEIPTS: usize = 4000;
+/// Maximum length of the reason for a rejection, in bytes.
+pub const MAX_REASON_BYTES: usize = 256;
+pub const MAX_LOCK: Duration = Duration::from_hours(12);
+/// Maximum delay of a released record.
+pub const MAX_DELAY: Duration = Duration::from_hours(14 * 24);
+/// Time for which the records of a broken stream stay with their worker.
+pub const RESUME_WINDOW: Duration = Duration::from_secs(5);
+/// Largest difference between two brokers' clocks that locks allow for (S6), in milliseconds.
+pub const CLOCK_SKEW_MS: i64 = 120_000;
+/// Time for which a partition is passed over after a failed read (S10).
+pub const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
+/// Maximum number of entries that one decision changes in bulk, which keeps it within one batch.
+pub(crate) const STEP_ENTRIES: usize = 2000;
+
+/// The sizes of a coordinator's state. Simulations use smaller ones, so that they reach them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Limits {
+    /// Number of available records up to which a partition is scanned ahead.
+    pub lookahead_records: u64,
+    /// Number of a partition's entries at which scanning stops. First deliveries stop at twice as
+    /// many.
+    pub list_entries: usize,
+    /// Number of a coordinator's entries beyond which `crowded_list_entries` applies instead.
+    pub coordinator_entries: usize,
+    pub crowded_list_entries: usize,
+    /// Number of finished entries that a partition remembers.
+    pub finished_entries: usize,
+    /// Maximum number of waiting workers of a queue.
+    pub waiters: usize,
+    /// Size below which the state log is not trimmed, in bytes.
+    pub min_log_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            lookahead_records: 10_000,
+            list_entries: 100_000,
+            coordinator_entries: 500_000,
+            crowded_list_entries: 100,
+            finished_entries: 1000,
+            waiters: 30_000,
+            min_log_bytes: 4 * 1024 * 1024,
+        }
+    }
+}

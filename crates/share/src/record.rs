@@ -1,0 +1,202 @@
+//! The records of `__share_group_state`. Each sets or removes the value of one key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::image::MetadataIndex;
+use tidelog_coordinator::Now;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{LeaderEpoch, Offset, PartitionIndex};
+
+use crate::ids::{Grant, Place, SessionId, Span};
+use crate::limits::CLOCK_SKEW_MS;
+
+/// A change of one key of one partition of a queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    pub place: Place,
+    pub change: Change,
+}
+
+/// The key within a partition, and its new value. `None` removes the key. A range of offsets has
+/// its last offset as the key, so that finishing records in order rewrites one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    Bounds(Option<Bounds>),
+    Open(Offset, Option<Entry>),
+    Finished(Offset, Option<Finished>),
+}
+
+/// The key of a [`Change`], in the order of a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Key {
+    Bounds,
+    Open(Offset),
+    Finished(Offset),
+}
+
+impl Change {
+    pub const fn key(&self) -> Key {
+        match self {
+            Self::Bounds(_) => Key::Bounds,
+            Self::Open(last, _) => Key::Open(*last),
+            Self::Finished(last, _) => Key::Finished(*last),
+        }
+    }
+}
+
+/// The part of a log that a queue has taken over. Entries outside it are void, and are removed
+/// before the partition is used again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bounds {
+    pub start: Offset,
+    /// The first offset that is not scanned yet.
+    pub end: Offset,
+    /// The epoch of the leader that reported `end`. `None` if an operator set it.
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// A version of the metadata in which the queue has this partition. A coordinator whose
+    /// metadata is older must not conclude that the queue is gone.
+    pub known_at: MetadataIndex,
+}
+
+/// Neighbouring open records in the same state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    pub first: Offset,
+    pub state: State,
+}
+
+/// The state of an open record.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct State {
+    pub visible: Visibility,
+    /// The end of its time to live, in milliseconds since 1970.
+    pub expires_at_ms: Option<i64>,
+    pub deliveries: u32,
+    /// Time of the first delivery in milliseconds since 1970, or 0.
+    pub first_delivery_ms: i64,
+    /// The last hand-out. It stays after a release, so that repeating the release is no error.
+    pub grant: Option<Grant>,
+    /// The session that got the last hand-out, until it gives the record back. It stays after the
+    /// lock has ended (S2).
+    pub holder: Option<SessionId>,
+    pub dead: Option<DeadCause>,
+    /// The reason that a worker last gave.
+    pub reason: Option<Arc<str>>,
+}
+
+/// Why a record gets no further delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeadCause {
+    Rejected,
+    DeliveryLimit,
+    Expired,
+}
+
+impl DeadCause {
+    /// Returns the cause in words, for a record whose worker gave no reason.
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Rejected => "a worker rejected the record",
+            Self::DeliveryLimit => "the record reached the queue's delivery limit",
+            Self::Expired => "the record's time to live ended",
+        }
+    }
+}
+
+/// The time before which no worker gets a record. The default is in the past.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Visibility {
+    /// Milliseconds since 1970, by the clock of the coordinator that set it.
+    pub at_ms: i64,
+    /// Length of the lock or delay in milliseconds. 0 for a time that a producer chose.
+    pub wait_ms: u32,
+    /// The same time on the running coordinator's monotonic clock. It is not stored.
+    pub monotonic: Duration,
+}
+
+impl Visibility {
+    /// Returns the end of a lock or delay that begins now.
+    pub(crate) fn after(wait: Duration, now: Now) -> Self {
+        match u32::try_from(wait.as_millis()).unwrap_or(u32::MAX) {
+            0 => Self::default(),
+            wait_ms => Self {
+                at_ms: now.wall_ms.saturating_add(wait_ms.into()),
+                wait_ms,
+                monotonic: now.monotonic + Duration::from_millis(wait_ms.into()),
+            },
+        }
+    }
+
+    /// Returns a time on the wall clock.
+    pub(crate) fn at(at_ms: i64, now: Now) -> Self {
+        if at_ms <= now.wall_ms {
+            return Self::default();
+        }
+        Self {
+            at_ms,
+            wait_ms: 0,
+            monotonic: monotonic_at(at_ms, now),
+        }
+    }
+
+    /// Translates a stored time to this coordinator's clock. A lock or delay runs until its stored
+    /// time plus the largest clock skew, but at most for its whole length (S6).
+    pub(crate) fn resume(&mut self, now: Now) {
+        self.monotonic = if mutant::is_on(Mutant::ForgetStoredTimes) {
+            Duration::ZERO
+        } else if self.wait_ms == 0 || mutant::is_on(Mutant::TrustStoredTime) {
+            monotonic_at(self.at_ms, now)
+        } else {
+            let whole = now.monotonic + Duration::from_millis(self.wait_ms.into());
+            whole.min(monotonic_at(self.at_ms.saturating_add(CLOCK_SKEW_MS), now))
+        };
+    }
+}
+
+/// Returns the monotonic time at which the wall clock will show `at_ms`, or zero if that is past.
+pub(crate) fn monotonic_at(at_ms: i64, now: Now) -> Duration {
+    match u64::try_from(at_ms.saturating_sub(now.wall_ms)) {
+        Ok(left_ms @ 1..) => now.monotonic + Duration::from_millis(left_ms),
+        _ => Duration::ZERO,
+    }
+}
+
+/// How records ended that were delivered more than once, or were dead.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finished {
+    pub first: Offset,
+    pub ending: Ending,
+    pub deliveries: u32,
+    /// Milliseconds since 1970.
+    pub at_ms: i64,
+    pub reason: Option<Arc<str>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Accepted,
+    /// The record is a dead letter, at this place in the dead-letter topic.
+    DeadLetter(PartitionIndex, Offset),
+    /// The record was dead, and an operator or a full list removed it.
+    Discarded,
+}
+
+impl Entry {
+    pub(crate) const fn span(&self, last: Offset) -> Span {
+        Span::new(self.first, last)
+    }
+}
+
+impl State {
+    /// True if a worker holds a running lock.
+    pub fn is_acquired(&self, now: Duration) -> bool {
+        self.dead.is_none() && self.holder.is_some() && self.visible.monotonic > now
+    }
+
+    /// Returns why the record is dead, in its worker's words if there are any.
+    pub fn dead_reason(&self) -> Option<Arc<str>> {
+        let cause = self.dead?;
+        Some(self.reason.clone().unwrap_or_else(|| cause.text().into()))
+    }
+}

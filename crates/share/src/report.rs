@@ -1,0 +1,163 @@
+//! What a coordinator reports about a queue.
+
+use std::fmt;
+use std::ops::AddAssign;
+use std::sync::Arc;
+
+use tidelog_types::{Offset, TopicIdPartition};
+
+use crate::record::{DeadCause, Ending};
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct QueueReport {
+    pub partitions: Vec<PartitionReport>,
+    /// Number of sessions that wait or hold a lock.
+    pub worker_count: u32,
+    /// The first hundred of them, summed up by name.
+    pub workers: Vec<WorkerReport>,
+    pub totals: Totals,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionReport {
+    pub partition: TopicIdPartition,
+    /// The lowest offset that is neither finished nor dead, and the first that is not scanned yet.
+    /// `None` until the partition's start is stored.
+    pub offsets: Option<(Offset, Offset)>,
+    pub counts: Counts,
+    pub entries: u32,
+    pub hindrance: Option<Hindrance>,
+}
+
+/// Numbers of open records by state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Counts {
+    pub available: u64,
+    pub acquired: u64,
+    pub delayed: u64,
+    pub dead: u64,
+}
+
+impl AddAssign for Counts {
+    fn add_assign(&mut self, more: Self) {
+        self.available += more.available;
+        self.acquired += more.acquired;
+        self.delayed += more.delayed;
+        self.dead += more.dead;
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkerReport {
+    pub name: Arc<str>,
+    pub sessions: u32,
+    pub acquired: u64,
+}
+
+/// Numbers of records since this coordinator began to serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Totals {
+    pub deliveries: u64,
+    pub accepted: u64,
+    pub released: u64,
+    pub rejected: u64,
+    /// Unfinished records that retention, a trim or compaction deleted.
+    pub lost_to_deletion: u64,
+    /// Dead records that a full list dropped.
+    pub lost_to_full_list: u64,
+}
+
+impl AddAssign for Totals {
+    fn add_assign(&mut self, more: Self) {
+        self.deliveries += more.deliveries;
+        self.accepted += more.accepted;
+        self.released += more.released;
+        self.rejected += more.rejected;
+        self.lost_to_deletion += more.lost_to_deletion;
+        self.lost_to_full_list += more.lost_to_full_list;
+    }
+}
+
+/// What holds up a partition of a queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Hindrance {
+    TopicDeleted,
+    NoLeader,
+    /// The last scan or read failed with this error.
+    Unreadable(Arc<str>),
+    LockLimit(u32),
+    ListFull(Counts),
+    /// The last copy of dead records failed with this error.
+    DeadLettersStuck(Arc<str>),
+}
+
+impl Hindrance {
+    /// Returns the name by which programs know it.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::TopicDeleted => "topic_deleted",
+            Self::NoLeader => "no_leader",
+            Self::Unreadable(_) => "unreadable",
+            Self::LockLimit(_) => "lock_limit",
+            Self::ListFull(_) => "list_full",
+            Self::DeadLettersStuck(_) => "dead_letters_stuck",
+        }
+    }
+}
+
+impl fmt::Display for Hindrance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TopicDeleted => write!(f, "the topic is deleted; restore it to continue"),
+            Self::NoLeader => write!(f, "the partition has no leader; check the cluster's health"),
+            Self::Unreadable(error) => write!(f, "the partition cannot be read: {error}"),
+            Self::LockLimit(limit) => write!(
+                f,
+                "workers hold {limit} records, the limit per partition; acknowledge some, or raise \
+                 share.partition.max.record.locks"
+            ),
+            Self::ListFull(counts) => write!(
+                f,
+                "the queue tracks too many unfinished records ({} delayed, {} dead, {} acquired), so newer \
+                 records wait; redrive or discard dead records, or wait for the delayed ones",
+                counts.delayed, counts.dead, counts.acquired
+            ),
+            Self::DeadLettersStuck(error) => {
+                write!(
+                    f,
+                    "dead records cannot be copied to the dead-letter topic: {error}"
+                )
+            }
+        }
+    }
+}
+
+/// Where one record is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordReport {
+    pub partition: TopicIdPartition,
+    pub offset: Offset,
+    pub phase: Phase,
+    pub deliveries: u32,
+    /// Milliseconds since 1970, or 0.
+    pub first_delivery_ms: i64,
+    /// The end of the lock or delay, or the time at which the record was finished, in milliseconds
+    /// since 1970; otherwise 0.
+    pub time_ms: i64,
+    /// The name of the worker that holds the lock, if the coordinator knows it.
+    pub worker: Option<Arc<str>>,
+    pub reason: Option<Arc<str>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// The offset lies before the queue's start, or was purged or deleted.
+    BeforeStart,
+    NotScanned,
+    Available,
+    Delayed,
+    Acquired,
+    Dead(DeadCause),
+    /// The record is done. The details may be forgotten.
+    Done(Option<Ending>),
+}

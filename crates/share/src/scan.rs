@@ -1,0 +1,222 @@
+//! The leader's part in a queue: it describes the records from an offset on. It keeps no state.
+//!
+//! 1. The driver waits until its metadata is as new as the request's, and checks that it leads in
+//!    the request's epoch.
+//! 2. A scan without an offset only looks up where the queue begins ([`ScanResult::empty`]).
+//! 3. Otherwise [`plan`] says whether to wait, to read, or to respond at once.
+//! 4. The records that were read go through [`Runs`].
+
+use std::time::Duration;
+
+use tidelog_cluster::image::MetadataIndex;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+
+use crate::ids::Span;
+
+/// The header with the time before which no worker gets the record, in milliseconds since 1970.
+pub const DELIVER_AT_HEADER: &str = "tidelog.deliver-at";
+/// The header with the end of the record's time to live, in milliseconds since 1970.
+pub const EXPIRES_AT_HEADER: &str = "tidelog.expires-at";
+/// Times are rounded up to this many milliseconds, so that neighbours share an entry.
+const ROUNDING_MS: i64 = 100;
+
+/// A coordinator's request to a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Scan {
+    pub partition: TopicIdPartition,
+    pub leader: BrokerId,
+    pub leader_epoch: LeaderEpoch,
+    /// The coordinator's version of the metadata. A leader that has it knows the queue's hold.
+    pub metadata_index: MetadataIndex,
+    pub start: ScanStart,
+    pub max_records: u32,
+    /// The queue's delay and time to live. Both count from a record's timestamp.
+    pub delay: Duration,
+    pub time_to_live: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ScanStart {
+    /// The queue's end, with the epoch of the leader that reported it.
+    Offset(Offset, Option<LeaderEpoch>),
+    Earliest,
+    Latest,
+    /// The first record with at least this timestamp, in milliseconds since 1970.
+    Time(i64),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScanResult {
+    /// The offset that was asked for, or the one that was looked up.
+    pub from: Offset,
+    /// The queue's new end. It is below `from` only if the log has diverged (S1).
+    pub next: Offset,
+    pub log_start: Offset,
+    pub leader_epoch: LeaderEpoch,
+    /// The records between `from` and `next`. Offsets without a record are left out.
+    pub runs: Vec<Run>,
+}
+
+/// Neighbouring records with the same times.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Run {
+    pub span: Span,
+    /// Milliseconds since 1970, or 0 for at once.
+    pub visible_at_ms: i64,
+    pub expires_at_ms: Option<i64>,
+}
+
+/// A leader's log at one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaderLog {
+    pub leader_epoch: LeaderEpoch,
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+    /// The offset at which the epoch of [`ScanStart::Offset`] ends in this log. Without an epoch,
+    /// the log end.
+    pub end_of_epoch: Offset,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Plan {
+    /// Plan again when the high watermark or the log start has moved.
+    Wait,
+    /// Read from the offset that was asked for, up to the high watermark.
+    Read,
+    Respond(ScanResult),
+}
+
+/// Decides how to serve a scan from an offset. A high watermark below it proves nothing (R4).
+pub fn plan(from: Offset, log: LeaderLog) -> Plan {
+    let moved_to = |next| {
+        Plan::Respond(ScanResult {
+            next,
+            ..ScanResult::empty(from, log)
+        })
+    };
+    if from > log.end_of_epoch.max(log.log_start) {
+        moved_to(log.end_of_epoch.max(log.log_start))
+    } else if from > log.high_watermark && mutant::is_on(Mutant::RewindToHighWatermark) {
+        moved_to(log.high_watermark)
+    } else if from < log.log_start {
+        moved_to(log.log_start)
+    } else if from < log.high_watermark {
+        Plan::Read
+    } else {
+        Plan::Wait
+    }
+}
+
+impl ScanResult {
+    /// Returns the result of a scan that covers no offset.
+    pub const fn empty(at: Offset, log: LeaderLog) -> Self {
+        Self {
+            from: at,
+            next: at,
+            log_start: log.log_start,
+            leader_epoch: log.leader_epoch,
+            runs: Vec::new(),
+        }
+    }
+}
+
+/// Builds a scan's result from records in offset order.
+#[derive(Debug)]
+pub struct Runs {
+    scan: Scan,
+    now_ms: i64,
+    records: u32,
+    result: ScanResult,
+}
+
+impl Runs {
+    pub const fn new(scan: Scan, from: Offset, log: LeaderLog, now_ms: i64) -> Self {
+        Self {
+            scan,
+            now_ms,
+            records: 0,
+            result: ScanResult::empty(from, log),
+        }
+    }
+
+    /// True if no further record may be added.
+    pub const fn is_full(&self) -> bool {
+        self.records >= self.scan.max_records
+    }
+
+    /// Adds a record, unless it lies before the scan. A malformed header counts as absent. Of two
+    /// headers with the same name, the last counts.
+    pub fn add<'a>(
+        &mut self,
+        offset: Offset,
+        timestamp_ms: i64,
+        headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>,
+    ) {
+        if offset < self.result.next || self.is_full() {
+            return;
+        }
+        let (mut deliver_at_ms, mut expires_at_ms) = (None, None);
+        for (name, value) in headers {
+            let time = || {
+                str::from_utf8(value?)
+                    .ok()?
+                    .parse::<i64>()
+                    .ok()
+                    .filter(|ms| *ms >= 0)
+            };
+            match name {
+                DELIVER_AT_HEADER => deliver_at_ms = time(),
+                EXPIRES_AT_HEADER => expires_at_ms = time(),
+                _ => {}
+            }
+        }
+        let born_ms = if timestamp_ms < 0 {
+            self.now_ms
+        } else {
+            timestamp_ms
+        };
+        let after = |age: Duration| born_ms.saturating_add(age.as_millis() as i64);
+        let delayed_ms = (!self.scan.delay.is_zero()).then(|| after(self.scan.delay));
+        let visible_at_ms = deliver_at_ms.or(delayed_ms).filter(|at_ms| *at_ms > self.now_ms);
+        let expires_at_ms = expires_at_ms
+            .into_iter()
+            .chain(self.scan.time_to_live.map(after))
+            .min();
+        self.push(Run {
+            span: Span::of(offset),
+            visible_at_ms: visible_at_ms.map_or(0, round_up),
+            // All past times are alike.
+            expires_at_ms: expires_at_ms.map(|at_ms| if at_ms > self.now_ms { round_up(at_ms) } else { 0 }),
+        });
+    }
+
+    fn push(&mut self, run: Run) {
+        (self.records, self.result.next) = (self.records + 1, run.span.last.next());
+        match self.result.runs.last_mut() {
+            Some(last)
+                if last.span.last.next() == run.span.first
+                    && *last
+                        == Run {
+                            span: last.span,
+                            ..run
+                        } =>
+            {
+                last.span.last = run.span.last;
+            }
+            _ => self.result.runs.push(run),
+        }
+    }
+
+    /// Returns the result. `read_until` is the offset up to which every record was offered.
+    pub fn finish(mut self, read_until: Offset) -> ScanResult {
+        if !self.is_full() {
+            self.result.next = self.result.next.max(read_until);
+        }
+        self.result
+    }
+}
+
+const fn round_up(at_ms: i64) -> i64 {
+    at_ms.saturating_add(ROUNDING_MS - 1) / ROUNDING_MS * ROUNDING_MS
+}
