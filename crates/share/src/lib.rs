@@ -55,16 +55,27 @@
 //! - Q12: `retention.ms` deletes nothing that a holding queue has open.
 
 pub mod command;
+mod coordinator;
+mod decide;
 pub mod dispatch;
+mod draft;
 pub mod holds;
 mod ids;
 pub mod limits;
+mod list;
+mod partition;
+mod queue;
 mod receipt;
 pub mod record;
+mod refusals;
 pub mod report;
 pub mod scan;
+mod schedule;
+mod waiters;
 
 pub use command::{Command, Effect, Reply, Request};
+pub use coordinator::Coordinator;
+pub use decide::Decision;
 pub use ids::{Grant, Place, RequestId, SessionId, Span};
 pub use limits::Limits;
 pub use receipt::Receipt;

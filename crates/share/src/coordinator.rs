@@ -1,0 +1,366 @@
+//! The coordinator of the queues of one partition of `__share_group_state`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, queue_partition};
+
+use crate::command::{Command, Effect};
+use crate::decide::{self, Context, Decision, Note};
+use crate::ids::Place;
+use crate::limits::Limits;
+use crate::partition::Source;
+use crate::queue::Queue;
+use crate::record::{Change, Key, Record};
+use crate::refusals;
+use crate::schedule::Circumstances;
+
+/// Time after which the driver calls again although nothing is due.
+const IDLE: Duration = Duration::from_hours(1);
+
+/// The state machine. Its state includes all appended records, and its effects wait until those
+/// are replicated.
+#[derive(Debug)]
+pub struct Coordinator {
+    partition: PartitionIndex,
+    epoch: LeaderEpoch,
+    limits: Limits,
+    metadata: Arc<ClusterImage>,
+    queues: BTreeMap<QueueId, Queue>,
+    /// Number of open entries.
+    entry_count: usize,
+    /// The queues that may have a task.
+    changed: BTreeSet<QueueId>,
+    wakes: BTreeSet<(Duration, QueueId)>,
+    /// Effects, each with the log end that must be replicated first.
+    pending: VecDeque<(Offset, Vec<Effect>)>,
+    log_end: Offset,
+    next_job: u64,
+    /// The latest time that the machine has seen. `None` until it starts.
+    now: Option<Duration>,
+}
+
+impl Coordinator {
+    /// Creates the empty coordinator for this partition of the state topic and this leader epoch.
+    pub fn new(
+        (partition, epoch): (PartitionIndex, LeaderEpoch),
+        metadata: Arc<ClusterImage>,
+        limits: Limits,
+    ) -> Self {
+        Self {
+            partition,
+            epoch,
+            limits,
+            metadata,
+            queues: BTreeMap::new(),
+            entry_count: 0,
+            changed: BTreeSet::new(),
+            wakes: BTreeSet::new(),
+            pending: VecDeque::new(),
+            log_end: Offset::ZERO,
+            next_job: 0,
+            now: None,
+        }
+    }
+
+    /// Takes over newer metadata.
+    pub fn follow(&mut self, metadata: Arc<ClusterImage>) {
+        self.metadata = metadata;
+        if self.now.is_none() {
+            return;
+        }
+        for image in self.metadata.queues.values() {
+            if queue_partition(&image.name) == self.partition {
+                self.queues.entry(image.id).or_default();
+            }
+        }
+        for (id, queue) in &mut self.queues {
+            queue.follow(*id, &self.metadata);
+            self.changed.insert(*id);
+        }
+    }
+
+    pub fn queue_count(&self) -> usize {
+        self.queues.len()
+    }
+
+    /// Returns the value of every key, including appended records that are not replicated yet.
+    pub fn stored(&self) -> impl Iterator<Item = Record> {
+        self.stored_after(None)
+    }
+
+    fn stored_after(&self, after: Option<(Place, Key)>) -> impl Iterator<Item = Record> {
+        let queues = self.queues.iter();
+        let queues = queues.skip_while(move |(id, _)| after.is_some_and(|(place, _)| **id < place.queue));
+        let partitions = queues.flat_map(|(queue, state)| {
+            state.partitions.iter().map(|(partition, state)| {
+                let (queue, partition) = (*queue, *partition);
+                (Place { queue, partition }, state)
+            })
+        });
+        partitions
+            .filter(move |(place, _)| after.is_none_or(|(last, _)| *place >= last))
+            .flat_map(move |(place, state)| {
+                let after = after.filter(|(last, _)| *last == place).map(|(_, key)| key);
+                state.stored(after).map(move |change| Record { place, change })
+            })
+    }
+
+    fn circumstances(&self, now: Now) -> Circumstances {
+        let is_crowded = self.entry_count > self.limits.coordinator_entries;
+        Circumstances {
+            now,
+            limits: self.limits,
+            max_entries: if is_crowded {
+                self.limits.crowded_list_entries
+            } else {
+                self.limits.list_entries
+            },
+            metadata_index: self.metadata.index,
+        }
+    }
+
+    fn change(&mut self, Record { place, change }: Record) {
+        let queue = self.queues.entry(place.queue).or_default();
+        let partition = queue.partitions.entry(place.partition).or_default();
+        self.entry_count -= partition.list.entries().len();
+        partition.change(change, self.now.is_some());
+        self.entry_count += partition.list.entries().len();
+    }
+
+    fn note(&mut self, id: QueueId, note: Note) {
+        let Some(queue) = self.queues.get_mut(&id) else {
+            return;
+        };
+        match note {
+            Note::Wait(waiter) => {
+                queue.name(waiter.acquire.session, Arc::clone(&waiter.acquire.worker));
+                queue.waiters.add(*waiter);
+            }
+            Note::EndWait(session) => queue.waiters.remove(session),
+            Note::Name(session, name) => queue.name(session, name),
+            Note::Turn(partition) => queue.turn = Some(partition),
+            Note::NothingToGrant => queue.should_grant = false,
+            Note::Count(totals) => queue.totals += totals,
+            Note::Partition(partition, note) => {
+                self.next_job += 1;
+                if let Some(partition) = queue.partitions.get_mut(&partition) {
+                    note.apply(partition);
+                }
+            }
+        }
+    }
+
+    /// Puts a queue without a task to rest, and forgets what is gone.
+    fn rest(&mut self, id: QueueId, now: Now) {
+        let Some(queue) = self.queues.get_mut(&id) else {
+            return;
+        };
+        queue.partitions.retain(|_, partition| {
+            partition.source != Source::Absent || partition.bounds.is_some() || partition.entry_count() > 0
+        });
+        let wake = queue.next_wake(now);
+        if let Some(old) = std::mem::replace(&mut queue.wake, wake) {
+            self.wakes.remove(&(old, id));
+        }
+        if let Some(wake) = wake {
+            self.wakes.insert((wake, id));
+        } else if queue.image.is_none() && queue.partitions.is_empty() {
+            self.queues.remove(&id);
+        }
+    }
+}
+
+impl Machine for Coordinator {
+    type Command = Command;
+    type Record = Record;
+    type Decision = Decision;
+    type Effect = Effect;
+    type Key = (Place, Key);
+
+    fn replay(&mut self, record: &Record) {
+        self.change(record.clone());
+    }
+
+    fn start(&mut self, end: Offset, now: Now) {
+        (self.log_end, self.now) = (end, Some(now.monotonic));
+        for partition in self
+            .queues
+            .values_mut()
+            .flat_map(|queue| queue.partitions.values_mut())
+        {
+            partition.list.start(now);
+        }
+        self.follow(Arc::clone(&self.metadata));
+    }
+
+    fn decide(&self, command: &Command, now: Now) -> Decision {
+        let id = command.queue();
+        let Some(queue) = self.queues.get(&id) else {
+            return decide::without_queue(command);
+        };
+        let context = Context {
+            id,
+            queue,
+            epoch: self.epoch,
+            at: self.circumstances(now),
+            next_job: self.next_job,
+        };
+        decide::decide(&context, command)
+    }
+
+    fn records(decision: &Decision) -> &[Record] {
+        &decision.records
+    }
+
+    fn is_splittable(decision: &Decision) -> bool {
+        decision.queue.is_none()
+    }
+
+    fn first_records(mut decision: Decision, count: usize) -> Decision {
+        decision.records.truncate(count);
+        decision
+    }
+
+    fn apply(&mut self, decision: Decision, end: Option<Offset>, now: Now) {
+        (self.log_end, self.now) = (end.unwrap_or(self.log_end), Some(now.monotonic));
+        if end.is_some() || !decision.effects.is_empty() {
+            self.pending.push_back((self.log_end, decision.effects));
+        }
+        // A snapshot's copies change nothing.
+        let Some(id) = decision.queue else { return };
+        let was_crowded = self.entry_count > self.limits.coordinator_entries;
+        for record in decision.records {
+            self.change(record);
+        }
+        if let Some(queue) = self.queues.get_mut(&id) {
+            queue.should_grant = true;
+            queue.unwritable_until = queue.unwritable_until.filter(|_| end.is_none());
+            self.changed.insert(id);
+        }
+        for note in decision.notes {
+            self.note(id, note);
+        }
+        if was_crowded && self.entry_count <= self.limits.coordinator_entries {
+            self.follow(Arc::clone(&self.metadata));
+        }
+    }
+
+    fn advance(&mut self, high_watermark: Offset) -> Vec<Effect> {
+        let is_early = mutant::is_on(Mutant::RespondBeforeReplicated);
+        let mut effects = Vec::new();
+        while let Some((_, more)) = self
+            .pending
+            .pop_front_if(|(end, _)| *end <= high_watermark || is_early)
+        {
+            effects.extend(more);
+        }
+        effects
+    }
+
+    fn copy(&self, after: Option<&Self::Key>, bytes: usize) -> (Decision, Option<Self::Key>) {
+        let (mut decision, mut copied) = (Decision::default(), 0);
+        for record in self.stored_after(after.copied()) {
+            copied += Self::size_bytes(&record);
+            let key = (record.place, record.change.key());
+            decision.records.push(record);
+            if copied >= bytes {
+                return (decision, Some(key));
+            }
+        }
+        (decision, None)
+    }
+
+    fn size_bytes(record: &Record) -> usize {
+        const KEY_BYTES: usize = 56;
+        const VALUE_BYTES: usize = 40;
+        let reason = match &record.change {
+            Change::Bounds(None) | Change::Open(_, None) | Change::Finished(_, None) => return KEY_BYTES,
+            Change::Bounds(Some(_)) => None,
+            Change::Open(_, Some(entry)) => entry.state.reason.as_deref(),
+            Change::Finished(_, Some(finished)) => finished.reason.as_deref(),
+        };
+        KEY_BYTES + VALUE_BYTES + reason.map_or(0, str::len)
+    }
+
+    fn min_log_bytes(&self) -> usize {
+        self.limits.min_log_bytes
+    }
+
+    fn pending_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    fn due(&mut self, now: Now) -> Option<Command> {
+        self.now = Some(now.monotonic);
+        let woken = self.wakes.iter().take_while(|(at, _)| *at <= now.monotonic);
+        self.changed.extend(woken.map(|(_, id)| *id));
+        let at = self.circumstances(now);
+        while let Some(id) = self.changed.first().copied() {
+            if let Some(queue) = self.queues.get_mut(&id) {
+                queue.advance(now.monotonic);
+                if let Some(task) = queue.next_task(at) {
+                    return Some(Command::Tend(id, task));
+                }
+            }
+            self.changed.remove(&id);
+            self.rest(id, now);
+        }
+        None
+    }
+
+    fn took(&mut self, _: Duration, _: Now) {}
+
+    fn postpone(&mut self, command: &Command, _: Now) {
+        if let Some(queue) = self.queues.get_mut(&command.queue()) {
+            queue.was_refused = true;
+        }
+    }
+
+    fn next_deadline(&self) -> Duration {
+        let now = self.now.unwrap_or_default();
+        if !self.changed.is_empty() {
+            return now;
+        }
+        self.wakes
+            .first()
+            .map_or(now + IDLE, |(at, _)| (*at).min(now + IDLE))
+    }
+
+    fn refused(command: &Command, error: Refusal) -> RefusalOutcome<Self> {
+        // A job's result is submitted again as a failure, which needs no record.
+        let (effects, then) = match *command {
+            Command::Request { id, .. } => (vec![Effect::Reply(id, Err(error))], None),
+            Command::TakeOver { place, job, .. } => {
+                let result = Err(error);
+                (Vec::new(), Some(Command::TakeOver { place, job, result }))
+            }
+            Command::DeadLettersWritten { place, job, .. } => {
+                let (copies, error) = (Vec::new(), Some(error));
+                (
+                    Vec::new(),
+                    Some(Command::DeadLettersWritten {
+                        place,
+                        job,
+                        copies,
+                        error,
+                    }),
+                )
+            }
+            Command::Tend(..) => (Vec::new(), None),
+        };
+        RefusalOutcome { effects, then }
+    }
+
+    fn undelivered(_: &Effect) -> Option<Command> {
+        None
+    }
+
+    fn refusal(why: NotServed) -> Refusal {
+        refusals::not_served(why)
+    }
+}

@@ -1,0 +1,219 @@
+//! Workers' verdicts on their records, and the end of their sessions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::queue::QueueSettings;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{Offset, Refusal, TopicIdPartition};
+
+use super::decision::{Builder, Note, PartitionNote};
+use crate::command::{Acknowledgement, Outcome};
+use crate::ids::{SessionId, Span};
+use crate::limits::{MAX_ACKNOWLEDGED_RECORDS, MAX_HELD_RECEIPTS, UNREADABLE_PAUSE};
+use crate::record::{DeadCause, Ending, State, Visibility};
+use crate::refusals::{self, stale};
+
+impl Builder<'_> {
+    /// Returns the acknowledgements that failed, by index.
+    pub(super) fn acknowledge(
+        &mut self,
+        settings: &QueueSettings,
+        all: &[Acknowledgement],
+    ) -> Vec<(u32, Refusal)> {
+        let mut left = MAX_ACKNOWLEDGED_RECORDS;
+        let results = all.iter().map(|one| {
+            let further = one.span.last.0.checked_sub(one.span.first.0);
+            left -= 1 + further
+                .filter(|further| *further < left)
+                .ok_or_else(refusals::bad_range)?;
+            self.acknowledge_one(settings, one)
+        });
+        let failures = (0..).zip(results);
+        failures
+            .filter_map(|(index, result)| Some((index, result.err()?)))
+            .collect()
+    }
+
+    /// Changes all records of the acknowledgement, or none.
+    fn acknowledge_one(&mut self, settings: &QueueSettings, one: &Acknowledgement) -> Result<(), Refusal> {
+        if one.epoch > self.context.epoch {
+            return Err(refusals::moved());
+        }
+        let bounds = self
+            .partition(one.partition)
+            .and_then(|partition| partition.bounds);
+        let Some(bounds) = bounds.filter(|bounds| one.span.last < bounds.end) else {
+            return Err(stale(one.span.last, "has not been handed out by this queue"));
+        };
+        let live = one.span.overlap(Span::new(bounds.start, Offset::MAX));
+        let open = live
+            .map(|live| self.list(one.partition).within(live))
+            .unwrap_or_default();
+        let finishes = matches!(one.outcome, Outcome::Accept | Outcome::Missing);
+        if !finishes && open.iter().map(|(span, _)| span.count()).sum::<u64>() < one.span.count() {
+            return Err(stale(one.span.first, "is already finished or deleted"));
+        }
+        let mut changing = Vec::with_capacity(open.len());
+        for (span, state) in open {
+            if is_to_change(one, span, &state)? {
+                changing.push((span, state));
+            }
+        }
+        for (span, state) in changing {
+            self.apply_outcome(settings, one.partition, span, state, &one.outcome);
+        }
+        Ok(())
+    }
+
+    fn apply_outcome(
+        &mut self,
+        settings: &QueueSettings,
+        partition: TopicIdPartition,
+        span: Span,
+        mut state: State,
+        outcome: &Outcome,
+    ) {
+        let now = self.context.at.now;
+        match outcome {
+            Outcome::Accept => {
+                self.totals.accepted += span.count();
+                return self.finish(partition, span, &state, Ending::Accepted);
+            }
+            Outcome::Missing => {
+                self.totals.lost_to_deletion += span.count();
+                return self.list(partition).set(span, None);
+            }
+            Outcome::Release { delay, reason } => {
+                self.totals.released += span.count();
+                give_back(&mut state, reason.as_ref());
+                if settings
+                    .delivery_limit
+                    .is_some_and(|limit| state.deliveries >= limit)
+                {
+                    state.dead = Some(DeadCause::DeliveryLimit);
+                } else {
+                    let delay = delay.unwrap_or_else(|| backoff(settings, state.deliveries));
+                    state.visible = Visibility::after(delay, now);
+                }
+            }
+            Outcome::Reject { reason } => {
+                self.totals.rejected += span.count();
+                give_back(&mut state, reason.as_ref());
+                state.dead = Some(DeadCause::Rejected);
+            }
+            Outcome::Renew { lock } => state.visible = Visibility::after(lock.unwrap_or(settings.lock), now),
+            Outcome::Unused | Outcome::Unread => {
+                give_back(&mut state, None);
+                (state.grant, state.dead) = (None, None);
+                state.deliveries = state.deliveries.saturating_sub(1);
+                if state.deliveries == 0 {
+                    state.first_delivery_ms = 0;
+                }
+                if *outcome == Outcome::Unread {
+                    let until = now.monotonic + UNREADABLE_PAUSE;
+                    self.note_partition(partition, PartitionNote::UnreadUntil(until));
+                }
+            }
+        }
+        self.list(partition).set(span, Some(state));
+    }
+
+    /// Ends a session, and returns the number of records that moved to the new one.
+    pub(super) fn resume(
+        &mut self,
+        settings: &QueueSettings,
+        old: SessionId,
+        new: Option<SessionId>,
+        held: &[(TopicIdPartition, Offset)],
+    ) -> u64 {
+        let queue = self.context.queue;
+        self.end_wait(settings, old);
+        if let (Some(new), Some(name)) = (new, queue.names.get(&old)) {
+            self.note(Note::Name(new, Arc::clone(name)));
+        }
+        let held: BTreeSet<_> = held.iter().copied().take(MAX_HELD_RECEIPTS).collect();
+        let rest = match new {
+            Some(_) => Outcome::Unused,
+            None => Outcome::Release {
+                delay: None,
+                reason: Some("the worker's connection was lost".into()),
+            },
+        };
+        let is_namesake = |session: &SessionId| queue.names.get(session) == queue.names.get(&old);
+        let namesakes = queue.names.keys().copied().filter(is_namesake);
+        let sessions: Vec<_> = if new.is_none() && mutant::is_on(Mutant::ReleaseByMember) {
+            namesakes.collect()
+        } else {
+            vec![old]
+        };
+        let entries = queue.partitions.iter().flat_map(|(id, partition)| {
+            let entries = sessions
+                .iter()
+                .flat_map(|session| partition.list.held_by(*session, None));
+            entries.map(|(span, state)| (*id, span, state))
+        });
+        let mut moved = 0;
+        // The locks of any further entries end by themselves.
+        for (id, span, state) in entries.take(MAX_HELD_RECEIPTS) {
+            let kept = held
+                .range((id, span.first)..=(id, span.last))
+                .filter(|_| new.is_some());
+            let mut next = span.first;
+            for offset in kept.map(|(_, offset)| *offset) {
+                if next < offset {
+                    self.apply_outcome(settings, id, Span::new(next, offset - 1), state.clone(), &rest);
+                }
+                let holder = new;
+                self.list(id).set(
+                    Span::of(offset),
+                    Some(State {
+                        holder,
+                        ..state.clone()
+                    }),
+                );
+                (next, moved) = (offset.next(), moved + 1);
+            }
+            if next <= span.last {
+                self.apply_outcome(settings, id, Span::new(next, span.last), state.clone(), &rest);
+            }
+        }
+        moved
+    }
+}
+
+/// Checks a receipt against the record's state (S2). Returns false for a repetition of an
+/// acknowledgement that has taken effect.
+fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool, Refusal> {
+    let is_own =
+        state.grant == Some(one.grant) || (mutant::is_on(Mutant::ReceiptByCount) && state.deliveries == 1);
+    if !is_own {
+        return Err(stale(
+            span.first,
+            "has since been given back or handed to another worker",
+        ));
+    }
+    match (&one.outcome, state.holder, state.dead) {
+        (Outcome::Release { .. }, None, None | Some(DeadCause::DeliveryLimit | DeadCause::Expired))
+        | (Outcome::Reject { .. }, None, Some(DeadCause::Rejected)) => Ok(false),
+        (_, None, _) => Err(stale(span.first, "was already released or rejected")),
+        (Outcome::Release { .. } | Outcome::Renew { .. }, Some(_), Some(_)) => {
+            Err(stale(span.first, "became a dead letter when its lock ended"))
+        }
+        _ => Ok(true),
+    }
+}
+
+fn give_back(state: &mut State, reason: Option<&Arc<str>>) {
+    (state.holder, state.visible) = (None, Visibility::default());
+    if let Some(reason) = reason {
+        state.reason = Some(Arc::clone(reason));
+    }
+}
+
+/// Returns the queue's pause after this many deliveries. It doubles with each.
+fn backoff(settings: &QueueSettings, deliveries: u32) -> Duration {
+    let factor = 2_u32.saturating_pow(deliveries.saturating_sub(1));
+    settings.backoff.saturating_mul(factor).min(settings.max_backoff)
+}

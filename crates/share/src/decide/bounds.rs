@@ -1,0 +1,130 @@
+//! Moves a partition's bounds. That takes one record, however long the list is. The entries that it
+//! makes void are removed afterwards, in steps.
+
+use tidelog_types::{Offset, Refusal, TopicIdPartition};
+
+use super::decision::{Builder, PartitionNote};
+use crate::command::Effect;
+use crate::ids::Span;
+use crate::limits::STEP_ENTRIES;
+use crate::partition::{Job, Partition, Source};
+use crate::record::{Bounds, Change};
+use crate::refusals;
+
+/// Returns the number of unfinished records from the start up to `until`, scanned or not.
+fn unfinished(partition: &Partition, bounds: Bounds, until: Offset) -> u64 {
+    let scanned_end = until.min(bounds.end);
+    let scanned = (scanned_end > bounds.start).then(|| Span::new(bounds.start, scanned_end - 1));
+    let open = scanned
+        .into_iter()
+        .flat_map(|scanned| partition.list.within(scanned));
+    open.map(|(span, _)| span.count()).sum::<u64>() + until.0.saturating_sub(bounds.end.0)
+}
+
+impl<'a> Builder<'a> {
+    fn started(&self, id: TopicIdPartition) -> Result<(&'a Partition, Bounds), Refusal> {
+        let started = self
+            .partition(id)
+            .and_then(|partition| Some((partition, partition.bounds?)));
+        started.ok_or_else(refusals::not_started)
+    }
+
+    /// Counts and reports the unfinished records below `log_start`.
+    pub(super) fn count_lost(&mut self, id: TopicIdPartition, bounds: Bounds, log_start: Offset) -> u64 {
+        let records = self
+            .partition(id)
+            .map_or(0, |partition| unfinished(partition, bounds, log_start));
+        if records > 0 {
+            self.totals.lost_to_deletion += records;
+            let place = self.place(id);
+            self.effect(Effect::Lost { place, records });
+        }
+        records
+    }
+
+    /// Finishes everything below `start`.
+    fn move_start(&mut self, id: TopicIdPartition, bounds: Bounds, start: Offset) {
+        if start > bounds.end {
+            self.restart(id, Some(bounds), start);
+        } else if start > bounds.start {
+            self.set_bounds(id, Bounds { start, ..bounds });
+        }
+    }
+
+    fn restart(&mut self, id: TopicIdPartition, old: Option<Bounds>, start: Offset) {
+        let bounds = Bounds {
+            start,
+            end: start,
+            leader_epoch: None,
+            known_at: old.map_or(self.context.at.metadata_index, |old| old.known_at),
+        };
+        self.set_bounds(id, bounds);
+        self.note_partition(id, PartitionNote::Scan(Job::default()));
+        self.void_copies(id);
+    }
+
+    pub(super) fn trimmed(&mut self, id: TopicIdPartition, log_start: Offset) -> u64 {
+        let Ok((_, bounds)) = self.started(id) else {
+            return 0;
+        };
+        self.move_start(id, bounds, log_start);
+        self.count_lost(id, bounds, log_start)
+    }
+
+    /// Returns the number of records that were unfinished.
+    pub(super) fn purge(&mut self, ends: &[(TopicIdPartition, Offset)]) -> Result<u64, Refusal> {
+        let mut records = 0;
+        for &(id, end) in ends {
+            let (partition, bounds) = self.started(id)?;
+            records += unfinished(partition, bounds, end);
+            self.move_start(id, bounds, end);
+        }
+        Ok(records)
+    }
+
+    /// Returns the number of partitions.
+    pub(super) fn set_start(&mut self, starts: &[(TopicIdPartition, Offset)]) -> Result<u64, Refusal> {
+        for &(id, start) in starts {
+            let partition = self
+                .partition(id)
+                .filter(|partition| partition.source != Source::Absent);
+            self.restart(id, partition.ok_or_else(refusals::not_started)?.bounds, start);
+        }
+        Ok(starts.len() as u64)
+    }
+
+    /// Returns the lowest offset that is open or not scanned. It writes the bounds again, so that a
+    /// deposed coordinator cannot answer.
+    pub(super) fn hold(&mut self, id: TopicIdPartition) -> Result<Offset, Refusal> {
+        let (partition, bounds) = self.started(id)?;
+        self.set_bounds(id, bounds);
+        let first = partition.list.entries().range(bounds.start..).next();
+        Ok(first.map_or(bounds.end, |(_, entry)| {
+            entry.first.clamp(bounds.start, bounds.end)
+        }))
+    }
+
+    pub(super) fn drop_partition(&mut self, id: TopicIdPartition) {
+        self.record(id, Change::Bounds(None));
+        self.effect(Effect::Forget(self.place(id)));
+    }
+
+    /// Removes some of the entries that lie outside the bounds.
+    pub(super) fn clean(&mut self, id: TopicIdPartition) {
+        let Some(partition) = self.partition(id) else {
+            return;
+        };
+        let (start, end) = partition
+            .bounds
+            .map_or((Offset::ZERO, Offset::ZERO), |own| (own.start, own.end));
+        let below = (start > Offset::ZERO).then(|| Span::new(Offset::ZERO, start - 1));
+        let outside = below.into_iter().chain([Span::new(end, Offset::MAX)]);
+        let void = outside.flat_map(|outside| partition.list.within(outside));
+        for (span, _) in void.take(STEP_ENTRIES) {
+            self.list(id).set(span, None);
+        }
+        for (last, _) in partition.finished.range(end..) {
+            self.record(id, Change::Finished(*last, None));
+        }
+    }
+}

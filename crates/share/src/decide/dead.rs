@@ -1,0 +1,197 @@
+//! Records that get no further delivery: how they die, where they go, and how they come back.
+
+use std::time::Duration;
+
+use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
+
+use super::decision::{Builder, PartitionNote};
+use crate::command::{CopyResult, DeadAction, DeadLetter, DeadLetters, Effect};
+use crate::ids::Span;
+use crate::limits::STEP_ENTRIES;
+use crate::partition::Job;
+use crate::record::{DeadCause, Ending, State, Visibility};
+
+/// Maximum number of records that one job copies.
+const COPIES_PER_JOB: usize = 200;
+/// Pause after a job that failed for a reason that passes, such as a missing leader.
+const RETRY: Duration = Duration::from_secs(1);
+/// Pause before a record that the dead-letter topic refused is tried again.
+const REFUSED_RETRY: Duration = Duration::from_mins(1);
+/// Number of refused records at which a partition's copying pauses altogether.
+const MAX_REFUSED: usize = 2000;
+
+impl Builder<'_> {
+    /// Marks records dead that have used up their deliveries or their time.
+    pub(super) fn expire(&mut self, id: TopicIdPartition) {
+        let Some(partition) = self.partition(id) else {
+            return;
+        };
+        let (index, now_ms) = (partition.list.index(), self.context.at.now.wall_ms);
+        let expired = index.expiries.range(..=(now_ms, Offset::MAX));
+        let expired = expired.map(|(_, last)| (*last, DeadCause::Expired));
+        let spent = index.spent.iter().map(|last| (*last, DeadCause::DeliveryLimit));
+        for (last, cause) in expired.chain(spent).take(STEP_ENTRIES) {
+            let (span, state) = partition.list.get(last);
+            let state = State {
+                visible: Visibility::default(),
+                dead: Some(cause),
+                ..state.clone()
+            };
+            self.list(id).set(span, Some(state));
+        }
+    }
+
+    /// Drops the oldest dead records of a full list (S7).
+    pub(super) fn make_room(&mut self, id: TopicIdPartition) {
+        let Some(partition) = self.partition(id) else {
+            return;
+        };
+        let step = (self.context.at.limits.list_entries / 100).clamp(1, STEP_ENTRIES);
+        for last in partition.list.index().dead.iter().take(step) {
+            let (span, state) = partition.list.get(*last);
+            self.totals.lost_to_full_list += span.count();
+            self.finish(id, span, state, Ending::Discarded);
+        }
+    }
+
+    /// Redrives or discards dead records, and returns their number.
+    pub(super) fn change_dead(
+        &mut self,
+        action: DeadAction,
+        only: Option<&[(TopicIdPartition, Span)]>,
+    ) -> u64 {
+        let partitions = &self.context.queue.partitions;
+        let all = || partitions.keys().map(|id| (*id, Span::ALL)).collect();
+        let chosen: Vec<_> = only.map_or_else(all, <[_]>::to_vec);
+        let dead = chosen.into_iter().filter_map(|(id, wanted)| {
+            let partition = partitions
+                .get(&id)
+                .filter(|partition| !partition.has_void_entries())?;
+            let keys = partition.list.index().dead.range(wanted.first..);
+            Some(keys.map_while(move |last| Some((id, partition.list.get(*last).0.overlap(wanted)?))))
+        });
+        let mut records = 0;
+        for (id, span) in dead.flatten().take(STEP_ENTRIES) {
+            // The request may name a record twice.
+            let still_dead = self.list(id).within(span).into_iter();
+            for (span, state) in still_dead.filter(|(_, state)| state.dead.is_some()) {
+                records += span.count();
+                match action {
+                    DeadAction::Redrive => self.revive(id, span),
+                    DeadAction::Discard => self.finish(id, span, &state, Ending::Discarded),
+                }
+            }
+        }
+        records
+    }
+
+    /// Opens finished or dead records again. Returns those for which that is impossible, by index.
+    pub(super) fn reopen(&mut self, records: &[(TopicIdPartition, Offset)]) -> Vec<(u32, Refusal)> {
+        let mut failures = Vec::new();
+        for (index, &(id, offset)) in (0..).zip(records) {
+            let partition = self.partition(id);
+            let bounds = partition.and_then(|partition| partition.bounds);
+            let Some(bounds) = bounds.filter(|bounds| (bounds.start..bounds.end).contains(&offset)) else {
+                let text = format!("the original record at offset {offset} was purged or deleted");
+                failures.push((index, Refusal::new(ErrorCode::OffsetOutOfRange, text)));
+                continue;
+            };
+            let open = self.list(id).within(Span::of(offset));
+            if open.first().is_none_or(|(_, state)| state.dead.is_some()) {
+                self.revive(id, Span::of(offset));
+            } else {
+                // A deposed coordinator must not confirm that the record is open.
+                self.set_bounds(id, bounds);
+            }
+        }
+        failures
+    }
+
+    fn revive(&mut self, id: TopicIdPartition, span: Span) {
+        self.list(id).set(span, Some(State::default()));
+        self.void_copies(id);
+    }
+
+    /// Makes the running copy job void. Its records may die again, and then need a new copy.
+    pub(super) fn void_copies(&mut self, id: TopicIdPartition) {
+        self.note_partition(id, PartitionNote::Copy(Job::default()));
+    }
+
+    pub(super) fn start_copy(&mut self, id: TopicIdPartition) {
+        let topic = self
+            .settings()
+            .and_then(|settings| settings.dead_letter_topic.clone());
+        let (Some(partition), Some(topic)) = (self.partition(id), topic) else {
+            return;
+        };
+        let letters = partition
+            .uncopied()
+            .take(COPIES_PER_JOB)
+            .map(|(offset, state)| DeadLetter {
+                offset,
+                deliveries: state.deliveries,
+                reason: state.dead_reason().unwrap_or_default(),
+            });
+        // Copies that cannot be noted would be made again and again, so a write comes first.
+        if let Some(bounds) = partition.bounds {
+            self.set_bounds(id, bounds);
+        }
+        self.effect(Effect::CopyDeadLetters(DeadLetters {
+            place: self.place(id),
+            job: self.context.next_job,
+            topic,
+            letters: letters.collect(),
+        }));
+        let running = Job {
+            running: Some(self.context.next_job),
+            not_before: Duration::ZERO,
+            error: partition.copy.error.clone(),
+        };
+        self.note_partition(id, PartitionNote::Copy(running));
+    }
+
+    /// Removes the dead records whose copies are replicated (Q8).
+    pub(super) fn dead_letters_written(
+        &mut self,
+        id: TopicIdPartition,
+        job: u64,
+        copies: &[(Offset, CopyResult)],
+        error: Option<&Refusal>,
+    ) {
+        let Some(partition) = self.partition(id).filter(|own| own.copy.running == Some(job)) else {
+            return;
+        };
+        let mut refused = Vec::new();
+        for &(offset, result) in copies {
+            let open = self.list(id).within(Span::of(offset));
+            let Some((span, state)) = open.into_iter().find(|(_, state)| state.dead.is_some()) else {
+                continue;
+            };
+            match result {
+                CopyResult::Written(index, at) => {
+                    self.finish(id, span, &state, Ending::DeadLetter(index, at));
+                }
+                CopyResult::Missing => {
+                    self.totals.lost_to_deletion += 1;
+                    self.list(id).set(span, None);
+                }
+                CopyResult::Refused => refused.push(offset),
+            }
+        }
+        let now = self.context.at.now.monotonic;
+        let refused_count = partition.refused_copies.0.len() + refused.len();
+        let pause = match error {
+            _ if refused_count >= MAX_REFUSED => REFUSED_RETRY,
+            Some(_) if refused.is_empty() => RETRY,
+            _ => Duration::ZERO,
+        };
+        let old_error = partition.copy.error.clone().filter(|_| refused_count > 0);
+        let ended = Job {
+            running: None,
+            not_before: now + pause,
+            error: error.map(|error| error.message.as_str().into()).or(old_error),
+        };
+        self.note_partition(id, PartitionNote::Copy(ended));
+        self.note_partition(id, PartitionNote::RefusedCopies(refused, now + REFUSED_RETRY));
+    }
+}

@@ -1,0 +1,198 @@
+//! A decision, and the means to build one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::queue::QueueSettings;
+use tidelog_types::{LeaderEpoch, Offset, QueueId, Refusal, TopicIdPartition};
+
+use crate::command::{Effect, Reply};
+use crate::draft::Draft;
+use crate::ids::{Place, RequestId, SessionId, Span};
+use crate::partition::{Job, Partition};
+use crate::queue::Queue;
+use crate::record::{Bounds, Change, Ending, Finished, Record, State};
+use crate::report::Totals;
+use crate::schedule::Circumstances;
+use crate::waiters::Waiter;
+
+/// The records and effects that result from a command. The records go into one batch.
+#[derive(Debug, Default)]
+pub struct Decision {
+    /// `None` for a part of a snapshot.
+    pub(crate) queue: Option<QueueId>,
+    pub(crate) records: Vec<Record>,
+    pub(crate) effects: Vec<Effect>,
+    pub(crate) notes: Vec<Note>,
+}
+
+/// A change of the state that is not stored.
+#[derive(Debug)]
+pub(crate) enum Note {
+    Wait(Box<Waiter>),
+    EndWait(SessionId),
+    Name(SessionId, Arc<str>),
+    Turn(TopicIdPartition),
+    NothingToGrant,
+    Count(Totals),
+    Partition(TopicIdPartition, PartitionNote),
+}
+
+#[derive(Debug)]
+pub(crate) enum PartitionNote {
+    Scan(Job),
+    Copy(Job),
+    /// These dead records are not copied again until this time.
+    RefusedCopies(Vec<Offset>, Duration),
+    UnreadUntil(Duration),
+}
+
+impl PartitionNote {
+    pub(crate) fn apply(self, partition: &mut Partition) {
+        match self {
+            Self::Scan(job) => partition.scan = job,
+            Self::Copy(job) => partition.copy = job,
+            Self::RefusedCopies(offsets, until) => {
+                let (refused, retry_at) = &mut partition.refused_copies;
+                if refused.is_empty() {
+                    *retry_at = until;
+                }
+                refused.extend(offsets);
+            }
+            Self::UnreadUntil(until) => partition.unread_until = Some(until),
+        }
+    }
+}
+
+/// All that a decision is based on.
+pub(crate) struct Context<'a> {
+    pub(crate) id: QueueId,
+    pub(crate) queue: &'a Queue,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) at: Circumstances,
+    /// A number that no job has had.
+    pub(crate) next_job: u64,
+}
+
+/// Builds the decision for one queue.
+pub(super) struct Builder<'a> {
+    pub(super) context: &'a Context<'a>,
+    pub(super) totals: Totals,
+    drafts: BTreeMap<TopicIdPartition, Draft<'a>>,
+    finished: BTreeMap<TopicIdPartition, BTreeMap<Offset, Finished>>,
+    decision: Decision,
+}
+
+impl<'a> Builder<'a> {
+    pub(super) fn new(context: &'a Context<'a>) -> Self {
+        Self {
+            context,
+            totals: Totals::default(),
+            drafts: BTreeMap::new(),
+            finished: BTreeMap::new(),
+            decision: Decision {
+                queue: Some(context.id),
+                ..Decision::default()
+            },
+        }
+    }
+
+    /// Returns the queue's configs, unless the queue is gone.
+    pub(super) fn settings(&self) -> Option<&'a QueueSettings> {
+        self.context.queue.image.as_ref().map(|image| &image.settings)
+    }
+
+    pub(super) fn partition(&self, id: TopicIdPartition) -> Option<&'a Partition> {
+        self.context.queue.partitions.get(&id)
+    }
+
+    pub(super) const fn place(&self, partition: TopicIdPartition) -> Place {
+        Place {
+            queue: self.context.id,
+            partition,
+        }
+    }
+
+    /// Returns the list of a partition, which must exist, with this decision's changes so far.
+    pub(super) fn list(&mut self, id: TopicIdPartition) -> &mut Draft<'a> {
+        let queue = self.context.queue;
+        let new = || Draft::new(queue.partitions[&id].list.entries());
+        self.drafts.entry(id).or_insert_with(new)
+    }
+
+    pub(super) fn record(&mut self, partition: TopicIdPartition, change: Change) {
+        let place = self.place(partition);
+        self.decision.records.push(Record { place, change });
+    }
+
+    pub(super) fn set_bounds(&mut self, partition: TopicIdPartition, bounds: Bounds) {
+        self.record(partition, Change::Bounds(Some(bounds)));
+    }
+
+    /// Removes records from the list. Remembers how they ended, unless the first attempt succeeded.
+    pub(super) fn finish(&mut self, partition: TopicIdPartition, span: Span, state: &State, ending: Ending) {
+        self.list(partition).set(span, None);
+        if state.deliveries > 1 || state.dead.is_some() {
+            let finished = Finished {
+                first: span.first,
+                ending,
+                deliveries: state.deliveries,
+                at_ms: self.context.at.now.wall_ms,
+                reason: state.dead_reason().or_else(|| state.reason.clone()),
+            };
+            self.finished
+                .entry(partition)
+                .or_default()
+                .insert(span.last, finished);
+        }
+    }
+
+    pub(super) fn effect(&mut self, effect: Effect) {
+        self.decision.effects.push(effect);
+    }
+
+    pub(super) fn reply(&mut self, request: RequestId, reply: Result<Reply, Refusal>) {
+        self.effect(Effect::Reply(request, reply));
+    }
+
+    pub(super) fn note(&mut self, note: Note) {
+        self.decision.notes.push(note);
+    }
+
+    pub(super) fn note_partition(&mut self, partition: TopicIdPartition, note: PartitionNote) {
+        self.note(Note::Partition(partition, note));
+    }
+
+    pub(super) fn build(mut self) -> Decision {
+        for (partition, draft) in std::mem::take(&mut self.drafts) {
+            for change in draft.into_changes() {
+                self.record(partition, change);
+            }
+        }
+        for (partition, finished) in std::mem::take(&mut self.finished) {
+            self.remember(partition, finished);
+        }
+        if self.totals != Totals::default() {
+            self.note(Note::Count(self.totals));
+        }
+        self.decision
+    }
+
+    /// Stores finished entries, and forgets those with the lowest offsets to make room.
+    fn remember(&mut self, partition: TopicIdPartition, mut new: BTreeMap<Offset, Finished>) {
+        let limit = self.context.at.limits.finished_entries;
+        while new.len() > limit {
+            new.pop_first();
+        }
+        let old = &self.context.queue.partitions[&partition].finished;
+        let added = new.keys().filter(|last| !old.contains_key(last)).count();
+        let surplus = (old.len() + added).saturating_sub(limit);
+        for last in old.keys().filter(|last| !new.contains_key(last)).take(surplus) {
+            self.record(partition, Change::Finished(*last, None));
+        }
+        for (last, finished) in new {
+            self.record(partition, Change::Finished(last, Some(finished)));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Reports on a queue and its records. They change nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidelog_cluster::queue::QueueSettings;
+use tidelog_types::{Offset, TopicIdPartition};
+
+use super::decision::Context;
+use crate::ids::{SessionId, Span};
+use crate::partition::{Partition, Source};
+use crate::report::{PartitionReport, Phase, QueueReport, RecordReport, WorkerReport};
+
+/// Maximum number of workers' names in a report.
+const MAX_WORKERS: usize = 100;
+
+pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueReport {
+    let queue = context.queue;
+    let report = |(id, partition): (&TopicIdPartition, &Partition)| PartitionReport {
+        partition: *id,
+        offsets: partition.bounds.map(|bounds| {
+            let first = partition.list.first_alive().unwrap_or(bounds.end);
+            (first.clamp(bounds.start, bounds.end), bounds.end)
+        }),
+        counts: partition.list.index().counts,
+        entries: partition.list.entries().len() as u32,
+        hindrance: partition.hindrance(settings, context.at.max_entries),
+    };
+    let partitions = queue
+        .partitions
+        .iter()
+        .filter(|(_, partition)| partition.source != Source::Absent);
+    let waiting = queue.waiters.iter().map(|waiter| (waiter.acquire.session, 0));
+    let locks = queue
+        .partitions
+        .values()
+        .flat_map(|partition| partition.list.locks());
+    let mut sessions: BTreeMap<SessionId, u64> = BTreeMap::new();
+    for (session, records) in waiting.chain(locks) {
+        *sessions.entry(session).or_default() += records;
+    }
+    let mut workers: BTreeMap<Arc<str>, WorkerReport> = BTreeMap::new();
+    for (session, acquired) in &sessions {
+        let name = queue.names.get(session).cloned().unwrap_or_default();
+        let worker = workers.entry(Arc::clone(&name)).or_insert(WorkerReport {
+            name,
+            sessions: 0,
+            acquired: 0,
+        });
+        worker.sessions += 1;
+        worker.acquired += acquired;
+    }
+    QueueReport {
+        partitions: partitions.map(report).collect(),
+        worker_count: sessions.len() as u32,
+        workers: workers.into_values().take(MAX_WORKERS).collect(),
+        totals: queue.totals,
+    }
+}
+
+pub(super) fn record(context: &Context<'_>, id: TopicIdPartition, offset: Offset) -> RecordReport {
+    let bare = |phase| RecordReport {
+        partition: id,
+        offset,
+        phase,
+        deliveries: 0,
+        first_delivery_ms: 0,
+        time_ms: 0,
+        worker: None,
+        reason: None,
+    };
+    let partition = context.queue.partitions.get(&id);
+    let started = partition.and_then(|partition| Some((partition, partition.bounds?)));
+    let Some((partition, bounds)) = started.filter(|(_, bounds)| offset < bounds.end) else {
+        return bare(Phase::NotScanned);
+    };
+    let open = partition.list.within(Span::of(offset)).next();
+    if let Some((_, state)) = open.filter(|_| offset >= bounds.start) {
+        let now = context.at.now;
+        let left = state.visible.monotonic.saturating_sub(now.monotonic);
+        let phase = match state.dead {
+            Some(cause) => Phase::Dead(cause),
+            None if left.is_zero() => Phase::Available,
+            None if state.holder.is_some() => Phase::Acquired,
+            None => Phase::Delayed,
+        };
+        let holder = state.holder.filter(|_| phase == Phase::Acquired);
+        return RecordReport {
+            deliveries: state.deliveries,
+            first_delivery_ms: state.first_delivery_ms,
+            time_ms: match left.as_millis() {
+                0 => 0,
+                left_ms => now.wall_ms.saturating_add(left_ms as i64),
+            },
+            worker: holder.and_then(|session| context.queue.names.get(&session).cloned()),
+            reason: state.dead_reason().or_else(|| state.reason.clone()),
+            ..bare(phase)
+        };
+    }
+    let endings = partition.finished.range(offset..).map(|(_, finished)| finished);
+    match endings
+        .filter(|finished| finished.first <= offset)
+        .max_by_key(|finished| finished.at_ms)
+    {
+        Some(finished) => RecordReport {
+            deliveries: finished.deliveries,
+            time_ms: finished.at_ms,
+            reason: finished.reason.clone(),
+            ..bare(Phase::Done(Some(finished.ending)))
+        },
+        None if offset < bounds.start => bare(Phase::BeforeStart),
+        None => bare(Phase::Done(None)),
+    }
+}
+
+pub(super) fn dead(
+    context: &Context<'_>,
+    from: Option<(TopicIdPartition, Offset)>,
+    limit: u32,
+) -> Vec<RecordReport> {
+    let partitions = context.queue.partitions.iter();
+    let partitions = partitions.filter(|(id, _)| from.is_none_or(|(first, _)| **id >= first));
+    let dead = partitions.flat_map(|(id, partition)| {
+        let first = from
+            .filter(|(first, _)| first == id)
+            .map_or(Offset::ZERO, |(_, offset)| offset);
+        let spans = partition
+            .list
+            .index()
+            .dead
+            .range(first..)
+            .map(|last| partition.list.get(*last).0);
+        let offsets = spans.flat_map(move |span| Span::new(span.first.max(first), span.last).offsets());
+        offsets.map(|offset| record(context, *id, offset))
+    });
+    dead.take(limit as usize).collect()
+}

@@ -1,0 +1,119 @@
+//! Starts scans, and takes over what they found.
+
+use std::time::Duration;
+
+use tidelog_cluster::queue::QueueStart;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{Refusal, TopicIdPartition};
+
+use super::decision::{Builder, PartitionNote};
+use crate::command::Effect;
+use crate::partition::{Job, Source};
+use crate::record::{Bounds, State, Visibility};
+use crate::scan::{Scan, ScanResult, ScanStart};
+
+/// Pause after a failed scan. A new leader ends it.
+const RETRY: Duration = Duration::from_millis(200);
+
+impl Builder<'_> {
+    pub(super) fn start_scan(&mut self, id: TopicIdPartition) {
+        let (Some(partition), Some(settings)) = (self.partition(id), self.settings()) else {
+            return;
+        };
+        let Source::Present {
+            leader: Some((leader, leader_epoch)),
+            is_added,
+        } = partition.source
+        else {
+            return;
+        };
+        let at = self.context.at;
+        let start = match (partition.bounds, settings.start) {
+            (Some(bounds), _) => ScanStart::Offset(bounds.end, bounds.leader_epoch),
+            (None, _) if is_added => ScanStart::Earliest,
+            (None, QueueStart::Earliest) => ScanStart::Earliest,
+            (None, QueueStart::Latest) => ScanStart::Latest,
+            (None, QueueStart::Ago(age)) => {
+                ScanStart::Time(at.now.wall_ms.saturating_sub(age.as_millis() as i64).max(0))
+            }
+        };
+        let available = partition.list.index().counts.available;
+        let room = at.max_entries.saturating_sub(partition.list.entries().len());
+        let scan = Scan {
+            partition: id,
+            leader,
+            leader_epoch,
+            metadata_index: at.metadata_index,
+            start,
+            max_records: at
+                .limits
+                .lookahead_records
+                .saturating_sub(available)
+                .min(room as u64)
+                .max(1) as u32,
+            delay: settings.delay,
+            time_to_live: settings.time_to_live,
+        };
+        let (place, job) = (self.place(id), self.context.next_job);
+        self.effect(Effect::Scan { place, job, scan });
+        // The scan of an idle partition never returns, so an old error must not outlast its start.
+        let running = Job {
+            running: Some(job),
+            ..Job::default()
+        };
+        self.note_partition(id, PartitionNote::Scan(running));
+    }
+
+    pub(super) fn take_over(&mut self, id: TopicIdPartition, job: u64, result: &Result<ScanResult, Refusal>) {
+        let Some(partition) = self.partition(id) else {
+            return;
+        };
+        let is_anywhere = mutant::is_on(Mutant::TakeOverAnywhere);
+        if partition.scan.running != Some(job) && !is_anywhere {
+            return;
+        }
+        let at = self.context.at;
+        let ended = Job {
+            running: None,
+            not_before: result
+                .as_ref()
+                .map_or(at.now.monotonic + RETRY, |_| Duration::ZERO),
+            error: result.as_ref().err().map(|error| error.message.as_str().into()),
+        };
+        self.note_partition(id, PartitionNote::Scan(ended));
+        let Ok(found) = result else { return };
+        let old = partition.bounds.unwrap_or(Bounds {
+            start: found.from,
+            end: found.from,
+            leader_epoch: None,
+            known_at: at.metadata_index,
+        });
+        // S1: the end has moved since the scan began.
+        if (found.from != old.end && !is_anywhere) || partition.has_void_entries() {
+            return;
+        }
+        if found.next < found.from {
+            self.void_copies(id);
+        }
+        let start = old.start.max(found.log_start).min(found.next);
+        let lost_end = if found.next < found.from { old.start } else { start };
+        self.count_lost(id, old, lost_end);
+        let bounds = Bounds {
+            start,
+            end: found.next,
+            leader_epoch: Some(found.leader_epoch),
+            ..old
+        };
+        if partition.bounds != Some(bounds) {
+            self.set_bounds(id, bounds);
+        }
+        for run in &found.runs {
+            let state = State {
+                visible: Visibility::at(run.visible_at_ms, at.now),
+                expires_at_ms: run.expires_at_ms,
+                ..State::default()
+            };
+            self.list(id).set(run.span, Some(state));
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! One partition of a queue: what is stored about it, and what only the running coordinator knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::queue::QueueSettings;
+use tidelog_types::{BrokerId, LeaderEpoch, Offset};
+
+use crate::limits::Limits;
+use crate::list::List;
+use crate::record::{Bounds, Change, Finished, Key, State};
+use crate::report::Hindrance;
+
+#[derive(Debug, Default)]
+pub(crate) struct Partition {
+    pub(crate) bounds: Option<Bounds>,
+    pub(crate) list: List,
+    pub(crate) finished: BTreeMap<Offset, Finished>,
+    pub(crate) source: Source,
+    pub(crate) scan: Job,
+    pub(crate) copy: Job,
+    /// Dead records that the dead-letter topic refused, and the time at which they are tried again.
+    pub(crate) refused_copies: (BTreeSet<Offset>, Duration),
+    /// The end of the pause after a failed read (S10).
+    pub(crate) unread_until: Option<Duration>,
+}
+
+/// The partition according to the metadata.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Source {
+    /// The queue does not have the partition.
+    #[default]
+    Absent,
+    /// The topic is deleted, and can be restored.
+    Deleted,
+    Present {
+        leader: Option<(BrokerId, LeaderEpoch)>,
+        /// True if the partition is newer than the queue, and so begins at its log start.
+        is_added: bool,
+    },
+}
+
+/// Work that the driver does for a partition, one job at a time.
+#[derive(Debug, Default)]
+pub(crate) struct Job {
+    /// The number of the running job.
+    pub(crate) running: Option<u64>,
+    pub(crate) not_before: Duration,
+    /// The error of the last job.
+    pub(crate) error: Option<Arc<str>>,
+}
+
+impl Job {
+    pub(crate) fn may_start(&self, now: Duration) -> bool {
+        self.running.is_none() && self.not_before <= now
+    }
+}
+
+impl Partition {
+    /// Applies a change. The indexes follow only if `is_started`.
+    pub(crate) fn change(&mut self, change: Change, is_started: bool) {
+        match change {
+            Change::Bounds(bounds) => self.bounds = bounds,
+            Change::Open(last, entry) if is_started => self.list.set(last, entry),
+            Change::Open(last, entry) => drop(self.list.replay(last, entry)),
+            Change::Finished(last, Some(finished)) => drop(self.finished.insert(last, finished)),
+            Change::Finished(last, None) => drop(self.finished.remove(&last)),
+        }
+    }
+
+    /// Returns the current value of each key after `after`.
+    pub(crate) fn stored(&self, after: Option<Key>) -> impl Iterator<Item = Change> {
+        let (open_from, finished_from) = match after {
+            None | Some(Key::Bounds) => (Offset::ZERO, Offset::ZERO),
+            Some(Key::Open(last)) => (last.next(), Offset::ZERO),
+            Some(Key::Finished(last)) => (Offset::MAX, last.next()),
+        };
+        let bounds = self.bounds.filter(|_| after.is_none());
+        let bounds = bounds.map(|bounds| Change::Bounds(Some(bounds)));
+        let open = self.list.entries().range(open_from..);
+        let finished = self.finished.range(finished_from..);
+        bounds
+            .into_iter()
+            .chain(open.map(|(last, entry)| Change::Open(*last, Some(entry.clone()))))
+            .chain(finished.map(|(last, entry)| Change::Finished(*last, Some(entry.clone()))))
+    }
+
+    pub(crate) fn entry_count(&self) -> usize {
+        self.list.entries().len() + self.finished.len()
+    }
+
+    /// True if entries lie outside the bounds. Finished entries may lie below them.
+    pub(crate) fn has_void_entries(&self) -> bool {
+        let Some(bounds) = self.bounds else {
+            return self.entry_count() > 0;
+        };
+        let entries = self.list.entries();
+        entries
+            .first_key_value()
+            .is_some_and(|(_, entry)| entry.first < bounds.start)
+            || entries
+                .last_key_value()
+                .is_some_and(|(last, _)| *last >= bounds.end)
+            || self
+                .finished
+                .last_key_value()
+                .is_some_and(|(last, _)| *last >= bounds.end)
+    }
+
+    /// True if the partition has a leader, and its list may be used.
+    pub(crate) fn is_usable(&self) -> bool {
+        matches!(self.source, Source::Present { leader: Some(_), .. }) && !self.has_void_entries()
+    }
+
+    /// True if the list has room for a scan, and is running out of available records.
+    pub(crate) fn wants_records(&self, limits: Limits, max_entries: usize) -> bool {
+        self.list.index().counts.available <= limits.lookahead_records / 2
+            && self.list.entries().len() < max_entries
+    }
+
+    /// Returns the dead records, except those that the dead-letter topic has just refused.
+    pub(crate) fn uncopied(&self) -> impl Iterator<Item = (Offset, &State)> {
+        let dead = self.list.index().dead.iter().map(|last| self.list.get(*last));
+        dead.flat_map(|(span, state)| span.offsets().map(move |offset| (offset, state)))
+            .filter(|(offset, _)| !self.refused_copies.0.contains(offset))
+    }
+
+    /// Returns what holds up the partition. `max_entries` is the size of a full list.
+    pub(crate) fn hindrance(&self, settings: &QueueSettings, max_entries: usize) -> Option<Hindrance> {
+        let counts = self.list.index().counts;
+        match self.source {
+            Source::Absent => None,
+            Source::Deleted => Some(Hindrance::TopicDeleted),
+            Source::Present { leader: None, .. } => Some(Hindrance::NoLeader),
+            Source::Present { .. } if self.scan.error.is_some() => {
+                self.scan.error.clone().map(Hindrance::Unreadable)
+            }
+            Source::Present { .. } if self.unread_until.is_some() => Some(Hindrance::Unreadable(
+                "its leader did not return the records; retrying".into(),
+            )),
+            Source::Present { .. } if counts.acquired >= settings.max_locks.into() => {
+                Some(Hindrance::LockLimit(settings.max_locks))
+            }
+            Source::Present { .. } if self.list.entries().len() >= max_entries => {
+                Some(Hindrance::ListFull(counts))
+            }
+            Source::Present { .. } => self.copy.error.clone().map(Hindrance::DeadLettersStuck),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! One queue in its coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_types::{QueueId, TopicIdPartition};
+
+use crate::ids::SessionId;
+use crate::partition::{Job, Partition, Source};
+use crate::report::Totals;
+use crate::waiters::Waiters;
+
+/// Number of workers' names above which those of ended sessions are looked for.
+const MIN_NAMES: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// `None` if the metadata does not have the queue.
+    pub(crate) image: Option<Arc<QueueImage>>,
+    pub(crate) partitions: BTreeMap<TopicIdPartition, Partition>,
+    pub(crate) waiters: Waiters,
+    /// The workers' names. It may also have sessions that have ended.
+    pub(crate) names: BTreeMap<SessionId, Arc<str>>,
+    names_after_pruning: usize,
+    /// The partition that was last handed out from.
+    pub(crate) turn: Option<TopicIdPartition>,
+    /// True if something has changed since the waiters were last served.
+    pub(crate) should_grant: bool,
+    /// Set if the log refused the queue's own last write: the time of the next attempt.
+    pub(crate) unwritable_until: Option<Duration>,
+    /// True from such a refusal until its pause begins. The refusal itself may have taken long.
+    pub(crate) was_refused: bool,
+    /// The time under which the schedule lists the queue.
+    pub(crate) wake: Option<Duration>,
+    pub(crate) totals: Totals,
+}
+
+impl Queue {
+    /// Takes over the queue's configs, partitions and leaders from the metadata.
+    pub(crate) fn follow(&mut self, id: QueueId, metadata: &ClusterImage) {
+        let image = metadata.queues.get(&id).cloned();
+        let is_reconfigured = image != self.image;
+        let mut sources = BTreeMap::new();
+        for own in image.iter().flat_map(|image| &image.topics) {
+            let topic = metadata.topic(own.id).or_else(|| metadata.deleted_topic(own.id));
+            let Some(topic) = topic else { continue };
+            for (partition, registration) in topic.iter() {
+                let source = match topic.deletion {
+                    Some(_) => Source::Deleted,
+                    None => Source::Present {
+                        leader: registration
+                            .leader
+                            .map(|leader| (leader, registration.leader_epoch)),
+                        is_added: partition.partition.0 >= own.first_partitions,
+                    },
+                };
+                sources.insert(partition, source);
+                self.partitions.entry(partition).or_default();
+            }
+        }
+        let limit = image.as_ref().and_then(|image| image.settings.delivery_limit);
+        for (id, partition) in &mut self.partitions {
+            let source = sources.get(id).copied().unwrap_or_default();
+            if source != partition.source || is_reconfigured {
+                // The running scan may hang at a frozen leader, or use old configs.
+                (partition.source, partition.scan) = (source, Job::default());
+                partition.unread_until = None;
+                partition.copy.not_before = Duration::ZERO;
+                partition.copy.error = None;
+                partition.refused_copies.0.clear();
+            }
+            partition.list.set_delivery_limit(limit);
+        }
+        (self.image, self.should_grant) = (image, true);
+    }
+
+    /// Remembers a worker's name for as long as its session waits or holds a lock.
+    pub(crate) fn name(&mut self, session: SessionId, name: Arc<str>) {
+        if self.names.len() >= MIN_NAMES.max(2 * self.names_after_pruning) {
+            let locks = self
+                .partitions
+                .values()
+                .flat_map(|partition| partition.list.locks());
+            let holders: BTreeSet<_> = locks.map(|(session, _)| session).collect();
+            let waiters = &self.waiters;
+            self.names
+                .retain(|session, _| holders.contains(session) || waiters.get(*session).is_some());
+            self.names_after_pruning = self.names.len();
+        }
+        self.names.insert(session, name);
+    }
+
+    /// Returns the number of records on which a session holds a running lock.
+    pub(crate) fn acquired_by(&self, session: SessionId, now: Duration) -> u64 {
+        let lists = self.partitions.values().map(|partition| &partition.list);
+        let held = lists.flat_map(|list| list.held_by(session, None));
+        let running = held.filter(|(_, state)| state.is_acquired(now));
+        running.map(|(span, _)| span.count()).sum()
+    }
+}

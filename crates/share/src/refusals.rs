@@ -1,0 +1,77 @@
+//! The coordinator's errors.
+
+use tidelog_coordinator::NotServed;
+use tidelog_types::{ErrorCode, Offset, Refusal};
+
+use crate::limits::MAX_ACKNOWLEDGED_RECORDS;
+
+pub(crate) fn not_served(why: NotServed) -> Refusal {
+    match why {
+        NotServed::NotHere => moved(),
+        NotServed::Loading => Refusal::new(
+            ErrorCode::CoordinatorLoadInProgress,
+            "the queue's coordinator is loading its state; retry shortly",
+        ),
+        NotServed::TooLarge(why) => Refusal::new(
+            ErrorCode::InvalidRequest,
+            format!("the request changes too much of the queue at once ({why}); split the request"),
+        ),
+        NotServed::Log(error) => match error.code {
+            ErrorCode::NotLeaderOrFollower
+            | ErrorCode::FencedLeaderEpoch
+            | ErrorCode::UnknownLeaderEpoch
+            | ErrorCode::UnknownTopicOrPartition => moved(),
+            ErrorCode::DiskFull => unwritable(ErrorCode::DiskFull, &error),
+            _ => unwritable(ErrorCode::CoordinatorNotAvailable, &error),
+        },
+    }
+}
+
+fn unwritable(code: ErrorCode, error: &Refusal) -> Refusal {
+    let text = format!(
+        "the queue's state cannot be written to __share_group_state: {}",
+        error.message
+    );
+    Refusal::new(code, text)
+}
+
+pub(crate) fn moved() -> Refusal {
+    let text = "the queue's coordinator has moved to another broker; retry";
+    Refusal::new(ErrorCode::NotCoordinator, text)
+}
+
+/// The dispatcher knows the queue, so one of the two brokers has old metadata.
+pub(crate) fn unknown_queue() -> Refusal {
+    let text = "the queue's coordinator does not know the queue, which was just created or deleted; retry";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+}
+
+pub(crate) fn not_started() -> Refusal {
+    let text = "the queue has not stored its start offset for this partition yet; retry shortly";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+}
+
+pub(crate) fn cannot_lock() -> Refusal {
+    let text = "the queue cannot hand out records, because its locks cannot be written to \
+                __share_group_state; check the cluster's health and free disk space";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+}
+
+pub(crate) fn too_many_waiters(limit: usize) -> Refusal {
+    let text = format!("{limit} workers already wait at this queue, which is the limit; use fewer workers");
+    Refusal::new(ErrorCode::GroupMaxSizeReached, text)
+}
+
+pub(crate) fn bad_range() -> Refusal {
+    let text = format!(
+        "the range of offsets is reversed, or takes the request beyond {MAX_ACKNOWLEDGED_RECORDS} records; \
+         correct the range, or split the request"
+    );
+    Refusal::new(ErrorCode::InvalidRequest, text)
+}
+
+/// `why` completes "the record at offset N".
+pub(crate) fn stale(offset: Offset, why: &str) -> Refusal {
+    let text = format!("the receipt is no longer valid: the record at offset {offset} {why}");
+    Refusal::new(ErrorCode::InvalidRecordState, text)
+}

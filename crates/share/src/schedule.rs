@@ -1,0 +1,132 @@
+//! Finds the work that a queue starts by itself, and the time of its next.
+
+use std::time::Duration;
+
+use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::queue::QueueSettings;
+use tidelog_coordinator::Now;
+use tidelog_types::TopicIdPartition;
+use tidelog_types::mutant::{self, Mutant};
+
+use crate::command::Task;
+use crate::limits::Limits;
+use crate::partition::{Partition, Source};
+use crate::queue::Queue;
+use crate::record::monotonic_at;
+
+/// Pause after the log refused a queue's own write.
+const WRITE_RETRY: Duration = Duration::from_millis(250);
+
+/// What the schedule needs beside the queue.
+#[derive(Clone, Copy)]
+pub(crate) struct Circumstances {
+    pub(crate) now: Now,
+    pub(crate) limits: Limits,
+    /// The size of a full list.
+    pub(crate) max_entries: usize,
+    pub(crate) metadata_index: MetadataIndex,
+}
+
+impl Queue {
+    /// Ends the locks, delays and pauses that are over.
+    pub(crate) fn advance(&mut self, now: Duration) {
+        if std::mem::take(&mut self.was_refused) {
+            self.unwritable_until = Some(now + WRITE_RETRY);
+        }
+        for partition in self.partitions.values_mut() {
+            self.should_grant |= !mutant::is_on(Mutant::ForgetToWake) && partition.list.advance(now);
+            self.should_grant |= partition.unread_until.take_if(|until| *until <= now).is_some();
+            if partition.refused_copies.1 <= now {
+                partition.refused_copies.0.clear();
+            }
+        }
+    }
+
+    /// Returns the most urgent task. Dead records go before a grant, and a grant goes before a scan
+    /// because it makes room.
+    pub(crate) fn next_task(&self, at: Circumstances) -> Option<Task> {
+        let now = at.now.monotonic;
+        let is_overdue = self.waiters.overdue(now).next().is_some();
+        if self.unwritable_until.is_some_and(|until| until > now) {
+            return is_overdue.then_some(Task::Grant);
+        }
+        let settings = self.image.as_ref().map(|image| &image.settings);
+        let mut partitions = self.partitions.iter();
+        if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep(*id, settings, at)) {
+            return Some(task);
+        }
+        if is_overdue || (self.should_grant && self.waiters.count() > 0) {
+            return Some(Task::Grant);
+        }
+        let (settings, mut partitions) = (settings?, self.partitions.iter());
+        partitions.find_map(|(id, partition)| partition.job(*id, settings, at))
+    }
+
+    /// Returns the time at which there may be a task again. Call it only when there is none.
+    pub(crate) fn next_wake(&self, now: Now) -> Option<Duration> {
+        let deadline = self.waiters.next_deadline();
+        if let Some(until) = self.unwritable_until.filter(|until| *until > now.monotonic) {
+            return Some(deadline.map_or(until, |deadline| deadline.min(until)));
+        }
+        let times = self.partitions.values().flat_map(|partition| {
+            let expiry = partition.list.index().expiries.first();
+            let (refused, retry_at) = &partition.refused_copies;
+            [
+                partition.list.next_timer(),
+                expiry.map(|(at_ms, _)| monotonic_at(*at_ms, now)),
+                partition.unread_until,
+                Some(partition.scan.not_before),
+                Some(partition.copy.not_before),
+                (!refused.is_empty()).then_some(*retry_at),
+            ]
+        });
+        times
+            .chain([deadline])
+            .flatten()
+            .filter(|at| *at > now.monotonic)
+            .min()
+    }
+}
+
+impl Partition {
+    fn upkeep(
+        &self,
+        id: TopicIdPartition,
+        settings: Option<&QueueSettings>,
+        at: Circumstances,
+    ) -> Option<Task> {
+        let is_gone = self.source == Source::Absent
+            && self
+                .bounds
+                .is_some_and(|bounds| bounds.known_at <= at.metadata_index);
+        if is_gone {
+            return Some(Task::Drop(id));
+        }
+        if self.has_void_entries() {
+            return Some(Task::Clean(id));
+        }
+        let (settings, index) = (settings?, self.list.index());
+        let is_expired = index
+            .expiries
+            .first()
+            .is_some_and(|(at_ms, _)| *at_ms <= at.now.wall_ms);
+        if is_expired || !index.spent.is_empty() {
+            return Some(Task::Expire(id));
+        }
+        let keeps_dead = settings.holds_retention || settings.dead_letter_topic.is_some();
+        let is_full = self.list.entries().len() >= at.limits.list_entries;
+        (is_full && !keeps_dead && !index.dead.is_empty()).then_some(Task::MakeRoom(id))
+    }
+
+    fn job(&self, id: TopicIdPartition, settings: &QueueSettings, at: Circumstances) -> Option<Task> {
+        if !self.is_usable() {
+            return None;
+        }
+        let (now, counts) = (at.now.monotonic, self.list.index().counts);
+        if self.scan.may_start(now) && self.wants_records(at.limits, at.max_entries) {
+            return Some(Task::Scan(id));
+        }
+        let copies = settings.dead_letter_topic.is_some() && self.copy.may_start(now);
+        (copies && counts.dead > 0 && self.uncopied().next().is_some()).then_some(Task::CopyDeadLetters(id))
+    }
+}
