@@ -71,6 +71,8 @@ mod refusals;
 pub mod report;
 pub mod scan;
 mod schedule;
+#[cfg(test)]
+mod tests;
 mod waiters;
 
 pub use command::{Command, Effect, Reply, Request};

@@ -1,0 +1,14 @@
+//! Tests of the coordinator, with the leader's and the dispatcher's rules around it.
+
+mod invariants;
+mod lifecycle;
+mod random;
+mod rig;
+
+use crate::command::Outcome;
+
+const RELEASE: Outcome = Outcome::Release {
+    delay: None,
+    reason: None,
+};
+const REJECT: Outcome = Outcome::Reject { reason: None };
