@@ -49,7 +49,7 @@ impl Command {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Replies with [`Reply::Acquired`].
+    /// Replies with [`Reply::Handout`].
     Acquire(Acquire),
     /// Replies with [`Reply::Acknowledged`]. Each entry succeeds or fails by itself.
     Acknowledge(Vec<Acknowledgement>),
@@ -211,7 +211,7 @@ pub struct DeadLetter {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    Acquired(Acquired),
+    Handout(Handout),
     /// The entries of the request that failed, by index.
     Acknowledged(Vec<(u32, Refusal)>),
     /// The number of records that the request changed.
@@ -223,7 +223,7 @@ pub enum Reply {
 
 /// The records of one hand-out. Their locks are replicated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Acquired {
+pub struct Handout {
     pub epoch: LeaderEpoch,
     pub lock: Duration,
     /// Ordered by offset within each partition.

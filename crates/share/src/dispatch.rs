@@ -3,10 +3,10 @@
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, TopicIdPartition};
 
-use crate::command::{Acknowledgement, Acquired, CopyResult, Outcome, Request};
+use crate::command::{Acknowledgement, CopyResult, Handout, Outcome, Request};
 use crate::ids::{Grant, Span};
 
-/// What a leader's read says about the offsets that it was asked for.
+/// The extent of a leader's read, among the offsets that it was asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Coverage {
     pub log_start: Offset,
@@ -24,7 +24,7 @@ impl Coverage {
 }
 
 /// Returns the partitions of a hand-out, each with its offsets in order.
-pub fn reads(acquired: &Acquired) -> Vec<(TopicIdPartition, Vec<Span>)> {
+pub fn reads(acquired: &Handout) -> Vec<(TopicIdPartition, Vec<Span>)> {
     let partitions = acquired
         .ranges
         .chunk_by(|one, next| one.partition == next.partition);
@@ -42,7 +42,7 @@ pub fn reads(acquired: &Acquired) -> Vec<(TopicIdPartition, Vec<Span>)> {
 /// `found` has the offsets of the records that were read, in order. `coverage` is `None` if the
 /// read failed.
 pub fn settle(
-    (grant, acquired): (Grant, &Acquired),
+    (grant, acquired): (Grant, &Handout),
     partition: TopicIdPartition,
     found: &[Offset],
     coverage: Option<Coverage>,

@@ -29,7 +29,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// Every offset.
+    /// The span that contains every offset of a log.
     pub const ALL: Self = Self::new(Offset::ZERO, Offset::MAX);
 
     pub const fn new(first: Offset, last: Offset) -> Self {

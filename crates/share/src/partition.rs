@@ -9,14 +9,14 @@ use tidelog_types::{BrokerId, LeaderEpoch, Offset};
 
 use crate::limits::Limits;
 use crate::list::List;
-use crate::record::{Bounds, Change, Finished, Key, State};
+use crate::record::{Bounds, Change, FinishedEntry, Key, State};
 use crate::report::Hindrance;
 
 #[derive(Debug, Default)]
 pub(crate) struct Partition {
     pub(crate) bounds: Option<Bounds>,
     pub(crate) list: List,
-    pub(crate) finished: BTreeMap<Offset, Finished>,
+    pub(crate) finished: BTreeMap<Offset, FinishedEntry>,
     pub(crate) source: Source,
     pub(crate) scan: Job,
     pub(crate) copy: Job,

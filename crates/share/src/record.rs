@@ -24,7 +24,7 @@ pub struct Record {
 pub enum Change {
     Bounds(Option<Bounds>),
     Open(Offset, Option<Entry>),
-    Finished(Offset, Option<Finished>),
+    Finished(Offset, Option<FinishedEntry>),
 }
 
 /// The key of a [`Change`], in the order of a snapshot.
@@ -111,7 +111,7 @@ pub struct Visibility {
     pub at_ms: i64,
     /// Length of the lock or delay in milliseconds. 0 for a time that a producer chose.
     pub wait_ms: u32,
-    /// The same time on the running coordinator's monotonic clock. It is not stored.
+    /// `at_ms` on the running coordinator's monotonic clock. It is not stored.
     pub monotonic: Duration,
 }
 
@@ -164,9 +164,9 @@ pub(crate) fn monotonic_at(at_ms: i64, now: Now) -> Duration {
 
 /// How records ended that were delivered more than once, or were dead.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finished {
+pub struct FinishedEntry {
     pub first: Offset,
-    pub ending: Ending,
+    pub ending: Fate,
     pub deliveries: u32,
     /// Milliseconds since 1970.
     pub at_ms: i64,
@@ -174,7 +174,7 @@ pub struct Finished {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum Fate {
     Accepted,
     /// The record is a dead letter, at this place in the dead-letter topic.
     DeadLetter(PartitionIndex, Offset),

@@ -1,4 +1,4 @@
-//! What a coordinator reports about a queue.
+//! A coordinator's reports about a queue.
 
 use std::fmt;
 use std::ops::AddAssign;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tidelog_types::{Offset, TopicIdPartition};
 
-use crate::record::{DeadCause, Ending};
+use crate::record::{DeadCause, Fate};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QueueReport {
@@ -78,7 +78,7 @@ impl AddAssign for Totals {
     }
 }
 
-/// What holds up a partition of a queue.
+/// The reason why a partition of a queue is held up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hindrance {
     TopicDeleted,
@@ -159,5 +159,5 @@ pub enum Phase {
     Acquired,
     Dead(DeadCause),
     /// The record is done. The details may be forgotten.
-    Done(Option<Ending>),
+    Done(Option<Fate>),
 }

@@ -17,7 +17,7 @@ use crate::record::monotonic_at;
 /// Pause after the log refused a queue's own write.
 const WRITE_RETRY: Duration = Duration::from_millis(250);
 
-/// What the schedule needs beside the queue.
+/// The inputs of the schedule beside the queue.
 #[derive(Clone, Copy)]
 pub(crate) struct Circumstances {
     pub(crate) now: Now,

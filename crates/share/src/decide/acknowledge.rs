@@ -12,7 +12,7 @@ use super::decision::{Builder, Note, PartitionNote};
 use crate::command::{Acknowledgement, Outcome};
 use crate::ids::{SessionId, Span};
 use crate::limits::{MAX_ACKNOWLEDGED_RECORDS, MAX_HELD_RECEIPTS, UNREADABLE_PAUSE};
-use crate::record::{DeadCause, Ending, State, Visibility};
+use crate::record::{DeadCause, Fate, State, Visibility};
 use crate::refusals::{self, stale};
 
 impl Builder<'_> {
@@ -79,7 +79,7 @@ impl Builder<'_> {
         match outcome {
             Outcome::Accept => {
                 self.totals.accepted += span.count();
-                return self.finish(partition, span, &state, Ending::Accepted);
+                return self.finish(partition, span, &state, Fate::Accepted);
             }
             Outcome::Missing => {
                 self.totals.lost_to_deletion += span.count();

@@ -9,7 +9,7 @@ use crate::command::{CopyResult, DeadAction, DeadLetter, DeadLetters, Effect};
 use crate::ids::Span;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::Job;
-use crate::record::{DeadCause, Ending, State, Visibility};
+use crate::record::{DeadCause, Fate, State, Visibility};
 
 /// Maximum number of records that one job copies.
 const COPIES_PER_JOB: usize = 200;
@@ -50,7 +50,7 @@ impl Builder<'_> {
         for last in partition.list.index().dead.iter().take(step) {
             let (span, state) = partition.list.get(*last);
             self.totals.lost_to_full_list += span.count();
-            self.finish(id, span, state, Ending::Discarded);
+            self.finish(id, span, state, Fate::Discarded);
         }
     }
 
@@ -78,7 +78,7 @@ impl Builder<'_> {
                 records += span.count();
                 match action {
                     DeadAction::Redrive => self.revive(id, span),
-                    DeadAction::Discard => self.finish(id, span, &state, Ending::Discarded),
+                    DeadAction::Discard => self.finish(id, span, &state, Fate::Discarded),
                 }
             }
         }
@@ -169,7 +169,7 @@ impl Builder<'_> {
             };
             match result {
                 CopyResult::Written(index, at) => {
-                    self.finish(id, span, &state, Ending::DeadLetter(index, at));
+                    self.finish(id, span, &state, Fate::DeadLetter(index, at));
                 }
                 CopyResult::Missing => {
                     self.totals.lost_to_deletion += 1;

@@ -12,7 +12,7 @@ use crate::draft::Draft;
 use crate::ids::{Place, RequestId, SessionId, Span};
 use crate::partition::{Job, Partition};
 use crate::queue::Queue;
-use crate::record::{Bounds, Change, Ending, Finished, Record, State};
+use crate::record::{Bounds, Change, Fate, FinishedEntry, Record, State};
 use crate::report::Totals;
 use crate::schedule::Circumstances;
 use crate::waiters::Waiter;
@@ -80,7 +80,7 @@ pub(super) struct Builder<'a> {
     pub(super) context: &'a Context<'a>,
     pub(super) totals: Totals,
     drafts: BTreeMap<TopicIdPartition, Draft<'a>>,
-    finished: BTreeMap<TopicIdPartition, BTreeMap<Offset, Finished>>,
+    finished: BTreeMap<TopicIdPartition, BTreeMap<Offset, FinishedEntry>>,
     decision: Decision,
 }
 
@@ -131,10 +131,10 @@ impl<'a> Builder<'a> {
     }
 
     /// Removes records from the list. Remembers how they ended, unless the first attempt succeeded.
-    pub(super) fn finish(&mut self, partition: TopicIdPartition, span: Span, state: &State, ending: Ending) {
+    pub(super) fn finish(&mut self, partition: TopicIdPartition, span: Span, state: &State, ending: Fate) {
         self.list(partition).set(span, None);
         if state.deliveries > 1 || state.dead.is_some() {
-            let finished = Finished {
+            let finished = FinishedEntry {
                 first: span.first,
                 ending,
                 deliveries: state.deliveries,
@@ -180,7 +180,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Stores finished entries, and forgets those with the lowest offsets to make room.
-    fn remember(&mut self, partition: TopicIdPartition, mut new: BTreeMap<Offset, Finished>) {
+    fn remember(&mut self, partition: TopicIdPartition, mut new: BTreeMap<Offset, FinishedEntry>) {
         let limit = self.context.at.limits.finished_entries;
         while new.len() > limit {
             new.pop_first();

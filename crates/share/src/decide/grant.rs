@@ -10,7 +10,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
 use super::decision::{Builder, Note};
-use crate::command::{Acquire, Acquired, AcquiredRange, Reply};
+use crate::command::{Acquire, AcquiredRange, Handout, Reply};
 use crate::ids::{RequestId, SessionId, Span};
 use crate::limits::{MAX_ACQUIRED_RECORDS, MAX_LOCK, STEP_ENTRIES};
 use crate::partition::Partition;
@@ -19,7 +19,7 @@ use crate::refusals;
 use crate::report::Hindrance;
 use crate::waiters::Waiter;
 
-/// What one partition can still give in this decision.
+/// The records that one partition can still give in this decision.
 struct Supply<'a> {
     id: TopicIdPartition,
     partition: &'a Partition,
@@ -163,7 +163,7 @@ impl<'a> Builder<'a> {
                 let hindrance = partition.hindrance(settings, self.context.at.max_entries)?;
                 (!matches!(hindrance, Hindrance::DeadLettersStuck(_))).then_some((*id, hindrance))
             });
-        Reply::Acquired(Acquired {
+        Reply::Handout(Handout {
             epoch: self.context.epoch,
             lock: acquire.lock.unwrap_or(settings.lock),
             ranges,

@@ -10,7 +10,7 @@ use super::{REJECT, RELEASE};
 use crate::command::{CopyResult, DeadAction, DeadLetters, Outcome};
 use crate::dispatch::{self, Coverage};
 use crate::holds::Holds;
-use crate::record::Ending;
+use crate::record::Fate;
 use crate::report::Phase;
 use crate::scan::{Run, ScanResult};
 use crate::{Command, Reply, Request, SessionId, Span};
@@ -221,7 +221,7 @@ fn q8_refused_dead_letter_stays_and_holds_up_no_other() {
     finish(&mut rig, 1, written);
     assert_eq!(
         rig.phase(1),
-        Phase::Done(Some(Ending::DeadLetter(PartitionIndex(0), Offset(7))))
+        Phase::Done(Some(Fate::DeadLetter(PartitionIndex(0), Offset(7))))
     );
     assert!(rig.counts() == [0, 0, 0, 1] && rig.report().partitions[0].hindrance.is_some());
     rig.pass(60 * SECOND);
@@ -262,7 +262,7 @@ fn q11_waiting_worker_gets_a_record_whose_lock_ends() {
     let waiting = rig.send(Request::Acquire(acquire));
     assert_eq!(rig.reply(waiting), None);
     rig.pass(LOCK);
-    assert!(matches!(rig.reply(waiting), Some(Ok(Reply::Acquired(got))) if got.ranges[0].delivery == 2));
+    assert!(matches!(rig.reply(waiting), Some(Ok(Reply::Handout(got))) if got.ranges[0].delivery == 2));
 }
 
 #[test]

@@ -6,14 +6,14 @@ use std::time::Duration;
 use proptest::prelude::*;
 use tidelog_cluster::queue::QueueSettings;
 
-use super::rig::{Handout, LOCK, Rig};
+use super::rig::{LOCK, Receipts, Rig};
 use super::{REJECT, RELEASE};
 use crate::command::Outcome;
 use crate::{Grant, Limits};
 
-/// What workers know about one record.
+/// One record's state, as its workers know it.
 #[derive(Default)]
-struct Known {
+struct Expectation {
     deliveries: u32,
     holder: Option<Grant>,
     not_before: Duration,
@@ -23,12 +23,12 @@ struct Known {
 
 struct Model {
     rig: Rig,
-    records: BTreeMap<u64, Known>,
-    receipts: Vec<(Handout, u64)>,
+    records: BTreeMap<u64, Expectation>,
+    receipts: Vec<(Receipts, u64)>,
 }
 
 impl Model {
-    fn receive(&mut self, session: u64, max_records: u32) -> Handout {
+    fn receive(&mut self, session: u64, max_records: u32) -> Receipts {
         let (got, now) = (self.rig.receive(session, max_records), self.rig.now.monotonic);
         for (offset, delivery) in got.records() {
             let known = self.records.entry(offset).or_default();
@@ -41,7 +41,7 @@ impl Model {
         got
     }
 
-    fn acknowledge(&mut self, (got, offset): &(Handout, u64), outcome: Outcome) {
+    fn acknowledge(&mut self, (got, offset): &(Receipts, u64), outcome: Outcome) {
         let (is_done, now) = (
             self.rig.ack(got, *offset, outcome.clone()),
             self.rig.now.monotonic,

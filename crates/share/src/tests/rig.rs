@@ -13,7 +13,7 @@ use tidelog_types::{
     Refusal, TopicId, TopicIdPartition, queue_partition,
 };
 
-use crate::command::{Acknowledgement, Acquire, Acquired, DeadLetters, Outcome};
+use crate::command::{Acknowledgement, Acquire, DeadLetters, Handout, Outcome};
 use crate::report::{Counts, Phase, QueueReport};
 use crate::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
 use crate::{
@@ -275,21 +275,21 @@ impl Rig {
         }
     }
 
-    pub(super) fn receive(&mut self, session: u64, max_records: u32) -> Handout {
+    pub(super) fn receive(&mut self, session: u64, max_records: u32) -> Receipts {
         let acquire = self.acquire(session, max_records);
         self.receive_by(acquire)
     }
 
-    pub(super) fn receive_by(&mut self, acquire: Acquire) -> Handout {
+    pub(super) fn receive_by(&mut self, acquire: Acquire) -> Receipts {
         let grant = acquire.grant;
-        let Reply::Acquired(acquired) = self.call(Request::Acquire(acquire)) else {
+        let Reply::Handout(acquired) = self.call(Request::Acquire(acquire)) else {
             panic!("another reply");
         };
-        Handout { grant, acquired }
+        Receipts { grant, acquired }
     }
 
     /// Returns true if the acknowledgement succeeded.
-    pub(super) fn ack(&mut self, from: &Handout, offset: u64, outcome: Outcome) -> bool {
+    pub(super) fn ack(&mut self, from: &Receipts, offset: u64, outcome: Outcome) -> bool {
         self.call(from.ack(offset, outcome)) == Reply::Acknowledged(Vec::new())
     }
 
@@ -320,12 +320,12 @@ impl Rig {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Handout {
+pub(super) struct Receipts {
     pub(super) grant: Grant,
-    pub(super) acquired: Acquired,
+    pub(super) acquired: Handout,
 }
 
-impl Handout {
+impl Receipts {
     /// Returns each record's offset and delivery count.
     pub(super) fn records(&self) -> Vec<(u64, u32)> {
         let ranges = self.acquired.ranges.iter();
