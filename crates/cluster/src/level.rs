@@ -152,7 +152,7 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
         ErrorCode::UnsupportedVersion,
         format!(
             "{what} needs feature level {needed}, but the cluster is at level {at}. The level rises one \
-             hour after the last broker is upgraded; to skip that hour, run `tidelog cluster finalize`"
+             hour after the last broker is upgraded; to skip that hour, finalize the upgrade"
         ),
     ))
 }
