@@ -504,7 +504,11 @@ async fn topic_is_created_while_cluster_forms() -> Result<()> {
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "orders", "-p", "1", "-r", "3"])?;
     let none = program.run(&["topic", "create", "more", "-p", "1", "-r", "4"])?;
-    refused(&none, 1, &["INVALID_REPLICATION_FACTOR", "3 of 3"])?;
+    refused(
+        &none,
+        1,
+        &["INVALID_REPLICATION_FACTOR", "only 3 alive (3 registered)"],
+    )?;
     cluster.broker(3).kill()?;
     let broker_is_gone = ["topic", "create", "more", "-p", "1", "-r", "3", "--timeout", "15"];
     wait::until("the dead broker to be missed", TIMEOUT, async || {
