@@ -124,9 +124,24 @@ impl NextCheck {
 
 /// Decides which part of a log to delete at `moment`. `bounds` must have been read before `log`.
 pub fn plan(log: &LogIntervals, bounds: LeaderProgress, policy: Policy, moment: Moment) -> Plan {
-    let aged = policy
+    plan_with_hold(log, bounds, policy, moment, || Offset::MAX)
+}
+
+/// Like [`plan`], but `retention.ms` keeps the records from the offset that `hold` returns.
+/// `retention.bytes` does not wait. `hold` is called only if there are records to delete by age.
+pub fn plan_with_hold(
+    log: &LogIntervals,
+    bounds: LeaderProgress,
+    policy: Policy,
+    moment: Moment,
+    hold: impl FnOnce() -> Offset,
+) -> Plan {
+    let mut aged = policy
         .ms
         .map_or(Deletion::NOTHING, |ms| expired_by_time(log, ms, moment));
+    if cut(log, bounds, aged).0 > bounds.log_start {
+        aged = aged.below(log, bounds.high_watermark, hold());
+    }
     let surplus = policy.bytes.map_or(Deletion::NOTHING, |bytes| {
         expired_by_size(log, bytes, bounds.high_watermark)
     });
@@ -172,6 +187,20 @@ impl Deletion {
         intervals: 0,
         tail: false,
     };
+
+    /// Returns the part of this deletion that keeps the records from `kept` on.
+    fn below(self, log: &LogIntervals, high_watermark: Offset, kept: Offset) -> Self {
+        if kept >= high_watermark {
+            return self;
+        }
+        let intervals = log.intervals.iter().take(self.intervals);
+        Self {
+            intervals: intervals
+                .take_while(|interval| interval.last_batch <= kept)
+                .count(),
+            tail: false,
+        }
+    }
 }
 
 /// Returns the part of the log that was appended more than `ms` ago.

@@ -347,3 +347,24 @@ fn reschedule_during_check_is_kept() {
     schedule.moved(id, 0);
     assert!(schedule.is_due(0));
 }
+
+#[test]
+fn hold_limits_deletion_by_age_only() {
+    let log = log(&[9, 8, 8], 8);
+    let start = |policy, kept| {
+        let plan = plan_with_hold(&log, bounds(0, 33), policy, at(NOW_MS), || Offset(kept));
+        (
+            plan.expired.map(|expired| expired.log_start.0),
+            plan.next.is_some(),
+        )
+    };
+    assert_eq!(start(days(7), 9), (None, true));
+    assert_eq!(start(days(7), 20), (Some(20), true));
+    assert_eq!(start(days(7), 32), (Some(30), true));
+    assert_eq!(start(days(7), 33), (Some(33), false));
+    assert_eq!(start(bytes(MIB), 0).0, Some(20));
+    let unasked = plan_with_hold(&log, bounds(0, 33), days(30), at(NOW_MS), || {
+        panic!("nothing is old")
+    });
+    assert_eq!(unasked.expired, None);
+}
