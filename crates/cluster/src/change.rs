@@ -3,11 +3,14 @@
 
 use std::sync::Arc;
 
-use tidelog_types::{ClusterId, PartitionRegistration, ProducerId, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{
+    ClusterId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition, TopicName,
+};
 
 use crate::broker::BrokerImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
+use crate::queue::QueueImage;
 use crate::security::{Entry, Key};
 
 /// A change to the cluster image. Each change carries the complete new value, so a snapshot is just
@@ -41,7 +44,9 @@ pub enum Change {
         at: MetadataIndex,
     },
     /// Topics purged up to this log index are dropped from the purged list.
-    PurgedForgotten { through: MetadataIndex },
+    PurgedForgotten {
+        through: MetadataIndex,
+    },
     /// A partition was created or changed.
     Partition {
         partition: TopicIdPartition,
@@ -56,4 +61,7 @@ pub enum Change {
     SecuritySet(Entry),
     /// A user, token, rule, quota or revoked certificate was removed.
     SecurityRemoved(Key),
+    /// A queue was created or altered.
+    Queue(Arc<QueueImage>),
+    QueueDeleted(QueueId),
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicId, TopicIdPartition, TopicName,
+    BrokerId, ClusterId, DirectoryId, GroupId, LeaderEpoch, PartitionEpoch, QueueId, TopicId,
+    TopicIdPartition, TopicName,
 };
 
 use crate::broker::DiskPace;
@@ -38,7 +39,9 @@ pub enum Command {
     /// Purges deleted topics whose restore deadline has passed. Brokers then remove their records.
     PurgeTopics(PurgeTopics),
     /// Trims the purged list up to this log index, once every broker has removed those topics.
-    ForgetPurged { through: MetadataIndex },
+    ForgetPurged {
+        through: MetadataIndex,
+    },
     /// Adds partitions to a topic.
     AddPartitions(AddPartitions),
     /// Changes a topic's configs and applies their effects on its partitions.
@@ -54,6 +57,11 @@ pub enum Command {
     ElectLeadersOf(BTreeSet<TopicIdPartition>),
     /// Changes users, tokens, rules, quotas and revoked certificates.
     AlterSecurity(AlterSecurity),
+    CreateQueue(CreateQueue),
+    /// Changes a queue's configs, or gives it more topics.
+    AlterQueue(AlterQueue),
+    /// Deletes a queue. Its coordinator then drops its state. Does nothing if the queue is gone.
+    DeleteQueue(QueueId),
 }
 
 /// See [`Command::InitCluster`].
@@ -185,4 +193,27 @@ pub struct AlterSecurity {
     /// Tokens and revoked certificates that ended before this time are dropped. In milliseconds
     /// since 1970.
     pub now_ms: i64,
+}
+
+/// See [`Command::CreateQueue`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CreateQueue {
+    /// Chosen at random by the proposer.
+    pub queue_id: QueueId,
+    pub name: GroupId,
+    pub topics: Vec<TopicId>,
+    pub configs: BTreeMap<String, String>,
+    /// See [`crate::queue::QueueImage::follows_members`].
+    pub follows_members: bool,
+}
+
+/// See [`Command::AlterQueue`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterQueue {
+    pub queue_id: QueueId,
+    pub set: BTreeMap<String, String>,
+    /// Configs to reset to their defaults.
+    pub remove: Vec<String>,
+    /// Topics that the queue has already are skipped.
+    pub add_topics: Vec<TopicId>,
 }

@@ -1,10 +1,11 @@
 //! The state of the cluster's metadata after one log index, immutable and shared.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use tidelog_types::{
-    BrokerId, ClusterId, PartitionIndex, PartitionRegistration, ProducerId, QueueId, TopicId,
+    BrokerId, ClusterId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId, TopicId,
     TopicIdPartition, TopicName,
 };
 
@@ -32,8 +33,8 @@ pub struct ClusterImage {
     pub next_producer_id: ProducerIdMark,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
     pub security: Arc<SecurityImage>,
-    /// The queues. No command creates one yet.
     pub queues: Arc<BTreeMap<QueueId, Arc<QueueImage>>>,
+    queue_ids: Arc<BTreeMap<GroupId, QueueId>>,
     topics: BTreeMap<TopicId, Arc<TopicImage>>,
     topic_ids: BTreeMap<TopicName, TopicId>,
     /// Topics that are deleted but not purged yet.
@@ -64,6 +65,8 @@ pub struct TopicImage {
     pub configs: TopicConfigs,
     /// Set if the topic is deleted and restorable. `name` is then its last name.
     pub deletion: Option<Deletion>,
+    /// True if the topic belongs to the cluster itself. Such a topic is never deleted.
+    pub is_internal: bool,
 }
 
 impl TopicImage {
@@ -72,10 +75,10 @@ impl TopicImage {
         self.partitions.get(index.0 as usize)
     }
 
-    /// True if replicas compact the topic by key. The internal topic is never compacted, whatever
-    /// its policy: group coordinators copy the live records and trim the rest.
+    /// True if replicas compact the topic by key. An internal topic is never compacted, whatever
+    /// its policy: coordinators copy the live records and trim the rest.
     pub fn is_compacted(&self) -> bool {
-        self.configs.is_compacted() && !self.name.is_internal()
+        self.configs.is_compacted() && !self.is_internal
     }
 
     /// Returns the change that recreates this topic, without its partitions.
@@ -144,11 +147,31 @@ impl ClusterImage {
         &'a self,
         after: Option<&TopicName>,
     ) -> impl Iterator<Item = &'a Arc<TopicImage>> + use<'a> {
-        use std::ops::Bound::{Excluded, Unbounded};
         let from = after.map_or(Unbounded, |name| Excluded(name.clone()));
         self.topic_ids
             .range((from, Unbounded))
             .filter_map(|(_, id)| self.topics.get(id))
+    }
+
+    /// True if this name belongs to the cluster itself. The name of the queues' state topic does so
+    /// only from feature level 4 on, because users could take it before.
+    pub fn is_internal(&self, name: &TopicName) -> bool {
+        name.is_internal()
+            || (self.feature_level >= FeatureLevel(4) && name.as_str() == TopicName::SHARE_GROUP_STATE)
+    }
+
+    pub fn queue_by_name(&self, name: &GroupId) -> Option<&Arc<QueueImage>> {
+        self.queues.get(self.queue_ids.get(name)?)
+    }
+
+    /// Returns the queues in name order, starting after `after`.
+    pub fn queues_by_name<'a>(
+        &'a self,
+        after: Option<&GroupId>,
+    ) -> impl Iterator<Item = &'a Arc<QueueImage>> + use<'a> {
+        let from = after.map_or(Unbounded, |name| Excluded(name.clone()));
+        let ids = self.queue_ids.range((from, Unbounded));
+        ids.filter_map(|(_, id)| self.queues.get(id))
     }
 
     /// A partition's registration.
@@ -244,7 +267,13 @@ impl ClusterImage {
     fn replay_one(&mut self, change: &Change) {
         match change {
             Change::ClusterNamed(id) => self.cluster_id = Some(*id),
-            Change::FeatureLevel(level) => self.feature_level = *level,
+            Change::FeatureLevel(level) => {
+                self.feature_level = *level;
+                // A stored image may bring its level after its topics.
+                if let Some(topic) = self.topic_by_name(&TopicName::share_group_state()) {
+                    self.replay_one(&topic.to_change());
+                }
+            }
             Change::Broker(broker) => {
                 self.brokers.insert(broker.id, Arc::clone(broker));
             }
@@ -260,11 +289,13 @@ impl ClusterImage {
                     partitions: Vec::new(),
                     configs: TopicConfigs::default(),
                     deletion: None,
+                    is_internal: false,
                 });
                 let topic = Arc::new(TopicImage {
                     name: name.clone(),
                     configs: configs.clone(),
                     deletion: *deletion,
+                    is_internal: deletion.is_none() && self.is_internal(name),
                     ..topic
                 });
                 if deletion.is_some() {
@@ -290,6 +321,19 @@ impl ClusterImage {
             Change::NextProducerId(id) => self.next_producer_id = ProducerIdMark(*id),
             Change::SecuritySet(entry) => Arc::make_mut(&mut self.security).set(entry),
             Change::SecurityRemoved(key) => Arc::make_mut(&mut self.security).remove(key),
+            Change::Queue(queue) => {
+                if Arc::make_mut(&mut self.queues)
+                    .insert(queue.id, Arc::clone(queue))
+                    .is_none()
+                {
+                    Arc::make_mut(&mut self.queue_ids).insert(queue.name.clone(), queue.id);
+                }
+            }
+            Change::QueueDeleted(id) => {
+                if let Some(queue) = Arc::make_mut(&mut self.queues).remove(id) {
+                    Arc::make_mut(&mut self.queue_ids).remove(&queue.name);
+                }
+            }
         }
     }
 
@@ -366,6 +410,7 @@ impl ClusterImage {
             }));
         }
         changes.extend(self.security.entries().map(Change::SecuritySet));
+        changes.extend(self.queues.values().cloned().map(Change::Queue));
         changes
     }
 

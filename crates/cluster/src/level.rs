@@ -34,13 +34,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 /// Adds networks in rules, elections of single partitions, the mark of a damaged broker, and a
-/// `retention.ms` that is known to be the user's choice. Reserves the topic name of the queues'
-/// state.
+/// `retention.ms` that is known to be the user's choice. Adds queues, and reserves the name of
+/// their state topic.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
-
-/// A topic name that users could take below level 4. [`TopicName::is_internal`] must not list it:
-/// a stored `CreateTopic` would then be decided differently by two versions (M26).
-const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// Names of the topic configs that exist at feature level 1.
 const FIRST_NAMES: [&str; 8] = [
@@ -110,9 +106,14 @@ pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, SECOND, "Kafka's classic protocol for consumer groups")
 }
 
+/// Refuses queues below feature level 4.
+pub fn check_queues(image: &ClusterImage) -> Result<(), Refusal> {
+    require_level(image, FOURTH, "a queue")
+}
+
 /// Refuses a name for a user's topic that the cluster's level reserves.
 pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result<(), Refusal> {
-    if image.feature_level < FOURTH || name.as_str() != SHARE_GROUP_STATE {
+    if image.feature_level < FOURTH || name.as_str() != TopicName::SHARE_GROUP_STATE {
         return Ok(());
     }
     let text = format!("topic name {name} is reserved for internal use; choose another name");
@@ -123,7 +124,7 @@ pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result
 /// topic does not count, because it can be restored under another name.
 pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Result<(), Refusal> {
     let at = image.feature_level;
-    let name = SHARE_GROUP_STATE.parse().expect("the name is valid");
+    let name = TopicName::share_group_state();
     if at >= FOURTH || to < FOURTH || image.topic_by_name(&name).is_none() {
         return Ok(());
     }
@@ -165,6 +166,12 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "purging deleted topics",
         Command::AddPartitions(_) => "adding partitions",
         Command::CreateTopic(create) if !create.internal => return newest_config(&create.configs, &[]),
+        Command::CreateTopic(create) if create.name.as_str() == TopicName::SHARE_GROUP_STATE => {
+            return Some((FOURTH, "the state topic of queues".to_owned()));
+        }
+        Command::CreateQueue(_) | Command::AlterQueue(_) | Command::DeleteQueue(_) => {
+            return Some((FOURTH, "a queue".to_owned()));
+        }
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
         }

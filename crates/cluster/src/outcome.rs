@@ -82,4 +82,6 @@ pub enum CommandOutput {
     },
     /// All edits of the security metadata are applied.
     SecurityAltered,
+    /// The queue is created, altered or deleted as requested.
+    QueueChanged,
 }

@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use tidelog_types::{
-    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, TopicId, TopicIdPartition, TopicName,
+    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::command::{
-    AddPartitions, AlterPartition, AlterSecurity, AlterTopicConfigs, Command, CreateTopic, DeleteTopic,
-    InitCluster, RegisterBroker, RestoreTopic,
+    AddPartitions, AlterPartition, AlterQueue, AlterSecurity, AlterTopicConfigs, Command, CreateQueue,
+    CreateTopic, DeleteTopic, InitCluster, RegisterBroker, RestoreTopic,
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{CommandOutput, Outcome};
@@ -105,6 +105,12 @@ proposals! {
         CommandOutput::PreferredLeadersElected { moved } => moved;
     /// Proposes [`Command::AlterSecurity`].
     alter_security(AlterSecurity) -> () = AlterSecurity, CommandOutput::SecurityAltered => ();
+    /// Proposes [`Command::CreateQueue`].
+    create_queue(CreateQueue) -> () = CreateQueue, CommandOutput::QueueChanged => ();
+    /// Proposes [`Command::AlterQueue`].
+    alter_queue(AlterQueue) -> () = AlterQueue, CommandOutput::QueueChanged => ();
+    /// Proposes [`Command::DeleteQueue`].
+    delete_queue(QueueId) -> () = DeleteQueue, CommandOutput::QueueChanged => ();
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
         CommandOutput::PartitionAltered { registration } => registration;

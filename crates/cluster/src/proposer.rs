@@ -42,6 +42,9 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::ElectPreferredLeaders
         | Command::ElectLeadersOf(_)
         | Command::AlterSecurity(_)
+        | Command::CreateQueue(_)
+        | Command::AlterQueue(_)
+        | Command::DeleteQueue(_)
         | Command::AlterTopicConfigs(_) => return Ok(()),
         Command::CreateTopic(_)
         | Command::PurgeTopics(_)

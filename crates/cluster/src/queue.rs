@@ -1,8 +1,17 @@
 //! A queue's entry in the cluster metadata. Its records' states are in its coordinator.
 
-use std::time::Duration;
+pub mod configs;
 
-use tidelog_types::{GroupId, QueueId, TopicId, TopicName};
+use std::collections::BTreeMap;
+
+use tidelog_types::{GroupId, QueueId, TopicId};
+
+pub use self::configs::{QueueSettings, QueueStart};
+
+/// Maximum number of queues in a cluster.
+pub const MAX_QUEUES: usize = 10_000;
+/// Maximum number of topics of one queue.
+pub const MAX_QUEUE_TOPICS: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueImage {
@@ -10,7 +19,18 @@ pub struct QueueImage {
     /// A queue is Kafka's share group, so its name is a group id.
     pub name: GroupId,
     pub topics: Vec<QueueTopic>,
+    /// True if a Kafka client created the queue. It then gains the topics that its members name.
+    pub follows_members: bool,
+    /// The configs that were set, by name.
+    pub configs: BTreeMap<String, String>,
+    /// The meaning of `configs`.
     pub settings: QueueSettings,
+}
+
+impl QueueImage {
+    pub fn has_topic(&self, topic: TopicId) -> bool {
+        self.topics.iter().any(|own| own.id == topic)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,52 +38,4 @@ pub struct QueueTopic {
     pub id: TopicId,
     /// Number of partitions when the queue got the topic. Later ones begin at their log start.
     pub first_partitions: u32,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueSettings {
-    /// Time for which a worker holds a record, unless it asks for another.
-    pub lock: Duration,
-    /// Number of deliveries after which a record is dead. `None` means no limit.
-    pub delivery_limit: Option<u32>,
-    /// Maximum number of acquired records of one partition.
-    pub max_locks: u32,
-    pub start: QueueStart,
-    /// Pause after a record's first release. It doubles with each delivery, up to `max_backoff`.
-    pub backoff: Duration,
-    pub max_backoff: Duration,
-    /// Time from a record's timestamp until its first delivery.
-    pub delay: Duration,
-    /// Time from a record's timestamp until it is dead, unless it is acquired.
-    pub time_to_live: Option<Duration>,
-    /// Without one, dead records stay in the queue.
-    pub dead_letter_topic: Option<TopicName>,
-    /// True if the topics' `retention.ms` waits for unfinished records.
-    pub holds_retention: bool,
-}
-
-/// Where a new queue begins in each partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QueueStart {
-    Latest,
-    Earliest,
-    /// At the first record whose timestamp is at most this old.
-    Ago(Duration),
-}
-
-impl Default for QueueSettings {
-    fn default() -> Self {
-        Self {
-            lock: Duration::from_secs(30),
-            delivery_limit: Some(5),
-            max_locks: 2000,
-            start: QueueStart::Latest,
-            backoff: Duration::ZERO,
-            max_backoff: Duration::from_mins(15),
-            delay: Duration::ZERO,
-            time_to_live: None,
-            dead_letter_topic: None,
-            holds_retention: false,
-        }
-    }
 }

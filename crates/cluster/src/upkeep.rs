@@ -3,7 +3,7 @@
 //!
 //! 1. A missing internal topic ([`internal_topics`]) is created once enough brokers are active. The
 //!    required number is the topic's replication factor or the number of metadata voters, whichever
-//!    is smaller.
+//!    is smaller. The state topic of queues is created with the first queue.
 //! 2. A deleted topic is purged after its restore deadline. It stays in the purged list until every
 //!    registered broker has reported that it removed the records from its disk. This includes
 //!    fenced brokers, which may come back with the records.
@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::limits::CONSUMER_OFFSETS_PARTITIONS;
+use tidelog_types::limits::{CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, TopicId, TopicName};
 
@@ -64,17 +64,28 @@ pub struct InternalTopic {
     pub replication_factor: u32,
     /// Config overrides, by Kafka's names.
     pub configs: &'static [(&'static str, &'static str)],
+    /// True if only a cluster with a queue has the topic.
+    pub is_for_queues: bool,
 }
 
 /// Returns all internal topics in creation order. A new one needs a name that
 /// [`TopicName::is_internal`] knows already, or one that [`crate::level`] reserves.
 pub fn internal_topics() -> Vec<InternalTopic> {
-    vec![InternalTopic {
+    let offsets = InternalTopic {
         name: TopicName::consumer_offsets(),
         partitions: CONSUMER_OFFSETS_PARTITIONS,
         replication_factor: 3,
         configs: &[(CLEANUP_POLICY, "compact")],
-    }]
+        is_for_queues: false,
+    };
+    let queues = InternalTopic {
+        name: TopicName::share_group_state(),
+        partitions: SHARE_GROUP_STATE_PARTITIONS,
+        replication_factor: 3,
+        configs: &[],
+        is_for_queues: true,
+    };
+    vec![offsets, queues]
 }
 
 /// Schedules the metadata leader's periodic tasks. Each new leader starts a new instance.
@@ -155,7 +166,8 @@ impl Upkeep {
         let active = image.brokers.values().filter(|broker| broker.is_active()).count() as u32;
         let topic = self.topics.iter().find(|topic| {
             let enough = topic.replication_factor.min(voters.max(1));
-            active >= enough && image.topic_by_name(&topic.name).is_none()
+            let is_needed = !topic.is_for_queues || !image.queues.is_empty();
+            is_needed && active >= enough && image.topic_by_name(&topic.name).is_none()
         })?;
         Some((topic, topic.replication_factor.min(active)))
     }

@@ -15,7 +15,7 @@ pub fn holders(metadata: &ClusterImage, topic: TopicId) -> Vec<QueueId> {
     let holding = metadata
         .queues
         .values()
-        .filter(|queue| queue.settings.holds_retention && queue.topics.iter().any(|own| own.id == topic));
+        .filter(|queue| queue.settings.holds_retention && queue.has_topic(topic));
     holding.map(|queue| queue.id).collect()
 }
 

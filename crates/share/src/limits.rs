@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use tidelog_cluster::queue::configs::{MAX_DELAY, MAX_LOCK};
+
 /// Maximum number of records in one hand-out.
 pub const MAX_ACQUIRED_RECORDS: u32 = 1000;
 /// Maximum number of acknowledgements in one request.
@@ -12,9 +14,6 @@ pub const MAX_ACKNOWLEDGED_RECORDS: u64 = 10_000;
 pub const MAX_HELD_RECEIPTS: usize = 4000;
 /// Maximum length of the reason for a rejection, in bytes.
 pub const MAX_REASON_BYTES: usize = 256;
-pub const MAX_LOCK: Duration = Duration::from_hours(12);
-/// Maximum delay of a released record.
-pub const MAX_DELAY: Duration = Duration::from_hours(14 * 24);
 /// Time for which the records of a broken stream stay with their worker.
 pub const RESUME_WINDOW: Duration = Duration::from_secs(5);
 /// Largest difference between two brokers' clocks that locks allow for (S6), in milliseconds.

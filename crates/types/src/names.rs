@@ -35,6 +35,16 @@ impl TopicName {
     /// The internal topic that holds consumer groups' state.
     pub const CONSUMER_OFFSETS: &'static str = "__consumer_offsets";
 
+    /// The topic that holds queues' state. Users could take this name below feature level 4, so
+    /// [`Self::is_internal`] does not list it: two versions would decide a stored command
+    /// differently.
+    pub const SHARE_GROUP_STATE: &'static str = "__share_group_state";
+
+    /// The name of the topic that holds queues' state.
+    pub fn share_group_state() -> Self {
+        Self(Self::SHARE_GROUP_STATE.into())
+    }
+
     /// The name of the internal topic that holds consumer groups' state.
     pub fn consumer_offsets() -> Self {
         Self(Self::CONSUMER_OFFSETS.into())

@@ -4,6 +4,7 @@
 mod brokers;
 mod deletion;
 mod partitions;
+mod queues;
 mod security;
 mod topics;
 
@@ -11,6 +12,7 @@ mod topics;
 mod tests;
 
 pub(crate) use deletion::MAX_PURGED_AT_ONCE;
+pub use queues::queue_exists;
 pub use security::{no_such_user, user_exists};
 pub use topics::{DEFAULT_PARTITIONS, DEFAULT_REPLICATION_FACTOR};
 
@@ -73,6 +75,9 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::AddPartitions(add) => topics::add_partitions(image, *add),
         Command::AlterTopicConfigs(alter) => topics::alter_configs(image, alter),
         Command::AlterSecurity(alter) => security::alter(image, alter),
+        Command::CreateQueue(create) => queues::create(image, create),
+        Command::AlterQueue(alter) => queues::alter(image, alter),
+        Command::DeleteQueue(id) => Ok(queues::delete(image, *id)),
         Command::AlterPartition(alter) => partitions::alter(image, alter),
         Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image, |_| true)),
         Command::ElectLeadersOf(named) => Ok(partitions::elect_preferred(image, |id| named.contains(id))),
@@ -190,7 +195,7 @@ fn user_topic<'a>(image: &'a ClusterImage, id: TopicId, what: &str) -> Result<&'
         let text = format!("no topic has the id {id}");
         return refuse(ErrorCode::UnknownTopicId, text);
     };
-    if topic.name.is_internal() {
+    if topic.is_internal {
         let text = format!("internal topic {} cannot {what}", topic.name);
         return refuse(ErrorCode::InvalidTopicException, text);
     }

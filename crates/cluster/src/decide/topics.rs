@@ -26,7 +26,7 @@ pub const DEFAULT_REPLICATION_FACTOR: u32 = 3;
 /// Creates a topic on the currently active brokers.
 pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     let name = &create.name;
-    if create.internal != name.is_internal() {
+    if (create.internal && !image.is_internal(name)) || (!create.internal && name.is_internal()) {
         return refuse(
             ErrorCode::InvalidTopicException,
             format!(
@@ -34,6 +34,9 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
                  create them"
             ),
         );
+    }
+    if !create.internal {
+        level::check_topic_name(image, name)?;
     }
     if let Some(known) = image.topic_by_name(name) {
         if known.id == create.topic_id {
@@ -69,7 +72,6 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
             ),
         );
     }
-    level::check_topic_name(image, name)?;
     let partitions = check_partitions(image, create)?;
     let active = brokers::active(image);
     let replication_factor = check_replication_factor(image, create, active.len() as u32)?;

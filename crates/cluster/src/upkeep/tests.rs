@@ -1,8 +1,10 @@
 use std::sync::Arc;
 
+use tidelog_types::QueueId;
+
 use super::*;
 use crate::change::Change;
-use crate::command::DeleteTopic;
+use crate::command::{CreateQueue, DeleteTopic};
 use crate::decide;
 use crate::ids::FeatureLevel;
 use crate::image::MetadataIndex;
@@ -64,13 +66,27 @@ fn replicas(upkeep: &mut Upkeep, image: &ClusterImage, voters: u32) -> Option<u3
 #[test]
 fn internal_topics_are_created_by_valid_commands() {
     let (mut image, mut upkeep) = (serving(&[1, 2, 3]), upkeep());
-    for topic in internal_topics() {
+    image.feature_level = FeatureLevel::NEWEST;
+    for (topic, number) in internal_topics().into_iter().zip(1..) {
+        let id = || TopicId::from_slice(&[number; 16]).unwrap();
+        if topic.is_for_queues {
+            assert_eq!(upkeep.advance(&input(&image, VOTERS, at(0)), id), None);
+            let create = CreateQueue {
+                queue_id: QueueId::from_slice(&[7; 16]).unwrap(),
+                name: "payment".parse().unwrap(),
+                topics: Vec::new(),
+                configs: BTreeMap::new(),
+                follows_members: true,
+            };
+            apply(&mut image, &Command::CreateQueue(create));
+        }
         let command = upkeep.advance(&input(&image, VOTERS, at(0)), id).unwrap();
         apply(&mut image, &command);
         upkeep.ended(true, at(0));
         let made = image.topic_by_name(&topic.name).unwrap();
         assert_eq!(made.partitions.len() as u32, topic.partitions);
         assert_eq!(made.id, id());
+        assert!(made.is_internal);
     }
     assert_eq!(upkeep.advance(&input(&image, VOTERS, at(0)), id), None);
 }

@@ -14,7 +14,7 @@ use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_command::Command as Kind;
 use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicIdPartition};
 
-use super::{DecodeError, broker_id, security, uuid};
+use super::{DecodeError, broker_id, queue, security, uuid};
 
 /// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
@@ -99,6 +99,9 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         Command::ElectPreferredLeaders => Kind::ElectPreferredLeaders(pb::ElectPreferredLeadersCommand {}),
         Command::ElectLeadersOf(partitions) => Kind::ElectLeadersOf(elected_to(partitions)),
         Command::AlterSecurity(alter) => Kind::AlterSecurity(security::command_to(alter)),
+        Command::CreateQueue(create) => Kind::CreateQueue(queue::create_to(create)),
+        Command::AlterQueue(alter) => Kind::AlterQueue(queue::alter_to(alter)),
+        Command::DeleteQueue(id) => Kind::DeleteQueue(bytes(id.as_bytes())),
     };
     pb::ClusterCommand { command: Some(kind) }
 }
@@ -178,6 +181,9 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::ElectPreferredLeaders(_) => Command::ElectPreferredLeaders,
         Kind::ElectLeadersOf(elect) => Command::ElectLeadersOf(elected_from(elect)?),
         Kind::AlterSecurity(alter) => Command::AlterSecurity(security::command_from(alter)?),
+        Kind::CreateQueue(create) => Command::CreateQueue(queue::create_from(create)?),
+        Kind::AlterQueue(alter) => Command::AlterQueue(queue::alter_from(alter)?),
+        Kind::DeleteQueue(id) => Command::DeleteQueue(uuid!(QueueId, id, "queue id")?),
     })
 }
 

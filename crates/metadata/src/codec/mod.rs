@@ -6,6 +6,7 @@
 
 pub(crate) mod command;
 pub(crate) mod outcome;
+mod queue;
 pub(crate) mod raft;
 pub(crate) mod record;
 pub(crate) mod rpc;

@@ -65,6 +65,7 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         }),
         Ok(CommandOutput::PreferredLeadersElected { moved }) => Kind::PreferredLeadersMoved(moved),
         Ok(CommandOutput::SecurityAltered) => Kind::SecurityAltered(Done {}),
+        Ok(CommandOutput::QueueChanged) => Kind::QueueChanged(Done {}),
     };
     pb::CommandOutcome {
         index: outcome.index.0,
@@ -110,6 +111,7 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         }),
         Kind::PreferredLeadersMoved(moved) => Ok(CommandOutput::PreferredLeadersElected { moved }),
         Kind::SecurityAltered(Done {}) => Ok(CommandOutput::SecurityAltered),
+        Kind::QueueChanged(Done {}) => Ok(CommandOutput::QueueChanged),
     };
     Ok(Outcome {
         index: MetadataIndex(message.index),

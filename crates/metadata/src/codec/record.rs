@@ -15,7 +15,7 @@ use tidelog_types::{
 };
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
-use super::{DecodeError, broker_id, broker_ids, optional_broker, security, uuid};
+use super::{DecodeError, broker_id, broker_ids, optional_broker, queue, security, uuid};
 
 /// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,10 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             at: at.0,
         }),
         // These changes only delete records, so they have no record of their own.
-        Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
+        Change::TopicGone(_)
+        | Change::PurgedForgotten { .. }
+        | Change::SecurityRemoved(_)
+        | Change::QueueDeleted(_) => {
             return pb::ClusterRecord { record: None };
         }
         // The `unclean` flag describes the election, not the partition's state, so it is not
@@ -69,6 +72,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         } => Record::Partition(partition_to(*partition, registration)),
         Change::NextProducerId(id) => Record::NextProducerId(id.0),
         Change::SecuritySet(entry) => Record::Security(security::entry_to(entry)),
+        Change::Queue(image) => Record::Queue(queue::image_to(image)),
     };
     pb::ClusterRecord { record: Some(record) }
 }
@@ -108,7 +112,10 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
                     ));
                 }
             }
-            Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
+            Change::TopicGone(_)
+            | Change::PurgedForgotten { .. }
+            | Change::SecurityRemoved(_)
+            | Change::QueueDeleted(_) => {
                 return Err(DecodeError::Field(
                     "stored metadata (it has a deletion marker where a value should be)",
                 ));
@@ -117,7 +124,8 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::FeatureLevel(_)
             | Change::Broker(_)
             | Change::NextProducerId(_)
-            | Change::SecuritySet(_) => {}
+            | Change::SecuritySet(_)
+            | Change::Queue(_) => {}
         }
     }
     Ok(())
@@ -152,6 +160,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             }
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
             Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
+            Record::Queue(record) => Change::Queue(Arc::new(queue::image_from(record)?)),
             Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),
         },
     ))

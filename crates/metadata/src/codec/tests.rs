@@ -2,8 +2,8 @@
 //! fixtures.
 
 use tidelog_cluster::command::{
-    AddPartitions, AlterPartition, AlterTopicConfigs, CreateTopic, DeleteTopic, InitCluster, MarkBroker,
-    PurgeTopics, RegisterBroker, RestoreTopic,
+    AddPartitions, AlterPartition, AlterQueue, AlterTopicConfigs, CreateQueue, CreateTopic, DeleteTopic,
+    InitCluster, MarkBroker, PurgeTopics, RegisterBroker, RestoreTopic,
 };
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::ids::Listener;
@@ -11,7 +11,7 @@ use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::{Command, CommandOutput, DiskPace, FeatureLevel, Outcome};
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex,
-    PartitionRegistration, ProducerId, Refusal, TopicId, TopicIdPartition,
+    PartitionRegistration, ProducerId, QueueId, Refusal, TopicId, TopicIdPartition,
 };
 
 use super::*;
@@ -140,7 +140,25 @@ fn later_commands() -> Vec<Command> {
                 .into(),
         ),
     ];
-    marks.into_iter().chain(topics).collect()
+    let queue_id = QueueId::from_slice(&[7; 16]).unwrap();
+    let configs = || [("share.delay.ms".to_owned(), "5".to_owned())].into();
+    let queues = [
+        Command::CreateQueue(CreateQueue {
+            queue_id,
+            name: "payment".parse().unwrap(),
+            topics: vec![topic_id()],
+            configs: configs(),
+            follows_members: true,
+        }),
+        Command::AlterQueue(AlterQueue {
+            queue_id,
+            set: configs(),
+            remove: vec!["share.retention.hold".to_owned()],
+            add_topics: vec![topic_id()],
+        }),
+        Command::DeleteQueue(queue_id),
+    ];
+    marks.into_iter().chain(topics).chain(queues).collect()
 }
 
 #[test]
@@ -205,6 +223,7 @@ fn outcomes_round_trip() {
         }),
         Ok(CommandOutput::PreferredLeadersElected { moved: 4 }),
         Ok(CommandOutput::SecurityAltered),
+        Ok(CommandOutput::QueueChanged),
     ];
     for result in results {
         let outcome = Outcome {

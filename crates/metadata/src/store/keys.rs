@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use tidelog_cluster::security::{Key, Rule};
 use tidelog_cluster::{Change, MetadataIndex};
-use tidelog_types::{TopicId, TopicIdPartition, UserName};
+use tidelog_types::{QueueId, TopicId, TopicIdPartition, UserName};
 
 pub(super) const RAFT: &str = "raft";
 pub(super) const STATE: &str = "state";
@@ -63,6 +63,7 @@ pub(super) enum StateKey {
     /// oldest entries form one key range.
     Purged(MetadataIndex, TopicId),
     Security(Key),
+    Queue(QueueId),
 }
 
 impl StateKey {
@@ -90,6 +91,7 @@ impl StateKey {
             Self::Security(Key::Rule(rule)) => [&[0x52][..], &rule_bytes(&rule)].concat(),
             Self::Security(Key::Quota(user)) => [&[0x53][..], user_bytes(user.as_ref())].concat(),
             Self::Security(Key::Revocation(digest)) => [&[0x54][..], &digest.0].concat(),
+            Self::Queue(id) => [&[0x60][..], id.as_bytes()].concat(),
         }
     }
 
@@ -101,12 +103,16 @@ impl StateKey {
             Change::Broker(broker) => Self::Broker(broker.id.get()),
             Change::Topic { topic_id, .. } => Self::Topic(*topic_id),
             Change::TopicPurged { topic_id, at } => Self::Purged(*at, *topic_id),
-            Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
+            Change::TopicGone(_)
+            | Change::PurgedForgotten { .. }
+            | Change::SecurityRemoved(_)
+            | Change::QueueDeleted(_) => {
                 return None;
             }
             Change::Partition { partition, .. } => Self::Partition(*partition),
             Change::NextProducerId(_) => Self::NextProducerId,
             Change::SecuritySet(entry) => Self::Security(entry.key()),
+            Change::Queue(queue) => Self::Queue(queue.id),
         })
     }
 

@@ -71,6 +71,8 @@ pub(super) fn metadata(index: u64, settings: Option<QueueSettings>) -> Arc<Clust
             id: partition.topic_id,
             first_partitions: 1,
         }],
+        follows_members: false,
+        configs: BTreeMap::new(),
         settings,
     });
     image.queues = Arc::new(queues.into_iter().map(|own| (queue, Arc::new(own))).collect());

@@ -4,6 +4,7 @@ mod add_partitions;
 mod configs;
 mod deletion;
 mod level_4;
+mod queues;
 mod random;
 mod security;
 

@@ -1,0 +1,122 @@
+//! Creating, altering and deleting queues.
+
+use std::sync::Arc;
+
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId};
+
+use super::{Decision, refuse, user_topic};
+use crate::change::Change;
+use crate::command::{AlterQueue, CreateQueue};
+use crate::image::ClusterImage;
+use crate::outcome::CommandOutput;
+use crate::queue::configs::{DEAD_LETTER_TOPIC, check_name};
+use crate::queue::{MAX_QUEUE_TOPICS, MAX_QUEUES, QueueImage, QueueSettings, QueueTopic};
+
+/// Returns the error for creating a queue whose name is taken.
+pub fn queue_exists(name: &GroupId) -> Refusal {
+    let text = format!("queue {name} already exists; choose another name, or delete it first");
+    Refusal::new(ErrorCode::DuplicateResource, text)
+}
+
+pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
+    let name = &create.name;
+    match image.queue_by_name(name) {
+        // A retry of the same proposal, whose response was lost.
+        Some(known) if known.id == create.queue_id => return Ok((Vec::new(), CommandOutput::QueueChanged)),
+        Some(_) => return Err(queue_exists(name)),
+        None => {}
+    }
+    if image.queues.contains_key(&create.queue_id) {
+        let text = format!("cannot create queue {name}: another queue has its id; choose a random id");
+        return refuse(ErrorCode::InvalidRequest, text);
+    }
+    if image.queues.len() >= MAX_QUEUES {
+        let text = format!(
+            "cannot create queue {name}: the cluster has reached its limit of {MAX_QUEUES} queues; delete \
+             unused ones"
+        );
+        return refuse(ErrorCode::InvalidRequest, text);
+    }
+    if create.topics.is_empty() && !create.follows_members {
+        let text = format!("queue {name} has no topic; name at least one");
+        return refuse(ErrorCode::InvalidRequest, text);
+    }
+    let mut queue = QueueImage {
+        id: create.queue_id,
+        name: name.clone(),
+        topics: Vec::new(),
+        follows_members: create.follows_members,
+        settings: QueueSettings::validated(&create.configs)?,
+        configs: create.configs.clone(),
+    };
+    add_topics(image, &mut queue, &create.topics)?;
+    check_dead_letter_topic(image, &queue, true)?;
+    Ok((vec![Change::Queue(Arc::new(queue))], CommandOutput::QueueChanged))
+}
+
+pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
+    let Some(old) = image.queues.get(&alter.queue_id) else {
+        let text = "the queue was deleted while it was being changed".to_owned();
+        return refuse(ErrorCode::GroupIdNotFound, text);
+    };
+    let mut queue = QueueImage::clone(old);
+    for name in &alter.remove {
+        check_name(name)?;
+        if alter.set.contains_key(name) {
+            let text = format!("config {name} cannot be both set and deleted in one request");
+            return refuse(ErrorCode::InvalidRequest, text);
+        }
+        queue.configs.remove(name);
+    }
+    queue.configs.extend(alter.set.clone());
+    queue.settings = QueueSettings::validated(&queue.configs)?;
+    add_topics(image, &mut queue, &alter.add_topics)?;
+    check_dead_letter_topic(image, &queue, alter.set.contains_key(DEAD_LETTER_TOPIC))?;
+    let change = (queue != **old).then(|| Change::Queue(Arc::new(queue)));
+    Ok((change.into_iter().collect(), CommandOutput::QueueChanged))
+}
+
+pub(super) fn delete(image: &ClusterImage, id: QueueId) -> (Vec<Change>, CommandOutput) {
+    let change = image.queues.contains_key(&id).then_some(Change::QueueDeleted(id));
+    (change.into_iter().collect(), CommandOutput::QueueChanged)
+}
+
+/// Adds topics to a queue, and drops those that are purged.
+fn add_topics(image: &ClusterImage, queue: &mut QueueImage, topics: &[TopicId]) -> Result<(), Refusal> {
+    let is_kept = |own: &QueueTopic| image.topic(own.id).or(image.deleted_topic(own.id)).is_some();
+    queue.topics.retain(is_kept);
+    for &id in topics {
+        if queue.has_topic(id) {
+            continue;
+        }
+        let first_partitions = user_topic(image, id, "have a queue")?.partitions.len() as u32;
+        if queue.topics.len() >= MAX_QUEUE_TOPICS {
+            let text = format!(
+                "queue {} cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues",
+                queue.name
+            );
+            return refuse(ErrorCode::InvalidRequest, text);
+        }
+        queue.topics.push(QueueTopic { id, first_partitions });
+    }
+    Ok(())
+}
+
+/// Refuses a dead-letter topic that cannot take the queue's dead records. A missing one is refused
+/// only when it is being set, so that its deletion does not block other changes.
+fn check_dead_letter_topic(image: &ClusterImage, queue: &QueueImage, is_new: bool) -> Result<(), Refusal> {
+    let Some(name) = &queue.settings.dead_letter_topic else {
+        return Ok(());
+    };
+    let why = match image.topic_by_name(name) {
+        _ if image.is_internal(name) => "it is an internal topic; choose another",
+        None if is_new => "it does not exist; create it first",
+        Some(topic) if queue.has_topic(topic.id) => "the queue itself reads it; choose another",
+        _ => return Ok(()),
+    };
+    let text = format!(
+        "topic {name} cannot take the dead letters of queue {}: {why}",
+        queue.name
+    );
+    refuse(ErrorCode::InvalidConfig, text)
+}

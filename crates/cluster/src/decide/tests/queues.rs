@@ -1,0 +1,114 @@
+//! Creating, altering and deleting queues.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidelog_types::QueueId;
+
+use super::*;
+use crate::command::{AlterQueue, CreateQueue};
+use crate::queue::configs::{DEAD_LETTER_TOPIC, LOCK_MS};
+
+fn queue_id(number: u32) -> QueueId {
+    QueueId::from_slice(&uuid(number)).unwrap()
+}
+
+fn pairs(configs: &[(&str, &str)]) -> BTreeMap<String, String> {
+    let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    configs.iter().map(owned).collect()
+}
+
+fn create(number: u32, topic: u32, configs: &[(&str, &str)]) -> Command {
+    Command::CreateQueue(CreateQueue {
+        queue_id: queue_id(number),
+        name: "payment".parse().unwrap(),
+        topics: vec![topic_id(topic)],
+        configs: pairs(configs),
+        follows_members: false,
+    })
+}
+
+fn alter(set: &[(&str, &str)], remove: &[&str]) -> Command {
+    Command::AlterQueue(AlterQueue {
+        queue_id: queue_id(1),
+        set: pairs(set),
+        remove: remove.iter().map(ToString::to_string).collect(),
+        add_topics: Vec::new(),
+    })
+}
+
+fn with_topic() -> Log {
+    let mut log = Log::with_brokers(3);
+    log.topic(&[]);
+    log
+}
+
+#[test]
+fn creation_can_be_repeated_only_with_its_id() {
+    let mut log = with_topic();
+    log.apply(create(1, 1, &[])).unwrap();
+    log.apply(create(1, 1, &[])).unwrap();
+    assert_eq!(log.code(create(2, 1, &[])), ErrorCode::DuplicateResource);
+    log.apply(Command::DeleteQueue(queue_id(1))).unwrap();
+    assert_eq!(log.code(alter(&[], &[])), ErrorCode::GroupIdNotFound);
+    log.apply(create(2, 1, &[])).unwrap();
+    let found = log.image.queue_by_name(&"payment".parse().unwrap());
+    assert_eq!(found.unwrap().id, queue_id(2));
+}
+
+#[test]
+fn bad_topics_and_configs_are_refused() {
+    let mut log = with_topic();
+    assert_eq!(log.code(create(1, 9, &[])), ErrorCode::UnknownTopicId);
+    for config in [
+        (LOCK_MS, "a year"),
+        (DEAD_LETTER_TOPIC, "t"),
+        (DEAD_LETTER_TOPIC, "gone"),
+    ] {
+        assert_eq!(
+            log.code(create(1, 1, &[config])),
+            ErrorCode::InvalidConfig,
+            "{config:?}"
+        );
+    }
+}
+
+#[test]
+fn altered_queue_is_in_snapshots() {
+    let mut log = with_topic();
+    log.apply(create(1, 1, &[])).unwrap();
+    log.apply(alter(&[(LOCK_MS, "7")], &[])).unwrap();
+    let mut copy = ClusterImage::default();
+    copy.replay(log.image.index, &log.image.to_changes());
+    assert_eq!(copy, log.image);
+    assert_eq!(copy.queues[&queue_id(1)].settings.lock, Duration::from_millis(7));
+    log.apply(alter(&[], &[LOCK_MS])).unwrap();
+    assert_eq!(
+        log.image.queues[&queue_id(1)].settings.lock,
+        Duration::from_secs(30)
+    );
+}
+
+#[test]
+fn queues_need_level_4() {
+    let mut log = with_topic();
+    log.image.feature_level = FeatureLevel(3);
+    let refused = log.apply(create(1, 1, &[])).unwrap_err();
+    assert!(refused.message.contains("level 4"), "{refused}");
+}
+
+#[test]
+fn state_topic_name_is_internal_only_from_level_4() {
+    let mut log = Log::with_brokers(3);
+    log.image.feature_level = FeatureLevel(3);
+    let create = CreateTopic {
+        internal: false,
+        ..topic(TopicName::SHARE_GROUP_STATE, 1, 3, &[])
+    };
+    log.apply(Command::CreateTopic(create)).unwrap();
+    assert!(!log.image.topic(topic_id(1)).unwrap().is_internal);
+    // A store may replay the level after the topics.
+    let index = log.image.index;
+    log.image.replay(index, &[Change::FeatureLevel(FeatureLevel(4))]);
+    assert!(log.image.topic(topic_id(1)).unwrap().is_internal);
+}
