@@ -212,7 +212,7 @@ impl AdminApi {
             error: None,
             name: topic.name.to_string(),
             topic_id: topic.id.as_bytes().to_vec().into(),
-            internal: topic.name.is_internal(),
+            internal: topic.is_internal,
             answered_by: Some(self.broker_health(caller)),
             partitions,
             next_token: if more { end.to_string() } else { String::new() },

@@ -168,7 +168,7 @@ async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) -> HashSet<
     let names = named.iter().filter_map(|topic| topic.name.as_ref());
     let names: HashSet<TopicName> = names
         .filter_map(|name| name.as_str().parse().ok())
-        .filter(|name| !TopicName::is_internal(name) && image.topic_by_name(name).is_none())
+        .filter(|name| !image.is_internal(name) && image.topic_by_name(name).is_none())
         .filter(|name| call.caller.may(Operation::Describe, name))
         .take(MAX_AUTO_CREATED)
         .collect();
@@ -250,7 +250,7 @@ fn topic(
     MetadataResponseTopic::default()
         .with_name(Some(KafkaName(text(topic.name.as_str()))))
         .with_topic_id(topic.id.0)
-        .with_is_internal(topic.name.is_internal())
+        .with_is_internal(topic.is_internal)
         .with_topic_authorized_operations(authorized::topic(include_operations, &call.caller, &topic.name))
         .with_partitions(
             partitions

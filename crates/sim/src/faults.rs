@@ -639,7 +639,7 @@ impl World {
             return false;
         };
         let metadata_leader = self.metadata_leader();
-        let partitions = image.topics().filter(|topic| !topic.name.is_internal());
+        let partitions = image.topics().filter(|topic| !topic.is_internal);
         let hops: Vec<_> = partitions
             .flat_map(|topic| topic.iter())
             .filter_map(|(id, known)| match (known.replicas.as_slice(), known.leader) {

@@ -171,7 +171,7 @@ fn topic_metadata(topic: &Arc<TopicImage>) -> v1::TopicMetadata {
         name: topic.name.to_string(),
         topic_id: topic.id.as_bytes().to_vec().into(),
         error: None,
-        internal: topic.name.is_internal(),
+        internal: topic.is_internal,
         partitions: partitions.collect(),
     }
 }
@@ -185,7 +185,7 @@ pub(super) fn summary(topic: &TopicImage) -> v1::TopicSummary {
             .partitions
             .first()
             .map_or(0, |partition| partition.replicas.len() as u32),
-        internal: topic.name.is_internal(),
+        internal: topic.is_internal,
         deleted_ms: topic.deletion.map(|deletion| deletion.deleted_ms),
         restorable_until_ms: topic.deletion.map(|deletion| deletion.purge_ms),
     }

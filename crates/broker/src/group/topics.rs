@@ -29,7 +29,10 @@ pub(super) fn topics_of(image: &ClusterImage) -> Topics {
     let added = partitions
         .map(|(partition, registration)| (partition, registration.created_ms))
         .filter(|(_, created_ms)| *created_ms > 0);
-    Topics::new(image.topics().map(topic))
+    // A pattern skips internal topics by their names, and this one's name does not tell.
+    let is_for_groups =
+        |topic: &&Arc<tidelog_cluster::image::TopicImage>| topic.is_internal == topic.name.is_internal();
+    Topics::new(image.topics().filter(is_for_groups).map(topic))
         .with_deleted(deleted)
         .with_added(added)
 }

@@ -148,7 +148,7 @@ fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &P
         }
         match topic {
             None => partition.suspend(),
-            Some(topic) if topic.name.is_internal() => {
+            Some(topic) if topic.is_internal => {
                 partition.state.lock().copy_as(DiskUse::CoordinatorReplication);
             }
             Some(_) => {}

@@ -267,7 +267,7 @@ impl Process {
 /// Returns the default internal topics, with the run's partition count for the offsets topic.
 fn topics_of(config: &Config) -> Vec<InternalTopic> {
     let mut topics = internal_topics();
-    for topic in &mut topics {
+    for topic in topics.iter_mut().filter(|topic| !topic.is_for_queues) {
         topic.partitions = config.offsets_topic.partitions;
     }
     topics

@@ -46,6 +46,19 @@ impl Caller {
     /// TOPIC_AUTHORIZATION_FAILED. For an internal topic, the error may be INVALID_TOPIC_EXCEPTION.
     pub(super) fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
         self.check_internal(operation, topic)?;
+        self.authorize_by_rules(operation, topic)
+    }
+
+    /// Like [`Self::authorize`], for a topic that was looked up. A deleted topic may have a name
+    /// that has become internal since.
+    pub(super) fn authorize_found(&self, operation: Operation, topic: &TopicImage) -> Result<(), Refusal> {
+        if topic.is_internal {
+            self.check_internal(operation, &topic.name)?;
+        }
+        self.authorize_by_rules(operation, &topic.name)
+    }
+
+    fn authorize_by_rules(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
         if operation == Operation::Create && self.has(Right::Cluster(Operation::Create)) {
             return Ok(());
         }
@@ -55,7 +68,7 @@ impl Caller {
     /// Like [`Self::authorize`], for a topic that the request identifies by its id. The refusal
     /// names the topic only if the caller may describe it.
     pub(super) fn authorize_by_id(&self, operation: Operation, topic: &TopicImage) -> Result<(), Refusal> {
-        self.authorize(operation, &topic.name).map_err(|refused| {
+        self.authorize_found(operation, topic).map_err(|refused| {
             if self.may_know(&topic.name) {
                 return refused;
             }
@@ -213,11 +226,21 @@ impl Caller {
         Ok(())
     }
 
+    /// True if this name belongs to the cluster itself, by this broker's metadata.
+    pub(super) fn is_internal(&self, topic: &TopicName) -> bool {
+        match &self.listener.authorizer {
+            Some(authorizer) if topic.as_str() == TopicName::SHARE_GROUP_STATE => {
+                authorizer.images.borrow().is_internal(topic)
+            }
+            _ => topic.is_internal(),
+        }
+    }
+
     /// Refuses an operation that no client may perform on an internal topic.
     pub(super) fn check_internal(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
         use Operation::{AlterConfigs, Create, Describe, DescribeConfigs, Read, Write};
         let what = match operation {
-            _ if !topic.is_internal() => return Ok(()),
+            _ if !self.is_internal(topic) => return Ok(()),
             Read | Describe | DescribeConfigs if self.sees_internal_topics => return Ok(()),
             Read | Describe | DescribeConfigs | AlterConfigs if !self.sees_internal_topics => {
                 let text = format!(

@@ -71,7 +71,7 @@ impl TopicRef {
         operation: Operation,
     ) -> Result<(), Refusal> {
         match self {
-            Self::Named { .. } => caller.authorize(operation, &found.name),
+            Self::Named { .. } => caller.authorize_found(operation, found),
             Self::Id(_) => caller.authorize_by_id(operation, found),
         }
     }
@@ -119,7 +119,7 @@ impl TopicRef {
         // No internal topic is ever deleted, so the lookup fails for such a name.
         if let Self::Named { name, id: None } = self
             && let Ok(name) = name.parse::<TopicName>()
-            && !name.is_internal()
+            && !caller.is_internal(&name)
         {
             caller.authorize(operation, &name)?;
         }

@@ -234,7 +234,7 @@ impl TopicService {
         caller.authorize_any_user()?;
         let image = self.metadata.image();
         let topics = caller.topics(&image, after);
-        let mut shown = topics.filter(|topic| with_internal || !topic.name.is_internal());
+        let mut shown = topics.filter(|topic| with_internal || !topic.is_internal);
         let topics = shown.by_ref().take(size).cloned().collect();
         Ok((topics, shown.next().is_some()))
     }
