@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidelog_client::{Admin, Error, ErrorCode};
 pub(crate) use tidelog_toolkit::suggest::near;
+use tidelog_types::advice::without_advice;
 
 use crate::exit::{self, Exit, Failure};
 
@@ -48,11 +49,18 @@ pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: 
     }
     let known = tidelog_broker_server::TOPIC_CONFIGS;
     let unknown = names.into_iter().find(|name| !known.contains(name));
-    let Some(suggestion) = unknown.and_then(|name| near(name, known.iter().copied())) else {
+    let Some((name, suggestion)) = unknown.and_then(|name| Some((name, near(name, known.iter().copied())?)))
+    else {
         return error.into();
     };
     let (exit, text) = exit::describe(&error.into());
-    let text = text.trim_end_matches("; omit it");
+    // An error about another config keeps its advice.
+    let is_about_name = text.contains(&format!("{name:?}"));
+    let text = if is_about_name {
+        without_advice(&text)
+    } else {
+        &text
+    };
     Failure::new(exit, format!("{text}; did you mean {suggestion:?}?")).into()
 }
 

@@ -68,6 +68,8 @@ pub(crate) struct Channel {
 #[derive(Debug)]
 pub(crate) struct NoResponse {
     address: Arc<str>,
+    /// The path of the call, or `None` if the connection failed before a call was made.
+    call: Option<http::uri::PathAndQuery>,
     waited: Duration,
     cause: tonic::transport::Error,
     /// The reason why the connection could not be secured, if that is the cause.
@@ -177,6 +179,7 @@ where
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), NoResponse>> {
         let unanswered = |cause| NoResponse {
             address: Arc::clone(&self.address),
+            call: None,
             waited: Duration::ZERO,
             security_failure: None,
             is_encrypted: self.credentials.certs.is_some(),
@@ -200,6 +203,7 @@ where
             Arc::clone(&self.security_failure),
             self.credentials.certs.is_some(),
         );
+        let call = request.uri().path_and_query().cloned();
         let began = Instant::now();
         self.reachability.lock().called(&self.address, began);
         let calling = self.inner.call(request);
@@ -220,6 +224,7 @@ where
                 Err(cause) => {
                     let unanswered = NoResponse {
                         address,
+                        call,
                         waited: now - began,
                         security_failure: security_failure.lock().clone(),
                         is_encrypted,
@@ -257,6 +262,11 @@ fn wrong_peer_reason<B>(response: &http::Response<B>) -> Option<String> {
 }
 
 impl NoResponse {
+    /// Returns this failure as an error of the given kind.
+    pub(crate) fn to_error(&self, kind: ErrorKind) -> Error {
+        Error::new(kind, self.to_string()).with_no_response(&self.address, self.root_cause())
+    }
+
     /// Returns the innermost cause: "Connection refused" is more useful than "transport error".
     fn root_cause(&self) -> String {
         if let Some(failure) = &self.security_failure {
@@ -284,7 +294,11 @@ impl NoResponse {
 
 impl fmt::Display for NoResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the request to {} failed: {}", self.address, self.root_cause())
+        match &self.call {
+            Some(call) => write!(f, "the {} request", call_name(call.path()))?,
+            None => f.write_str("the connection")?,
+        }
+        write!(f, " to {} failed: {}", self.address, self.root_cause())
     }
 }
 
@@ -298,6 +312,24 @@ fn log_notices(notices: &[Notice]) {
     for notice in notices {
         tracing::warn!("{notice}");
     }
+}
+
+/// Returns a call's name in plain words: "create topic" for `/tidelog.v1.Admin/CreateTopic`.
+fn call_name(path: &str) -> String {
+    let (service, method) = path.rsplit_once('/').unwrap_or(("", path));
+    // These services have methods such as `List`, which do not name their subject.
+    let mut name = String::from(match service.rsplit('.').next() {
+        Some("Groups") => "group",
+        Some("Security") => "security",
+        _ => "",
+    });
+    for letter in method.chars() {
+        if letter.is_ascii_uppercase() && !name.is_empty() {
+            name.push(' ');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
 }
 
 /// Returns the user agent: the client id and this crate's version. Characters that are invalid in a
@@ -330,5 +362,13 @@ mod tests {
             "{error}"
         );
         connections.to("[::1]:7171").unwrap();
+    }
+
+    #[test]
+    fn call_is_named_in_plain_words() {
+        assert_eq!(call_name("/tidelog.v1.Admin/Metadata"), "metadata");
+        assert_eq!(call_name("/tidelog.v1.Log/ListOffsets"), "list offsets");
+        assert_eq!(call_name("/tidelog.v1.Groups/Commit"), "group commit");
+        assert_eq!(call_name("nonsense"), "nonsense");
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use tidelog_types::advice::with_advice;
 use tidelog_types::{ErrorCode, InvalidName, Refusal, TopicName};
 
 /// The category of an [`Error`], which determines how a caller should handle it.
@@ -63,6 +64,8 @@ pub struct Error {
     /// True if the request was never sent, because nothing listened at the address.
     is_unsent: bool,
     security_hint: Option<SecurityHint>,
+    /// The address that did not respond, and the cause alone.
+    no_response: Option<Arc<(String, String)>>,
 }
 
 /// The part that TLS may have in a failed connection.
@@ -88,6 +91,7 @@ impl Error {
             is_final: false,
             is_unsent: false,
             security_hint: None,
+            no_response: None,
         }
     }
 
@@ -95,6 +99,21 @@ impl Error {
     pub(crate) fn with_security_hint(mut self, hint: SecurityHint) -> Self {
         self.security_hint = Some(hint);
         self
+    }
+
+    /// Records that `address` did not respond, and why.
+    #[must_use]
+    pub(crate) fn with_no_response(mut self, address: &str, cause: String) -> Self {
+        self.no_response = Some(Arc::new((address.to_owned(), cause)));
+        self
+    }
+
+    /// Returns the message for a sentence that names `address` already.
+    pub(crate) fn message_at(&self, address: &str) -> &str {
+        match self.no_response.as_deref() {
+            Some((at, cause)) if at == address => cause,
+            _ => &self.message,
+        }
     }
 
     pub(crate) fn security_hint(&self) -> Option<SecurityHint> {
@@ -166,7 +185,7 @@ impl Error {
     /// Replaces the advice at the end of the message, for a caller that knows better what to do.
     #[must_use]
     pub(crate) fn with_advice(mut self, advice: &str) -> Self {
-        self.message = format!("{}; {advice}", without_advice(&self.message)).into();
+        self.message = with_advice(&self.message, advice).into();
         self
     }
 
@@ -280,11 +299,6 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
-
-/// Returns what a message says before its advice, which follows the first semicolon.
-pub(crate) fn without_advice(message: &str) -> &str {
-    message.split_once("; ").map_or(message, |(fact, _)| fact)
-}
 
 /// Returns true if `sentence` contains `what` as a whole word.
 fn mentions(sentence: &str, what: &str) -> bool {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use tidelog_types::advice::{with_default_advice, without_advice};
 use tidelog_types::{BrokerId, ErrorCode, TopicId, TopicName, TopicPartition};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -320,31 +321,21 @@ impl Metadata {
             return refusal;
         }
         let cause = self.wanted.lock().last_error.clone();
-        let or_tls = match cause.as_ref().and_then(Error::security_hint) {
+        let advice = match cause.as_ref().and_then(Error::security_hint) {
             Some(SecurityHint::MayNeedTls) => {
-                ". If the cluster needs TLS, set TIDELOG_CERTS (in Rust, the client builder's `certs`)"
+                "check the bootstrap addresses, and that a broker is running. If the cluster needs TLS, set \
+                 TIDELOG_CERTS (in Rust, the client builder's `certs`)"
             }
-            _ => "",
+            _ => "check the bootstrap addresses, and that a broker is running",
         };
-        let cause = cause.map_or_else(
-            || "the request timed out".to_owned(),
-            |error| error.message().to_owned(),
-        );
         let addresses = self.bootstrap.join(", ");
-        // A single address is named only once.
-        let repeated = format!("the request to {addresses} failed: ");
-        let cause = cause.trim_start_matches(repeated.as_str());
-        let otherwise = if cause.contains("unset TIDELOG_CERTS") {
-            "otherwise "
-        } else {
-            ""
-        };
+        let cause = cause
+            .as_ref()
+            .map_or("the request timed out", |error| error.message_at(&addresses));
+        let cause = with_default_advice(cause, advice);
         Error::new(
             ErrorKind::Unreachable,
-            format!(
-                "cannot reach any broker at {addresses}: {cause}; {otherwise}check the bootstrap \
-                 addresses, and that a broker is running{or_tls}"
-            ),
+            format!("cannot reach any broker at {addresses}: {cause}"),
         )
     }
 
@@ -457,7 +448,7 @@ impl Metadata {
                     let text = format!(
                         "found two clusters in the bootstrap addresses ({}); list the brokers of one \
                          cluster only",
-                        crate::error::without_advice(error.message())
+                        without_advice(error.message())
                     );
                     return Err(Error::new(ErrorKind::ForeignCluster, text));
                 }

@@ -1,6 +1,7 @@
 //! Errors for a group coordinator that cannot serve requests.
 
 use tidelog_coordinator::NotServed;
+use tidelog_types::advice::{with_advice, with_default_advice};
 use tidelog_types::{ErrorCode, Refusal};
 
 /// Converts the reason why a request was not served into a client error. If the coordinator has
@@ -35,25 +36,21 @@ fn log_refused(error: Refusal) -> Refusal {
         ErrorCode::InvalidRequest => ErrorCode::InvalidRequest,
         _ => ErrorCode::CoordinatorNotAvailable,
     };
-    let (cause, why) = (error.code, &error.message);
+    let why = &error.message;
     let message = match code {
         ErrorCode::NotCoordinator => {
-            format!(
-                "this broker is no longer the group's coordinator ({cause}), so a requested change may or \
-                 may not have been saved; look up the coordinator and retry there"
-            )
+            "this broker is no longer the group's coordinator, so the change may or \
+             may not have been saved; look up the coordinator and retry there"
+                .to_owned()
         }
         ErrorCode::InvalidRequest => {
             // The log's advice is for the writer, which is the coordinator.
-            let why = why.split("; ").next().unwrap_or_default();
-            format!(
-                "the group coordinator's own write to __consumer_offsets was rejected: {why}; report this \
-                 to the cluster's operator"
-            )
+            let why = with_advice(why, "report this to the cluster's operator");
+            format!("the group coordinator cannot write to __consumer_offsets: {why}")
         }
         _ => {
-            let retry = if why.contains("retry") { "" } else { "; retry" };
-            format!("the group coordinator cannot access __consumer_offsets ({cause}): {why}{retry}")
+            let why = with_default_advice(why, "retry");
+            format!("the group coordinator cannot access __consumer_offsets: {why}")
         }
     };
     Refusal::new(code, message).with_leader(error.leader)

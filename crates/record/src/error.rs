@@ -328,10 +328,10 @@ pub enum ProducedError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The payload cannot be decompressed.
-    #[error("{0}; the whole batch was rejected")]
+    #[error("{0}")]
     Compression(#[from] CompressionError),
     /// A record is unreadable or not allowed.
-    #[error("{0}; the whole batch was rejected")]
+    #[error("{0}")]
     Record(#[from] RecordError),
 }
 

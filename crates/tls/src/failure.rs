@@ -9,8 +9,8 @@ use rustls::{AlertDescription, CertificateError};
 pub enum TlsFailure {
     /// The other side closed the connection during the handshake.
     #[error(
-        "the connection was closed during the TLS handshake. If the broker does not use TLS, unset \
-         TIDELOG_CERTS and omit --certs (in Rust, the client builder's `certs`)"
+        "the connection was closed during the TLS handshake; if the broker is running without TLS, \
+         unset TIDELOG_CERTS and omit --certs (in Rust, the client builder's `certs`)"
     )]
     Hangup,
     /// One side refused the other. The text gives the reason and the remedy.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tidelog_client::{BrokerFigures, BrokerStanding, ClusterDescription};
+use tidelog_types::advice::without_advice;
 use tidelog_types::plural;
 
 /// Each broker's description of itself, by id.
@@ -145,9 +146,10 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
         )
     };
     // The action replaces the broker's own advice about a full disk.
-    let effect = match trouble.split_once("; ") {
-        Some((effect, _)) if !is_damage(trouble) => effect,
-        _ => trouble,
+    let effect = if is_damage(trouble) {
+        trouble
+    } else {
+        without_advice(trouble)
     };
     HealthFinding::warning(name, title, sentence(effect), action)
         .error(format!("broker {id}: {trouble}"))

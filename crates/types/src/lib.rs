@@ -13,7 +13,7 @@
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
-//! - [`plural()`]: counts in messages
+//! - [`plural()`], [`advice`]: counts and advice in messages
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
@@ -26,6 +26,7 @@
 #![warn(missing_docs)]
 
 mod acl_host;
+pub mod advice;
 pub mod batch;
 pub mod crash;
 pub mod error_code;

@@ -12,6 +12,7 @@ use tidelog_replica::feed::FetchAttempt;
 use tidelog_replica::link::{LinkQuery, LinkReply, LinkWork};
 use tidelog_replica::retention::copied_ms;
 use tidelog_replica::{FetchResult, FetchedFromLeader, FollowerDurable, FollowerFetch, LogRange, Progress};
+use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 
 use super::partition::Partition;
@@ -258,16 +259,11 @@ impl Partition {
 #[derive(Debug, thiserror::Error)]
 pub enum FetchResponseError {
     /// A batch is corrupt, or is not in the form in which a log stores it.
-    #[error("a batch from the leader is invalid: {}", without_advice(.0))]
+    #[error("a batch from the leader is invalid: {}", without_advice(&.0.to_string()))]
     Batch(#[from] tidelog_record::BatchError),
     /// The response does not match the follower's log or epoch.
     #[error(transparent)]
     Invalid(#[from] tidelog_replica::InvalidFetch),
-}
-
-/// Returns the error's message without the advice that is meant for a producer.
-fn without_advice(error: &tidelog_record::BatchError) -> String {
-    error.to_string().replace("; send the batch again", "")
 }
 
 fn parse(copied: CopiedBatches) -> Result<Vec<BatchToAppend>, FetchResponseError> {

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use tidelog_record::{Batch, CompressionError, DEFAULT_OPENED_BYTES, IntoRecords, OpenError};
+use tidelog_types::advice::without_advice;
 use tidelog_types::{TopicId, TopicPartition};
 use tokio::time::Instant;
 
@@ -220,7 +221,7 @@ impl Origin {
         let text = format!(
             "cannot read partition {}: {}; report this to the cluster's operator",
             self.partition,
-            crate::error::without_advice(&cause)
+            without_advice(&cause)
         );
         Error::new(ErrorKind::Corrupt, text)
     }

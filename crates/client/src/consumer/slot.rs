@@ -5,6 +5,7 @@
 //! again, it gets a new slot, so that a late response for the old slot is ignored.
 
 use tidelog_record::{Batch, Record};
+use tidelog_types::advice::without_advice;
 use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::time::Instant;
 
@@ -379,7 +380,7 @@ impl Slot {
 /// Returns the error for a batch that fails its checksum or does not parse.
 pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
     let cause = cause.to_string();
-    let cause = crate::error::without_advice(&cause);
+    let cause = without_advice(&cause);
     let message = format!(
         "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, or \
          seek to a later offset to skip the damage"

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidelog_producer::{AttemptOutcome, BatchId, Cause, Effect, FailureReason, NewBatch, Part, SendQueue};
 use tidelog_record::{Batch, BatchBuilder, BuildError};
+use tidelog_types::advice::with_advice;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerStamp, TopicPartition};
 
 use super::context::Context;
@@ -252,8 +253,8 @@ impl Partition {
         let parts = parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler)));
         self.batches.extend(parts);
         let text = format!(
-            "{}. This record was not written; the producer will resend the other records of its batch",
-            error.message().trim_end_matches("; the whole batch was rejected")
+            "{}. This record was not written, and the producer resends the rest of its batch",
+            error.message()
         );
         let error = Error::new(error.kind(), text).context(&self.queue.partition);
         in_flight.settler.settle(&Err(error));
@@ -508,12 +509,9 @@ fn with_size_advice(refusal: RefusalWithHint, record_count: u32) -> Error {
     match record_count {
         1 => error.context("the record is too large for the topic"),
         count => {
-            let sizes = crate::error::without_advice(error.message()).trim_start_matches("record batch of ");
-            let text = format!(
-                "a batch of {count} records is too large for the topic: {sizes}; lower the producer's \
-                 batch_size, or raise the limit"
-            );
-            Error::new(error.kind(), text)
+            let advice =
+                format!("it holds {count} records, so lower the producer's batch_size, or raise the limit");
+            Error::new(error.kind(), with_advice(error.message(), &advice))
         }
     }
 }

@@ -69,10 +69,10 @@ pub(crate) fn status_error(status: &Status) -> Error {
         .and_then(|source| source.downcast_ref::<NoResponse>())
     {
         if unanswered.security_failure.is_some() {
-            let error = Error::new(ErrorKind::Unreachable, unanswered.to_string());
+            let error = unanswered.to_error(ErrorKind::Unreachable);
             return error.with_security_hint(SecurityHint::Refusal);
         }
-        let mut error = Error::new(kind, unanswered.to_string());
+        let mut error = unanswered.to_error(kind);
         if unanswered.may_need_tls() {
             error = error.with_security_hint(SecurityHint::MayNeedTls);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::ErrorCode;
+use tidelog_types::advice::without_advice;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -401,12 +402,16 @@ impl Session {
             incarnation = identity.incarnation;
         });
         let count = self.stop_reading();
-        // The coordinator's advice is for this library, not for the reader of the log.
-        let why = why.to_string();
+        let text = why.to_string();
+        let error = match why.code() {
+            // The coordinator's advice to rejoin is for this library, not for the reader of the log.
+            Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => without_advice(&text),
+            _ => &text,
+        };
         tracing::warn!(
             group = %self.membership.group,
             partitions = count,
-            error = %why.trim_end_matches("; rejoin the group"),
+            %error,
             "the consumer lost its {} and {next}",
             tidelog_types::plural(count, "assigned partition")
         );

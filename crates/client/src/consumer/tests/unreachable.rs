@@ -119,7 +119,12 @@ async fn delivery_timeout_names_address_and_cause() {
     let sent = within(producer.send(Record::to("t").value("x"))).await;
     let error = sent.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::TimedOut);
-    for what in [NOWHERE, "the request to ", "Connection refused", "t-0"] {
+    for what in [
+        NOWHERE,
+        "the produce stream request to ",
+        "Connection refused",
+        "t-0",
+    ] {
         assert!(error.message().contains(what), "no {what:?} in {error}");
     }
 }
@@ -138,7 +143,7 @@ async fn unanswered_call_error_names_address_and_cause() {
     assert_eq!(error.kind(), ErrorKind::Unreachable);
     let text = error.to_string();
     assert!(text.contains(&address) && text.contains(NOWHERE), "{text}");
-    assert!(text.contains("the request to "), "{text}");
+    assert!(text.contains("the metadata request to "), "{text}");
     assert!(
         text.contains("no response within 2.0 s") || text.contains("Connection refused"),
         "{text}"
