@@ -57,11 +57,12 @@ use tidelog_proto::internal::v1::raft_client::RaftClient;
 use tidelog_types::BrokerId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use tonic::{Code, Status};
 
 use crate::config::MetadataConfig;
 use crate::membership::other_nodes;
 use crate::node_id::RaftNodeId;
-use crate::peer::{Lane, PeerPool, is_of_other_cluster};
+use crate::peer::{Lane, PeerPool, is_of_other_cluster, status_text};
 use crate::raft_types::Raft;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -83,7 +84,7 @@ pub enum FormError {
         known: RaftNodeId,
     },
     /// Most voters are part of another cluster.
-    #[error("broker {broker} belongs to a different cluster than most voters: {refusal}")]
+    #[error("{refusal}")]
     OtherCluster {
         broker: BrokerId,
         /// The error message from a voter.
@@ -96,7 +97,7 @@ pub enum FormError {
 /// A node's progress in finding its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Formation {
-    /// Still searching. The text describes what the node is waiting for.
+    /// Still searching. The text is "waiting for …", or an obstacle and its remedy.
     Waiting(String),
     /// The node is part of a cluster.
     Formed,
@@ -143,9 +144,41 @@ fn members(answers: &HelloResults) -> impl Iterator<Item = &pb::HelloResponse> {
 enum Step {
     Proceed,
     Initialize(BTreeMap<u64, String>),
-    Join { leader: BrokerId },
+    Join {
+        leader: BrokerId,
+    },
     Refuse(FormError),
+    /// Wait for something that happens without the operator. The text completes "waiting for".
     Wait(String),
+    /// Wait, although the operator probably has to act. The text is the obstacle and its remedy.
+    Blocked(String),
+}
+
+/// Reason why a join request did not admit the node. The request is repeated in either case.
+#[derive(Debug, PartialEq, Eq)]
+enum JoinError {
+    /// A later request is likely to succeed.
+    NotYet(String),
+    /// The operator probably has to act. The text is the obstacle and its remedy.
+    Blocked(String),
+}
+
+impl JoinError {
+    fn of(leader: BrokerId, status: &Status) -> Self {
+        // Only an error of the connection has a source.
+        if std::error::Error::source(status).is_some() {
+            return Self::Blocked(format!(
+                "the metadata leader, broker {leader}, is unreachable ({}); if this lasts, check the \
+                 addresses in --cluster and the firewall",
+                status_text(status)
+            ));
+        }
+        let text = status.message().to_owned();
+        match status.code() {
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Self::NotYet(text),
+            _ => Self::Blocked(text),
+        }
+    }
 }
 
 impl Bootstrap {
@@ -194,37 +227,52 @@ impl Bootstrap {
                 if let Err(error) = self.raft.initialize(nodes).await {
                     tracing::warn!(
                         %error,
-                        "did not form a new cluster, usually because one already exists; this broker \
-                         keeps trying to join it, so no action is needed"
+                        "this broker did not form a new cluster, probably because one exists already; \
+                         it will join that cluster instead"
                     );
                 }
             }
-            Step::Join { leader } => {
-                if let Err(why) = self.join(leader).await {
-                    self.wait(format!(
-                        "the metadata leader (broker {leader}) to admit this broker. Last attempt: {why}"
+            Step::Join { leader } => match self.join(leader).await {
+                Ok(()) => {}
+                Err(JoinError::NotYet(why)) => {
+                    tracing::debug!(%leader, why, "the metadata leader has not admitted this broker yet; retrying");
+                    self.wait(&format!(
+                        "the metadata leader (broker {leader}) to admit this broker"
                     ));
                 }
-            }
+                Err(JoinError::Blocked(obstacle)) => self.blocked(&obstacle),
+            },
             Step::Refuse(error) => {
-                tracing::error!(%error, "this broker cannot join the metadata quorum");
+                tracing::error!(%error, "this broker cannot join the cluster");
                 self.progress.send_replace(Formation::Refused(error));
                 return true;
             }
-            Step::Wait(what) => self.wait(what),
+            Step::Wait(what) => self.wait(&what),
+            Step::Blocked(obstacle) => self.blocked(&obstacle),
         }
         false
     }
 
-    fn wait(&self, what: String) {
+    fn wait(&self, what: &str) {
+        if self.publish(format!("waiting for {what}")) {
+            tracing::info!("this broker is starting, and is waiting for {what}");
+        }
+    }
+
+    fn blocked(&self, obstacle: &str) {
+        if self.publish(obstacle.to_owned()) {
+            tracing::warn!("this broker cannot join the cluster yet: {obstacle}");
+        }
+    }
+
+    /// Publishes why the node has not joined yet. Returns true if the reason is new.
+    fn publish(&self, reason: String) -> bool {
+        let waiting = Formation::Waiting(reason);
         self.progress.send_if_modified(|progress| {
-            let is_logged = matches!(progress, Formation::Waiting(known) if *known == what);
-            if !is_logged {
-                tracing::info!(waiting_for = what, "this broker has not joined its cluster yet");
-                *progress = Formation::Waiting(what);
-            }
-            !is_logged
-        });
+            let is_new = *progress != waiting;
+            *progress = waiting;
+            is_new
+        })
     }
 
     /// Returns the log index of this node's membership config, or 0 if it has none.
@@ -250,7 +298,7 @@ impl Bootstrap {
         };
         let leader = leader.and_then(|node| RaftNodeId(node).broker());
         if let Some(leader) = leader.filter(|leader| !others.is_empty() && *leader != self.config.broker)
-            && let Err(why) = self.join(leader).await
+            && let Err(JoinError::NotYet(why) | JoinError::Blocked(why)) = self.join(leader).await
         {
             tracing::debug!(
                 %leader, why,
@@ -262,10 +310,10 @@ impl Bootstrap {
     }
 
     /// Sends a join request to the leader. The error explains why the node was not admitted yet.
-    async fn join(&self, leader: BrokerId) -> Result<(), String> {
+    async fn join(&self, leader: BrokerId) -> Result<(), JoinError> {
         let node = self.config.node_id();
         let channel = self.peers.channel(leader, Lane::Control);
-        let channel = channel.map_err(|error| error.to_string())?;
+        let channel = channel.map_err(|error| JoinError::Blocked(error.to_string()))?;
         let join = pb::JoinRequest {
             node_id: node.0,
             address: self.config.peer_address.clone(),
@@ -273,9 +321,11 @@ impl Bootstrap {
         let mut client = RaftClient::new(channel);
         match tokio::time::timeout(JOIN_TIMEOUT, client.join(join)).await {
             Ok(Ok(answer)) if answer.get_ref().accepted => Ok(()),
-            Ok(Ok(_)) => Err("the leadership has just moved; looking for the new leader".to_owned()),
-            Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("the join request timed out".to_owned()),
+            Ok(Ok(_)) => Err(JoinError::NotYet(
+                "the metadata leader has just changed".to_owned(),
+            )),
+            Ok(Err(status)) => Err(JoinError::of(leader, &status)),
+            Err(_) => Err(JoinError::NotYet("the join request timed out".to_owned())),
         }
     }
 }
@@ -303,8 +353,8 @@ async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults
                 }
                 Ok(Err(status)) => {
                     tracing::debug!(
-                        broker = %id, status = %crate::peer::status_text(&status),
-                        "cannot ask a metadata voter for its cluster state"
+                        broker = %id, status = %status_text(&status),
+                        "a voter did not respond while this broker was looking for its cluster; retrying"
                     );
                     (id, HelloResult::Nothing)
                 }
@@ -353,7 +403,7 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
             broker: config.broker,
             refusal: (*refusal).clone(),
         }),
-        Some(refusal) => Step::Wait(format!("a voter of the same cluster to respond: {refusal}")),
+        Some(refusal) => Step::Blocked((*refusal).clone()),
         None => Step::Wait("another voter to respond".to_owned()),
     }
 }
@@ -390,21 +440,23 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
             known,
         })
     } else {
-        Step::Wait(
-            "more voters to respond. One voter reports that this data directory is out of date; if \
-             others confirm it, this broker cannot join"
+        Step::Blocked(
+            "a voter reports that a newer data directory has replaced this broker's; start the other \
+             voters, so that they can confirm or refute this"
                 .to_owned(),
         )
     })
 }
 
 /// Returns `None` if a majority of the voters are running with their registered data directories.
-/// Otherwise returns a message that describes which voters are missing.
-fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults) -> Option<String> {
+/// Otherwise returns a step that describes which voters are missing.
+fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults) -> Option<Step> {
     let broker_of = |node: &u64| RaftNodeId(*node).broker();
     let brokers: BTreeSet<BrokerId> = voters.iter().filter_map(broker_of).collect();
     if brokers.is_empty() {
-        return Some("a broker that knows the current metadata voters".to_owned());
+        return Some(Step::Wait(
+            "a broker that knows the current metadata voters".to_owned(),
+        ));
     }
     let answering = |broker: &BrokerId| answers.get(broker).and_then(HelloResult::hello);
     let here: BTreeSet<BrokerId> = brokers
@@ -420,14 +472,13 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults
         Some(_) => format!("{broker} has a new data directory"),
         None => format!("{broker} is not responding"),
     });
-    Some(format!(
-        "a majority of the voters to run on their original data directories: broker {}. Start the stopped \
-         brokers or restore their old directories until {} of {} voters are available. Without that \
-         majority, committed metadata may be lost, so the cluster does not recover automatically",
+    Some(Step::Blocked(format!(
+        "too few voters still have the metadata: broker {}. Start the stopped brokers or restore their \
+         old directories, until {} of the {} voters run on their original data directories",
         missing.collect::<Vec<_>>().join(", broker "),
         brokers.len() / 2 + 1,
         brokers.len(),
-    ))
+    )))
 }
 
 /// Decides the next step for a node that has no Raft state yet.
@@ -445,30 +496,28 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     if known.contains(&me.0) {
         let unreached = answers.values().filter_map(HelloResult::hello);
         let mut unreached = unreached.map(|answer| &answer.unreached);
-        let why = unreached.find(|why| !why.is_empty());
-        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        return Step::Wait(format!("the metadata leader to send the log{why}"));
+        return match unreached.find(|why| !why.is_empty()) {
+            Some(why) => Step::Blocked(why.clone()),
+            None => Step::Wait("the metadata leader to send the metadata log".to_owned()),
+        };
     }
     if !known.is_empty() {
         let newest = members(answers).max_by_key(|answer| answer.membership_index);
         let voters = newest.map_or(&[][..], |answer| &answer.voter_node_ids);
         let lost = lost_majority(config, voters, answers);
         return match (lost, leader) {
-            (Some(what), _) => Step::Wait(what),
+            (Some(step), _) => step,
             (None, Some(leader)) => Step::Join { leader },
-            (None, None) if leads_on_another => Step::Wait(format!(
-                "another broker to become the metadata leader: the voters report broker {} as leader, with \
-                 a different data directory than this broker's. If two processes run with this broker id, \
-                 stop one of them",
+            (None, None) if leads_on_another => Step::Blocked(format!(
+                "the voters report another process with broker id {} as leader, with a different data \
+                 directory; if that process is still running, stop it or give this broker another id",
                 config.broker
             )),
             (None, None) => Step::Wait("a metadata leader to be elected".to_owned()),
         };
     }
     if !config.voters.contains_key(&config.broker) {
-        return Step::Wait(
-            "a cluster to join: none of the configured voters has joined a cluster yet".to_owned(),
-        );
+        return Step::Wait("the brokers in cluster.voters to form the cluster".to_owned());
     }
     let silent = answers
         .iter()
@@ -476,7 +525,8 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     if let Some((id, _)) = silent {
         let address = config.voters.get(id).map_or("", String::as_str);
         return Step::Wait(format!(
-            "broker {id} at {address} to respond: all configured voters must be running to form a cluster"
+            "broker {id} at {address} to respond, because all configured voters must be running to form \
+             a cluster"
         ));
     }
     if config.voters.keys().next() != Some(&config.broker) {

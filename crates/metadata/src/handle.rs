@@ -427,7 +427,9 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
     let contact = Arc::new(LastContact::new(is_member));
     let inbound = Arc::new(InboundCalls::new());
     let leadership = Arc::new(Leadership::new(config.raft.election_max));
-    let formation = watch::Sender::new(Formation::Waiting("raft to start".to_owned()));
+    let formation = watch::Sender::new(Formation::Waiting(
+        "waiting for the metadata service to start".to_owned(),
+    ));
     let leader = watch::Sender::new(None);
     let inner = Inner {
         images: published.images.subscribe(),

@@ -40,11 +40,9 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Admits a node to the group. An error explains why that is not possible yet, and what to do.
 pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
-    let broker = node.broker().ok_or_else(|| {
-        Status::invalid_argument(format!(
-            "the broker id is invalid; set broker.id to 1 or higher (internal node id {node})"
-        ))
-    })?;
+    let broker = node
+        .broker()
+        .ok_or_else(|| Status::invalid_argument("broker id 0 is invalid; set broker.id to 1 or higher"))?;
     let before = membership(metadata);
     let others = other_nodes(&before, node);
     if others.is_empty() {
@@ -73,10 +71,8 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
             .copied()
             .chain([node.0])
             .collect();
-        change(metadata, node, ChangeMembers::ReplaceAllVoters(next)).await?;
-        let replaced: Vec<String> = others.iter().map(|id| RaftNodeId(*id).to_string()).collect();
-        tracing::info!(%node, replaced = %replaced.join(","), "broker {broker}, a metadata voter, \
-             rejoined the quorum with a new data directory");
+        change(metadata, ChangeMembers::ReplaceAllVoters(next)).await?;
+        tracing::info!("broker {broker} rejoined the cluster as a voter, with a new data directory");
     } else {
         add_learner(metadata, node, address).await?;
     }
@@ -86,8 +82,8 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
         .filter(|other| !after.voter_ids().any(|voter| voter == *other))
         .collect();
     if !forgotten.is_empty() {
-        change(metadata, node, ChangeMembers::RemoveNodes(forgotten)).await?;
-        tracing::info!(%node, "a non-voting broker rejoined the cluster with a new data directory");
+        change(metadata, ChangeMembers::RemoveNodes(forgotten)).await?;
+        tracing::info!("the old data directory of broker {broker} was removed from the cluster");
     }
     Ok(())
 }
@@ -98,14 +94,11 @@ fn membership(metadata: &Metadata) -> Membership {
     metrics.membership_config.membership().clone()
 }
 
-fn not_taken(node: RaftNodeId, error: &dyn std::fmt::Display) -> Status {
+fn not_taken(error: &dyn std::fmt::Display) -> Status {
     let text = error.to_string();
-    let reason = match text.as_str() {
-        "raft stopped" => "the leader's metadata service has stopped; see the leader's log",
-        other => crate::raft_types::stop_reason(other),
-    };
+    let reason = crate::raft_types::stop_reason(&text);
     Status::unavailable(format!(
-        "the leader could not add this broker to the metadata quorum: {reason} (internal node id {node})"
+        "the leader cannot update the cluster's membership: {reason}"
     ))
 }
 
@@ -114,7 +107,7 @@ async fn add_learner(metadata: &Metadata, node: RaftNodeId, address: &str) -> Re
         .raft()
         .add_learner(node.0, BasicNode::new(address), false)
         .await;
-    added.map(|_| ()).map_err(|error| not_taken(node, &error))
+    added.map(|_| ()).map_err(|error| not_taken(&error))
 }
 
 /// Waits until `node` has the log up to index `last`. openraft's own notion of "caught up" is too
@@ -133,23 +126,19 @@ async fn has_caught_up(
         known.get(&node.0).copied().flatten().map(|id| id.index) >= last
     };
     let led = metrics.wait_for(has_it).await;
-    let led = led.map_err(|error| not_taken(node, &error))?;
+    let led = led.map_err(|error| not_taken(&error))?;
     match &led.replication {
         Some(_) => Ok(()),
-        None => Err(not_taken(node, &"the leadership moved meanwhile; retrying")),
+        None => Err(Status::unavailable("the metadata leader has just changed")),
     }
 }
 
-async fn change(
-    metadata: &Metadata,
-    node: RaftNodeId,
-    change: ChangeMembers<u64, BasicNode>,
-) -> Result<(), Status> {
+async fn change(metadata: &Metadata, change: ChangeMembers<u64, BasicNode>) -> Result<(), Status> {
     // `retain` is false when a voter is replaced, so that the old voter does not stay on as a
     // learner. It is true when learners are removed, so that all other nodes stay.
     let retain = matches!(change, ChangeMembers::RemoveNodes(_));
     let changed = metadata.raft().change_membership(change, retain).await;
-    changed.map(|_| ()).map_err(|error| not_taken(node, &error))
+    changed.map(|_| ()).map_err(|error| not_taken(&error))
 }
 
 /// Fails unless the nodes of this broker's other data directories are gone, as far as the cluster
@@ -160,34 +149,33 @@ async fn others_are_gone(
     node: RaftNodeId,
     others: &BTreeSet<u64>,
 ) -> Result<(), Status> {
-    let alive = |how: String| {
+    let alive = |how: &str| {
         Status::failed_precondition(format!(
-            "another process with broker id {broker} {how}. Stop that process, or give this broker a \
-             different id"
+            "another process with broker id {broker} {how}; stop that process, or give this broker another id"
         ))
     };
     if broker == metadata.broker() {
-        return Err(alive("is the metadata leader".to_owned()));
+        return Err(alive("is the metadata leader"));
     }
     let image = metadata.image();
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
-    if let Some(old) = registered.filter(|registered| RaftNodeId::new(broker, registered.directory) != node) {
-        return Err(alive(format!(
-            "and directory id {} still has a session, which ends a few seconds after it stops",
-            old.directory
+    if registered.is_some_and(|registered| RaftNodeId::new(broker, registered.directory) != node) {
+        return Err(Status::failed_precondition(format!(
+            "another process with broker id {broker} still has a session; if it has just stopped, wait a \
+             few seconds. Otherwise stop it, or give this broker another id"
         )));
     }
     let place = metadata.peers().address(broker).unwrap_or_default();
     match node_at(metadata, broker).await {
         Ok(found) if found == node => Ok(()),
-        Ok(found) if others.contains(&found.0) => Err(alive(format!("is running at {place}"))),
-        Ok(found) => Err(Status::failed_precondition(format!(
-            "another process (internal node id {found}) responds at {place}, the address of broker \
-             {broker}; stop that process, or correct the address in --cluster"
+        Ok(found) if others.contains(&found.0) => Err(alive(&format!("is running at {place}"))),
+        Ok(_) => Err(Status::failed_precondition(format!(
+            "another process responds at {place}, the address of broker {broker}; stop that process, or \
+             correct the address in --cluster"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "this broker ({broker}) is not responding at {place} when the leader calls it ({why}); \
-             check the addresses in --cluster"
+            "the metadata leader finds that broker {broker} is not responding at {place} ({why}); check \
+             the addresses in --cluster"
         ))),
     }
 }

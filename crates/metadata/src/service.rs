@@ -84,18 +84,17 @@ fn undecodable(error: DecodeError) -> Status {
 fn stopped(error: &impl std::fmt::Display) -> Status {
     let text = error.to_string();
     let reason = crate::raft_types::stop_reason(&text);
-    Status::unavailable(format!("that broker's metadata service stopped: {reason}"))
+    Status::unavailable(format!("the remote broker's metadata service stopped: {reason}"))
 }
 
 /// Refuses a request whose Raft vote names a node of a different broker than the sender.
 fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
-    let node = RaftNodeId(vote.leader_id.node_id);
-    if node.broker() == Some(from) {
+    if RaftNodeId(vote.leader_id.node_id).broker() == Some(from) {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "broker {from} identified itself as another broker (internal node id {node}); check whether its \
-         data directory was copied from another broker"
+        "broker {from} identified itself as another broker; check whether its data directory was copied \
+         from another broker"
     )))
 }
 
@@ -106,12 +105,10 @@ impl RaftCalls {
         if to_node == self.node.0 {
             return Ok(());
         }
-        Err(Status::failed_precondition(format!(
-            "that broker now runs on a different data directory and has not rejoined the metadata \
-             quorum yet, which is normal after a disk replacement (raft node id was {}, is now {})",
-            RaftNodeId(to_node),
-            self.node
-        )))
+        Err(Status::failed_precondition(
+            "the broker has a new data directory and has not rejoined the cluster yet, which is normal \
+             after a disk replacement",
+        ))
     }
 
     fn members(&self) -> Vec<u64> {
@@ -273,16 +270,16 @@ impl raft_server::Raft for RaftCalls {
         if self.metadata.peers().has_certificate() && request.extensions().get::<CertifiedBroker>().is_none()
         {
             return Err(Status::permission_denied(format!(
-                "this broker ({from}) needs a certificate to join this cluster; create one with \
-                 `tidelog cert`, and start the broker with --certs"
+                "the cluster requires a certificate from broker {from}; create one with `tidelog cert`, \
+                 and start the broker with --certs"
             )));
         }
         let join = request.into_inner();
         let node = RaftNodeId(join.node_id);
         if node.broker() != Some(from) {
             return Err(Status::invalid_argument(format!(
-                "this broker ({from}) tried to join as another broker (internal node id {node}); check \
-                 whether its data directory was copied from that broker"
+                "broker {from} identified itself as another broker; check whether its data directory \
+                 was copied from another broker"
             )));
         }
         if !self.metadata.is_leader() {
@@ -293,11 +290,7 @@ impl raft_server::Raft for RaftCalls {
         }
         tokio::time::timeout(JOIN_TIMEOUT, admit(&self.metadata, node, &join.address))
             .await
-            .map_err(|_| {
-                Status::deadline_exceeded(
-                    "this broker is still copying the metadata log; no action is needed",
-                )
-            })??;
+            .map_err(|_| Status::deadline_exceeded("this broker is still copying the metadata log"))??;
         Ok(Response::new(pb::JoinResponse {
             accepted: true,
             leader: self.leader(),

@@ -48,7 +48,7 @@ impl Health for HealthChecker {
         match self.metadata.formation() {
             Formation::Formed => {}
             Formation::Waiting(what) => {
-                reasons.push(format!("the cluster has not formed: waiting for {what}"));
+                reasons.push(format!("the cluster has not formed: {what}"));
             }
             Formation::Refused(error) => reasons.push(error.to_string()),
         }

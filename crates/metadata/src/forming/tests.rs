@@ -96,7 +96,7 @@ fn m30_wiped_voter_rejoins_if_majority_is_up() {
     assert_eq!(decide(&config(1), &whole), Step::Join { leader: id(3) });
     // The wiped broker was the leader, and the others may still report it as such.
     let led = [formed(2, &members, 1), formed(3, &members, 1)].into();
-    assert!(matches!(decide(&config(1), &led), Step::Wait(_)));
+    assert!(matches!(decide(&config(1), &led), Step::Blocked(_)));
     // During an unfinished membership change, one broker has two voting nodes. Two of three brokers
     // are still a majority.
     let joint = [node(1, 76), node(1, 77), node(2, 2), node(3, 3)];
@@ -119,7 +119,7 @@ fn m30_wiped_voter_waits_without_known_majority() {
         ),
     ];
     for (answers, expected) in cases {
-        let Step::Wait(what) = decide(&config(1), &answers) else {
+        let Step::Blocked(what) = decide(&config(1), &answers) else {
             panic!("one of three is no majority")
         };
         assert!(what.contains(expected), "{what}");
@@ -160,7 +160,7 @@ fn m30_replaced_directory_is_refused() {
             5,
             &[knows(2, 9), (id(3), HelloResult::Nothing)].into()
         ),
-        Step::Wait(_)
+        Step::Blocked(_)
     ));
     assert_eq!(
         decide_for_member(&config(1), 9, &[knows(2, 9), knows(3, 9)].into()),
@@ -222,7 +222,7 @@ fn node_refuses_only_if_majority_is_foreign() {
     assert!(error.to_string().contains("cluster c"), "{error}");
     assert!(matches!(
         decide_for_member(&config(1), 1, &[other(2), (id(3), HelloResult::Nothing)].into()),
-        Step::Wait(_)
+        Step::Blocked(_)
     ));
     assert_eq!(
         decide_for_member(&config(1), 1, &[other(2), formed(3, &members, 3)].into()),
@@ -238,13 +238,29 @@ fn node_refuses_only_if_majority_is_foreign() {
 fn waiting_member_reports_that_it_is_unreachable() {
     let (leader, mut result) = formed(1, &[node(1, 1), node(2, 2), node(3, 3)], 1);
     let waits = |result: &HelloResult| decide(&config(3), &[(leader, result.clone())].into());
-    let what = "the metadata leader to send the log";
+    let what = "the metadata leader to send the metadata log";
     assert_eq!(waits(&result), Step::Wait(what.to_owned()));
     if let HelloResult::Hello(hello) = &mut result {
         hello.unreached = "broker 1 cannot dial 10.0.0.7:7172".to_owned();
     }
     assert_eq!(
         waits(&result),
-        Step::Wait(format!("{what}: broker 1 cannot dial 10.0.0.7:7172"))
+        Step::Blocked("broker 1 cannot dial 10.0.0.7:7172".to_owned())
+    );
+}
+
+#[test]
+fn only_refusals_and_connection_errors_block_a_join() {
+    let of = |status| JoinError::of(id(1), &status);
+    let why = || "why".to_owned();
+    assert_eq!(of(Status::unavailable(why())), JoinError::NotYet(why()));
+    assert_eq!(of(Status::deadline_exceeded(why())), JoinError::NotYet(why()));
+    assert_eq!(of(Status::failed_precondition(why())), JoinError::Blocked(why()));
+    assert_eq!(of(Status::permission_denied(why())), JoinError::Blocked(why()));
+    let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
+    let unreachable = of(Status::from_error(Box::new(refused)));
+    assert!(
+        matches!(&unreachable, JoinError::Blocked(text) if text.contains("broker 1, is unreachable")),
+        "{unreachable:?}"
     );
 }

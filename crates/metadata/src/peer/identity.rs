@@ -116,7 +116,7 @@ impl Interceptor for IdentityCheck {
             && theirs != *ours
         {
             let mut refusal = Status::failed_precondition(format!(
-                "broker {from} belongs to cluster {theirs}, but broker {} belongs to cluster {ours}; \
+                "broker {from} belongs to a different cluster (id {theirs}) than broker {} (id {ours}); \
                  check the addresses in --cluster and both brokers' data directories",
                 self.me
             ));
