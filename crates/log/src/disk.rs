@@ -484,8 +484,8 @@ impl<B: StoredBatch> Log<B> {
         for info in batches.iter().map(StoredBatch::info) {
             if !info.continues(self.start, end) {
                 return Err(StoreError::Failed(format!(
-                    "an append begins at offset {}, but the log ends at offset {end} (internal \
-                     partition id {partition}); this is a bug, please report it",
+                    "internal error: an append to {partition} begins at offset {}, but the log ends at \
+                     offset {end}; please report this bug",
                     info.base_offset
                 )));
             }
@@ -533,8 +533,8 @@ impl<B: StoredBatch> Log<B> {
         let places: Option<Vec<_>> = batches.iter().map(|batch| self.place_of(batch.info())).collect();
         let Some(places) = places else {
             return Err(StoreError::Failed(format!(
-                "compaction produced a batch with the wrong offsets (internal partition id \
-                 {partition}); this is a bug, please report it"
+                "internal error: compacting {partition} produced a batch with the wrong offsets; please \
+                 report this bug"
             )));
         };
         // Go backwards, so that the indices of earlier batches stay valid.

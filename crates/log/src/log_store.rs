@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tidelog_types::advice::with_default_advice;
 use tidelog_types::{
     BatchInfo, EpochEntry, LocalPartition, LogIntervals, Offset, PartitionLog, ProducerId, ProducerState,
     TopicIdPartition,
@@ -327,34 +328,26 @@ pub struct ReadBatches {
     pub append_ms: Option<i64>,
 }
 
-/// Returns what the operator should do about the storage failure that `cause` describes.
-fn failure_advice(cause: &str) -> &'static str {
-    if cause.contains("No space left on device") {
-        "Free disk space, then restart the broker"
-    } else if cause.contains("Input/output error") {
-        "Check the disk, then restart the broker"
-    } else if cause.contains("this is a bug") {
-        "Restart the broker"
-    } else if cause.contains("already closed") {
-        "If the stop was not requested, see the earlier errors in the log"
-    } else if cause.contains("clean-up jobs") {
-        "Then restart the broker"
-    } else {
-        "Check the disk and any earlier errors in the broker log, then restart the broker"
-    }
-}
-
-/// An error from the log store.
+/// An error from the log store. Its text does not name the partition, because a store knows no
+/// topic names. [`StoreError::with_advice`] adds what the operator should do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed during this or an earlier call. The store is poisoned.
-    #[error("storage failed: {0}. {advice}", advice = failure_advice(.0))]
+    #[error("{0}")]
     Failed(String),
+    /// A write broke the store's contract, which poisons the store, or a task panicked.
+    #[error("internal error: {what}; please report this bug")]
+    Bug {
+        /// The partition that the write was for.
+        partition: Option<LocalPartition>,
+        /// Description of the fault.
+        what: String,
+    },
+    /// The store, or the threads that call it, have been shut down.
+    #[error("the broker is stopping and has already closed its storage")]
+    Closed,
     /// Stored bytes are damaged.
-    #[error(
-        "damaged data at offset {offset}: {what} (internal partition id {partition}). Check the disk; \
-         if other replicas are intact, restart this broker on an empty data directory"
-    )]
+    #[error("damaged data at offset {offset}: {what}")]
     Corrupt {
         partition: LocalPartition,
         /// The batch's base offset.
@@ -363,14 +356,11 @@ pub enum StoreError {
         what: String,
     },
     /// No such partition in this directory.
-    #[error(
-        "this broker does not store the partition (internal id {0}); its topic may just have been deleted"
-    )]
+    #[error("this broker does not store the partition; its topic may just have been deleted")]
     UnknownPartition(LocalPartition),
     /// The directory already holds a replica of this partition.
     #[error(
-        "cannot create partition {} of the topic with id {}: it already exists in this data directory \
-         (internal id {local}); this is a bug, please report it",
+        "internal error: partition {} of the topic with id {} was created twice; please report this bug",
         .partition.partition,
         .partition.topic_id
     )]
@@ -382,9 +372,65 @@ pub enum StoreError {
     },
 }
 
+impl StoreError {
+    /// Returns the partition that the error is about, if it is about a single one.
+    pub const fn partition(&self) -> Option<LocalPartition> {
+        match self {
+            Self::Failed(_) | Self::Closed => None,
+            Self::Bug { partition, .. } => *partition,
+            Self::Corrupt { partition: local, .. }
+            | Self::UnknownPartition(local)
+            | Self::AlreadyExists { local, .. } => Some(*local),
+        }
+    }
+
+    /// Returns the error's text, followed by what the broker's operator should do.
+    pub fn with_advice(&self) -> String {
+        match self {
+            Self::Failed(cause) => with_default_advice(
+                cause,
+                "check the disk and its free space, then restart the broker",
+            ),
+            Self::Corrupt { .. } => format!(
+                "{self}; check the disk. If the other replicas are intact, restart this broker on an \
+                 empty data directory"
+            ),
+            Self::Bug { .. } | Self::Closed | Self::UnknownPartition(_) | Self::AlreadyExists { .. } => {
+                self.to_string()
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_has_one_piece_of_advice_and_no_local_id() {
+        let partition = LocalPartition(7);
+        let what = || "a fault".to_owned();
+        let corrupt = StoreError::Corrupt {
+            partition,
+            offset: Offset(3),
+            what: what(),
+        };
+        let bug = StoreError::Bug {
+            partition: Some(partition),
+            what: what(),
+        };
+        for error in [
+            StoreError::Failed(what()),
+            StoreError::Failed("a file is gone; restore it".to_owned()),
+            StoreError::UnknownPartition(partition),
+            corrupt,
+            bug,
+        ] {
+            let text = error.with_advice();
+            assert_eq!(text.matches("; ").count(), 1, "{text}");
+            assert!(!text.contains(&partition.to_string()), "{text}");
+        }
+    }
 
     #[test]
     fn merged_progress_keeps_truncation_visible() {

@@ -12,7 +12,6 @@ use tidelog_broker::partition::{DiskRoom, Hooks, RoleChange};
 use tidelog_cluster::command::AlterPartition;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Outcome, damage, proposal};
-use tidelog_log::StoreError;
 use tidelog_metadata::Metadata;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal};
 use tidelog_types::{BrokerId, TopicIdPartition};
@@ -89,8 +88,8 @@ impl Hooks for BrokerHooks {
         self.coordinators.follow_role(&self.metadata.image(), change);
     }
 
-    fn store_failed(&self, error: &StoreError) {
-        self.fatal.fail(error.to_string());
+    fn store_failed(&self, reason: String) {
+        self.fatal.fail(reason);
     }
 
     fn serves(&self) -> bool {

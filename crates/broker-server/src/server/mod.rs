@@ -104,7 +104,7 @@ pub enum StartError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The stored replicas cannot be read.
-    #[error(transparent)]
+    #[error("{}", .0.with_advice())]
     Store(#[from] StoreError),
     /// A listener cannot be bound.
     #[error(
@@ -439,8 +439,8 @@ async fn close_store(store: Arc<RocksStore>) {
         Ok(Err(error)) => {
             tracing::error!(
                 %error,
-                "the storage did not close cleanly; check the disk. The partition logs will be recovered \
-                 at the next start"
+                "storage did not close cleanly, so the next start will recover the partition logs; \
+                 check the disk"
             );
         }
         Err(error) => {

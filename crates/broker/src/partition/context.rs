@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
-use tidelog_log::{LogStore, StoreError};
+use tidelog_log::LogStore;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal, Settings};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
@@ -57,8 +57,8 @@ pub trait Hooks: Send + Sync + 'static {
     fn role_changed(&self, change: RoleChange);
 
     /// Called at most once, when the store has failed and accepts no more writes. The process must
-    /// stop serving and exit.
-    fn store_failed(&self, error: &StoreError);
+    /// stop serving and exit. `reason` is the message for the operator.
+    fn store_failed(&self, reason: String);
 
     /// True if this broker's session has not expired according to the local clock. This check keeps
     /// a process that was paused from responding after its session has ended. Called for every

@@ -1,6 +1,7 @@
 //! Failed reads: the error for the reader, and the description for the operator.
 
 use tidelog_log::{Damage, StoreError};
+use tidelog_types::advice::with_advice;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::manager::ReplicaManager;
@@ -13,7 +14,7 @@ impl Partition {
     /// Logs a failed read, and returns the reader's error. Damage is final only if no other replica
     /// is about to lead.
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
-        tracing::error!(partition = %self.name(), %error, "read failed");
+        tracing::error!(partition = %self.name(), error = %error.with_advice(), "read failed");
         match error {
             StoreError::Corrupt { offset, what, .. } => {
                 let damage = format!("damaged data in {} at offset {offset}: {what}", self.name());
@@ -24,8 +25,12 @@ impl Partition {
                     Refusal::new(ErrorCode::CorruptMessage, damage)
                 }
             }
-            StoreError::Failed(_) | StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. } => {
-                Refusal::new(ErrorCode::StorageError, error.to_string())
+            other => {
+                let text = format!("cannot read {}: {other}", self.name());
+                Refusal::new(
+                    ErrorCode::StorageError,
+                    with_advice(&text, "retry, and see the broker's log"),
+                )
             }
         }
     }

@@ -12,6 +12,7 @@ use super::context::{DiskUse, Role, RoleChange};
 use super::event_log::PartitionEvent;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
+use super::readers::interrupted;
 
 impl ReplicaManager {
     /// Applies an image: creates the replicas assigned to this broker, changes their roles, and
@@ -62,18 +63,7 @@ impl ReplicaManager {
     pub async fn apply_image_on(self: &Arc<Self>, image: Arc<ClusterImage>) -> Result<(), StoreError> {
         let manager = Arc::clone(self);
         let applied = tokio::task::spawn_blocking(move || manager.apply_image(&image)).await;
-        applied.unwrap_or_else(|error| {
-            Err(StoreError::Failed(if error.is_panic() {
-                format!(
-                    "internal error while applying a metadata update; this is a bug, please report it \
-                     (details: {error})"
-                )
-            } else {
-                "a metadata update was cancelled, because the broker is stopping and has already closed \
-                 its I/O threads"
-                    .to_owned()
-            }))
-        })
+        applied.unwrap_or_else(|error| Err(interrupted(&error)))
     }
 
     /// Returns the partitions on this disk that are neither assigned to this broker nor part of a

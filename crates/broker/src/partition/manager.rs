@@ -274,7 +274,14 @@ impl ReplicaManager {
     fn recover(&self) -> Result<(), StoreError> {
         let context = &self.context;
         for stored in context.store.partitions()? {
-            let log = context.store.load(stored.local)?;
+            let log = context.store.load(stored.local).map_err(|error| {
+                // Topic names are not known yet, because the metadata is loaded later.
+                let TopicIdPartition { topic_id, partition } = stored.partition;
+                StoreError::Failed(format!(
+                    "cannot load partition {partition} of the topic with id {topic_id}: {}",
+                    error.with_advice()
+                ))
+            })?;
             let replica = Replica::new(context.local, log, context.settings, context.now());
             self.insert(Partition::new(
                 stored.partition,

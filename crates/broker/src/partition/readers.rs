@@ -32,16 +32,18 @@ impl Readers {
             drop(permit);
             result
         });
-        task.await.unwrap_or_else(|error| {
-            Err(StoreError::Failed(if error.is_panic() {
-                format!(
-                    "internal error while reading a partition; this is a bug, please report it (details: \
-                     {error})"
-                )
-            } else {
-                "a read was cancelled, because the broker is stopping and has already closed its I/O threads"
-                    .to_owned()
-            }))
-        })
+        task.await.unwrap_or_else(|error| Err(interrupted(&error)))
+    }
+}
+
+/// Returns the error for a call to the store whose task panicked or was cancelled.
+pub(super) fn interrupted(error: &tokio::task::JoinError) -> StoreError {
+    if error.is_panic() {
+        StoreError::Bug {
+            partition: None,
+            what: error.to_string(),
+        }
+    } else {
+        StoreError::Closed
     }
 }

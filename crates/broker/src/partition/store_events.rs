@@ -31,9 +31,10 @@ impl StoreEvents {
     /// hooks are already set.
     pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
-            return Err(StoreError::Failed(
-                "it was initialized twice; this is a bug, please report it".to_owned(),
-            ));
+            return Err(StoreError::Bug {
+                partition: None,
+                what: "storage was initialized twice".to_owned(),
+            });
         }
         self.failed.get().map_or(Ok(()), |error| Err(error.clone()))
     }
@@ -45,6 +46,23 @@ impl StoreEvents {
 
     pub(super) fn remove(&self, partition: &Partition) {
         self.by_local.write().remove(&partition.local);
+    }
+
+    /// Describes a failure of the store for the operator, with the partition's name if it has one.
+    fn describe(&self, error: &StoreError) -> String {
+        let partition = error
+            .partition()
+            .and_then(|local| self.by_local.read().get(&local)?.upgrade());
+        let place = partition.map(|partition| {
+            let place = format!(" in partition {}", partition.name());
+            release(partition);
+            place
+        });
+        format!(
+            "storage failed{}: {}",
+            place.unwrap_or_default(),
+            error.with_advice()
+        )
     }
 
     fn each(&self, progress: &[Progress], report: impl Fn(&Arc<Partition>, &Progress)) {
@@ -79,11 +97,12 @@ impl StoreListener for StoreEvents {
     }
 
     fn failed(&self, error: &StoreError) {
-        tracing::error!(%error, "this broker can no longer store records");
+        let reason = self.describe(error);
+        tracing::error!("{reason}");
         if self.failed.set(error.clone()).is_ok()
             && let Some(hooks) = self.hooks.get().and_then(Weak::upgrade)
         {
-            hooks.store_failed(error);
+            hooks.store_failed(reason);
         }
     }
 }

@@ -16,7 +16,7 @@ use tidelog_cluster::decide::decide;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
 use tidelog_cluster::{Change, FeatureLevel};
-use tidelog_log::{LogStore as _, MemoryStore, StoreError};
+use tidelog_log::{LogStore as _, MemoryStore};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
 use tidelog_replica::{FollowerDurable, FollowerFetch, IsrChangeOutcome, IsrProposal, Settings};
 use tidelog_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition};
@@ -98,8 +98,8 @@ impl Hooks for TestHooks {
 
     fn role_changed(&self, _: RoleChange) {}
 
-    fn store_failed(&self, error: &StoreError) {
-        panic!("{error}");
+    fn store_failed(&self, reason: String) {
+        panic!("{reason}");
     }
 
     fn serves(&self) -> bool {

@@ -40,7 +40,7 @@ impl BackgroundWatch {
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {
             return Err(format!(
-                "RocksDB reported {}; see {}/LOG for the cause",
+                "RocksDB reported {}; fix the cause that {}/LOG shows, then restart the broker",
                 plural(errors, "background error"),
                 db.path().display()
             ));
@@ -55,7 +55,8 @@ impl BackgroundWatch {
         {
             let waited = MAX_WRITE_STOP.as_secs();
             return Err(format!(
-                "RocksDB has refused writes for {waited} s; see the file LOG in its database folder"
+                "RocksDB has refused writes for {waited} s; fix the cause that its file LOG shows, then \
+                 restart the broker"
             ));
         }
         let changed = std::fs::metadata(db.path())

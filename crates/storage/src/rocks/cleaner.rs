@@ -20,7 +20,6 @@ use tidelog_types::Offset;
 
 use super::disk_space::GarbageLimit;
 use super::emptying::{delete, has_room_to_move, move_some};
-use super::engine::cause;
 use super::entries::Entries;
 use super::journal::{self, Journal, io_failed};
 use super::queue::Command;
@@ -68,7 +67,7 @@ impl Cleaner {
                 Ok(choosing) => drop(shared.upkeep.wait(choosing * REST_PER_CHOICE)),
                 Err(_) if shared.cleaning.is_stopped() => {}
                 Err(error) => tracing::warn!(
-                    error = cause(error),
+                    %error,
                     "cannot delete old log files; retrying later"
                 ),
             }
@@ -124,10 +123,8 @@ impl Cleaner {
                         shared.damage.note(&shared.tails, &error, Offset::ZERO);
                         self.damaged.insert(usage.file);
                     }
-                    let (file, error) = (log_files::file_name(usage.file), cause(error));
-                    tracing::warn!(
-                        error,
-                        file,
+                    let file = log_files::file_name(usage.file);
+                    tracing::warn!(%error, file,
                         "cannot read a log file, so its space is not reclaimed; check the disk"
                     );
                 }
@@ -185,9 +182,7 @@ impl Cleaner {
             let mut entries = Entries::new(db, local, span.offsets.start, span.offsets.end);
             loop {
                 if shared.cleaning.is_stopped() {
-                    return Err(StoreError::Failed(
-                        "the record database is already closed for shutdown".to_owned(),
-                    ));
+                    return Err(StoreError::Closed);
                 }
                 let bytes = move_some(shared, journal, local, file, &mut entries)?;
                 if bytes == 0 {

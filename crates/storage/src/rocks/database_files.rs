@@ -133,8 +133,8 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
     let mut note = String::new();
     let (what, how) = if lacks(|name| has_extension(name, "log")) {
         note = match flush(db) {
-            Ok(()) => " (its content was saved)".to_owned(),
-            Err(error) => format!(" (flushing the pending writes then failed too: {error})"),
+            Ok(()) => ", but its content was saved".to_owned(),
+            Err(error) => format!(", and its content could not be saved ({error})"),
         };
         ("the write-ahead log".to_owned(), "deleted")
     } else if lacks(|name| name.starts_with("MANIFEST-")) {
@@ -145,7 +145,8 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
         return Ok(live(db).unwrap_or_default());
     };
     Err(format!(
-        "{what} in {} was {how} by another program{note}. Exclude the data directory from clean-up jobs",
+        "{what} in {} was {how} by another program{note}; exclude the data directory from clean-up \
+         jobs, then restart the broker",
         db.path().display()
     ))
 }

@@ -16,11 +16,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use tidelog_log::StoreError;
+use tidelog_types::advice::with_default_advice;
 use tidelog_types::{BrokerId, ClusterId, DirectoryId, LocalPartition, Offset, TopicIdPartition};
 
 use super::codec::{self, DecodeError, DirectoryIdentity};
 use super::db::{Db, Family};
-use super::engine::cause;
 use super::keys::{self, FORMAT_LOG_FILES, FORMAT_WAL, MetaKind};
 use super::options::RocksOptions;
 
@@ -50,9 +50,6 @@ pub const READ_ONLY_REMEDY: &str = "remount the filesystem read-write; if the ke
 /// Returns the advice for an error of RocksDB or of the operating system. Replacing the data
 /// directory is advised only if its data is damaged or unreadable.
 fn remedy(detail: &str) -> String {
-    if detail.contains("a newer Tidelog version") {
-        return "run the version that last used this directory".to_owned();
-    }
     if is_damage(detail) || detail.contains("the database entry") {
         return format!("check the disk (`dmesg`). To recover, {REMEDY}");
     }
@@ -193,7 +190,7 @@ pub enum OpenError {
         detail: String,
     },
     /// Reading or writing the index or the log files failed.
-    #[error("cannot open {dir}: {detail}; {}", remedy(detail))]
+    #[error("cannot open {dir}: {}", with_default_advice(detail, &remedy(detail)))]
     Store {
         dir: PathBuf,
         /// The failed operation and its error.
@@ -370,7 +367,10 @@ impl Layout {
     pub(crate) fn store_error(&self, error: StoreError) -> OpenError {
         OpenError::Store {
             dir: self.dir.clone(),
-            detail: cause(error),
+            detail: match error {
+                StoreError::Failed(cause) => cause,
+                other => other.with_advice(),
+            },
         }
     }
 

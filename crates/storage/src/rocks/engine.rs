@@ -164,12 +164,3 @@ impl Engine {
         ended.unwrap_or_else(|| self.db.inner.latest_sequence_number())
     }
 }
-
-/// Returns the error's message without the "the broker must stop" advice that its `Display` output
-/// adds.
-pub(crate) fn cause(error: StoreError) -> String {
-    match error {
-        StoreError::Failed(what) => what,
-        other => other.to_string(),
-    }
-}

@@ -196,7 +196,7 @@ impl<'a> Entries<'a> {
             rocksdb::ErrorKind::Corruption | rocksdb::ErrorKind::IOError if !is_shortage => {
                 self.corrupt(self.expected, error.to_string())
             }
-            _ => StoreError::Failed(format!("reading {} failed: {error}", self.local)),
+            _ => StoreError::Failed(format!("reading the database failed: {error}")),
         }
     }
 

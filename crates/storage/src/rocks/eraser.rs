@@ -24,7 +24,6 @@ use tidelog_types::{LocalPartition, Offset};
 use super::background::BackgroundWatch;
 use super::database_files::{self, BlobFile};
 use super::db::failed;
-use super::engine::cause;
 use super::entries::Entries;
 use super::erasures::Round;
 use super::journal::{self, Journal, io_failed};
@@ -67,7 +66,7 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             Ok(()) => shared.erasures.finish(),
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
-                error = cause(error),
+                %error,
                 "cannot erase deleted records, so they are still on the disk; retrying"
             ),
         }
@@ -281,9 +280,7 @@ impl Eraser<'_> {
 
     fn sleep(&self, time: Duration) -> Result<(), StoreError> {
         if self.shared.upkeep.wait(time) {
-            return Err(StoreError::Failed(
-                "the record database is already closed for shutdown".to_owned(),
-            ));
+            return Err(StoreError::Closed);
         }
         self.shared.health.check()
     }

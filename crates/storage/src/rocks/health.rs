@@ -30,7 +30,6 @@ impl Health {
     /// Poisons the store, and notifies the listener if this is the first failure.
     pub(crate) fn poison(&self, error: StoreError) {
         if self.failure.set(error.clone()).is_ok() {
-            tracing::error!(%error, "storage failed and rejects all further writes");
             let _reporting = self.reporting.lock();
             self.listener.failed(&error);
         }
@@ -39,9 +38,7 @@ impl Health {
     /// Marks the store as closed. Later calls fail, but the listener is not notified.
     pub(crate) fn retire(&self) {
         // If the store is already poisoned, keep that error.
-        let _ = self.failure.set(StoreError::Failed(
-            "the record database is already closed for shutdown".to_owned(),
-        ));
+        let _ = self.failure.set(StoreError::Closed);
     }
 
     pub(crate) fn written(&self, progress: &[Progress]) {

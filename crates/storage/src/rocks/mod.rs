@@ -501,7 +501,10 @@ fn join<T>(health: &Health, thread: JoinHandle<T>) -> Option<T> {
 }
 
 fn panicked() -> StoreError {
-    StoreError::Failed("a storage thread panicked".to_owned())
+    StoreError::Bug {
+        partition: None,
+        what: "a storage thread panicked".to_owned(),
+    }
 }
 
 /// Held by every thread of the store. A panic poisons the store like a failed write: the other
@@ -670,9 +673,9 @@ impl LogStore for RocksStore {
                 return self.with_append_time(partition, read);
             }
         }
-        Err(StoreError::Failed(format!(
-            "the partition was truncated repeatedly during the read (internal partition id {partition})"
-        )))
+        Err(StoreError::Failed(
+            "the partition was truncated repeatedly during the read; try again".to_owned(),
+        ))
     }
 
     fn offset_for_timestamp(

@@ -9,7 +9,6 @@ use tidelog_types::{LocalPartition, Offset, PartitionLog};
 
 use super::db::Db;
 use super::directory::{DirectoryMeta, Layout, OpenError};
-use super::engine::cause;
 use super::entries::Entries;
 use super::freeing;
 use super::keys::FORMAT_WAL;
@@ -84,7 +83,7 @@ impl ReadOnlyStore {
             let scan = replay::scan(&db, meta.directory, marked_frame).map_err(unread)?;
             // While a broker runs, the log grows during the scan, which may look like damage.
             let in_log = scan.damage().filter(|_| is_still || scan.lacks(marked_frame));
-            let flaw = integrity::flaw(&db).unwrap_or_else(|error| Some(cause(error)));
+            let flaw = integrity::flaw(&db).unwrap_or_else(|error| Some(error.to_string()));
             let unmarked = marked.err().filter(|_| is_still);
             damage = flaw.or(in_log.map(str::to_owned)).or(unmarked.map(|error| {
                 format!(

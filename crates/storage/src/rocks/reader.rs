@@ -157,11 +157,9 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
         }
         iterator.next();
     }
-    iterator.status().map_err(|error| {
-        StoreError::Failed(format!(
-            "reading the database failed (internal partition id {local}): {error}"
-        ))
-    })?;
+    iterator
+        .status()
+        .map_err(|error| super::db::failed("reading the database", &error))?;
     log.normalize();
     Ok(log)
 }

@@ -293,19 +293,16 @@ fn registered(layout: &Layout, db: &Db) -> Result<Vec<(LocalPartition, TopicIdPa
         };
         let (local, partition) = match keys::parse_state_key(key) {
             Some((local, keys::StateId::Partition)) => (local, codec::decode_partition(value)),
-            Some((local, _)) => {
-                return Err(incomplete(format!(
-                    "the database entry of a partition (internal id {local}) is missing"
-                )));
+            Some(_) => {
+                return Err(incomplete(
+                    "the database holds state of a partition that it does not list".to_owned(),
+                ));
             }
             None => {
                 return Err(incomplete(keys::unknown(key)));
             }
         };
-        found.push((
-            local,
-            partition.map_err(|error| incomplete(format!("{error} (internal partition id {local})")))?,
-        ));
+        found.push((local, partition.map_err(|error| incomplete(error.to_string()))?));
         iterator.seek(keys::partition_end(local));
     }
     iterator.status().map_err(|error| layout.database_error(&error))?;

@@ -35,8 +35,8 @@ pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
         failure.map_or(Ok(()), |error| Err(unread(error)))?;
         let changes = changes.ok_or_else(|| {
             StoreError::Failed(format!(
-                "the log files contain an unsupported change (sequence number {}); a newer Tidelog \
-                 version may have written them",
+                "the log files contain an unsupported change (sequence number {}); if a newer Tidelog \
+                 version wrote them, run that version",
                 at.frame
             ))
         })?;

@@ -51,9 +51,7 @@ impl SharedState {
         self.queue.push(command(reply));
         answer.recv().unwrap_or_else(|_| {
             self.health.check()?;
-            Err(StoreError::Failed(
-                "the record database is already closed for shutdown".to_owned(),
-            ))
+            Err(StoreError::Closed)
         })
     }
 }

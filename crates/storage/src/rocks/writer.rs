@@ -179,16 +179,18 @@ impl Writer {
     fn stage_append(&mut self, stage: &mut Stage, append: Append) -> Result<(), StoreError> {
         let local = append.partition;
         let Some(log) = self.logs.get_mut(&local) else {
-            tracing::debug!(%local, "ignored an append to a deleted partition");
+            tracing::debug!("ignored an append to a partition whose topic was just deleted");
             return Ok(());
         };
         for batch in &append.batches {
             if !batch.info.continues(log.start, log.end) {
-                return Err(StoreError::Failed(format!(
-                    "an append begins at offset {}, but the log ends at offset {} (internal partition \
-                     id {local}); this is a bug, please report it",
-                    batch.info.base_offset, log.end
-                )));
+                return Err(StoreError::Bug {
+                    partition: Some(local),
+                    what: format!(
+                        "an append begins at offset {}, but the log ends at offset {}",
+                        batch.info.base_offset, log.end
+                    ),
+                });
             }
             if batch.info.base_offset < log.start {
                 // The first batch of an empty log begins below the log start. Delete any trimmed
@@ -554,7 +556,6 @@ fn progress(partition: LocalPartition, log: &LogTail) -> Progress {
 /// Checks that the replacements are valid and lie within the log. Returns the offset range that
 /// they cover.
 fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>, StoreError> {
-    let local = replace.partition;
     // The first batch may contain the log start.
     let first = replace.batches.first().and_then(|new| new.replaced.first());
     let first = first.filter(|old| old.end_offset() > log.start);
@@ -570,10 +571,9 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
         } else {
             new.check()
         };
-        fits.map_err(|what| {
-            StoreError::Failed(format!(
-                "cannot compact a partition (internal id {local}): {what}; this is a bug, please report it"
-            ))
+        fits.map_err(|what| StoreError::Bug {
+            partition: Some(replace.partition),
+            what,
         })?;
         from = info.end_offset();
     }
@@ -585,8 +585,8 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
 /// failed.
 fn respond<T>(reply: &super::queue::Reply<T>, result: Result<T, StoreError>) -> Result<(), StoreError> {
     let failed = match &result {
-        Err(error @ (StoreError::Failed(_) | StoreError::Corrupt { .. })) => Err(error.clone()),
-        _ => Ok(()),
+        Ok(_) | Err(StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. }) => Ok(()),
+        Err(error) => Err(error.clone()),
     };
     // The caller may have dropped its receiver.
     let _ = reply.send(result);

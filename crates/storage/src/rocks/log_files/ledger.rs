@@ -75,8 +75,8 @@ impl Ledger {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "log file {} {what}; its records may be lost on this broker. Make sure that no clean-up \
-             jobs touch the data directory",
+            "log file {} {what}, so its records may be lost on this broker; exclude the data directory \
+             from clean-up jobs, then restart the broker",
             path.display()
         )))
     }

@@ -74,10 +74,15 @@ fn append_with_gap_poisons_store() {
     let local = store.create(partition(0)).unwrap();
     store.append(append(local, vec![BatchSpec::at(Offset(1)).build()]));
     recorder.wait_until("failure", |events| !events.failures.is_empty());
-    let StoreError::Failed(why) = &recorder.reports().failures[0] else {
+    let StoreError::Bug {
+        partition: failed,
+        what: why,
+    } = &recorder.reports().failures[0]
+    else {
         panic!("wrong failure")
     };
     assert!(why.contains("begins at offset 1"), "{why}");
+    assert_eq!(*failed, Some(local));
 }
 
 #[test]

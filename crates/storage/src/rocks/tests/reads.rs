@@ -45,7 +45,7 @@ fn appends_are_readable_from_memory_and_disk() {
     store.close().unwrap();
     assert!(matches!(
         store.read(local, Offset(0), Offset::MAX, 1),
-        Err(StoreError::Failed(_))
+        Err(StoreError::Closed)
     ));
     drop(store);
 

@@ -108,7 +108,7 @@ fn invalid_replacement_fails_store_without_writing() {
         spoil(&mut batch);
         store.replace(replace(local, vec![batch]));
         recorder.wait_until("a failure", |heard| !heard.failures.is_empty());
-        let StoreError::Failed(why) = &recorder.reports().failures[0] else {
+        let StoreError::Bug { what: why, .. } = &recorder.reports().failures[0] else {
             panic!("{:?}", recorder.reports().failures);
         };
         assert!(why.contains(expected), "{why}");
