@@ -29,12 +29,19 @@ const MAX_CALLS_BEFORE_LOGIN: usize = 16;
 pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let Some(connection) = head.extensions.get::<Arc<HttpConnection>>() else {
-        return Status::internal("internal error: the call has no connection information").into_http();
+        return Status::internal(
+            "internal error: the broker cannot tell which connection the request came from; please \
+             report this bug",
+        )
+        .into_http();
     };
     if head.uri.path().starts_with(HEALTH) {
         if connection.usage.in_flight_before_login() > Some(MAX_CALLS_BEFORE_LOGIN) {
-            return Status::unavailable("too many concurrent health checks on an unauthenticated connection")
-                .into_http();
+            return Status::unavailable(
+                "too many concurrent health checks on an unauthenticated connection; send one at a \
+                 time, or log in",
+            )
+            .into_http();
         }
         return next.run(Request::from_parts(head, body)).await;
     }

@@ -300,8 +300,8 @@ impl KafkaApi {
         if self.refused_requests.count(refused) {
             tracing::warn!(
                 %caller,
-                "closing a Kafka connection: {refused}. Further errors of this kind are not logged; see \
-                 the metric tidelog_kafka_requests_refused_total"
+                "closing a Kafka connection: {refused}. Repeats are only counted, in \
+                 tidelog_kafka_requests_refused_total"
             );
         }
         Response::Close

@@ -55,10 +55,8 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
         LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(&call, &request).await,
         0.. => stay(&call, &request).await,
         other => {
-            let message = format!(
-                "invalid member epoch {other}; it must be at least 0, except when leaving the group (-1, \
-                 or -2 for a static member)"
-            );
+            let message =
+                format!("invalid member epoch {other}; use 0 or more, or leave the group with -1 or -2");
             Err(Refusal::new(ErrorCode::InvalidRequest, message))
         }
     };
@@ -135,8 +133,8 @@ async fn poll(
         }
         None => {
             // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
-            let message = "this connection has no state for the group member; resend the heartbeat \
-                           with all fields set";
+            let message = "the broker does not know this member's subscription on this connection; resend the \
+                 heartbeat with all fields set";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
     };

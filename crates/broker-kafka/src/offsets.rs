@@ -84,8 +84,8 @@ fn at(timestamp: i64) -> DecodeResult<OffsetQuery> {
         0.. => Ok(OffsetQuery::Timestamp(timestamp)),
         _ => {
             let text = format!(
-                "invalid timestamp {timestamp}; use milliseconds since 1970, -1 for the latest offset, -2 \
-                 for the earliest, or -3 for the maximum timestamp"
+                "ListOffsets does not support timestamp {timestamp}; use milliseconds since 1970, -1 \
+                 (latest), -2 (earliest) or -3 (max timestamp)"
             );
             Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
         }

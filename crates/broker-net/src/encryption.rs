@@ -146,7 +146,7 @@ impl Encryption {
                 listener = counts.listener(),
                 %remote,
                 others,
-                "rejected a connection: {problem} ({others} others were rejected without a log line)"
+                "rejected a connection: {problem}"
             );
         }
     }

@@ -154,8 +154,8 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "partly received requests have reached their memory limit; closing the connection that uses \
-             the most memory. If this repeats, look for slow or stalled clients"
+            "too much memory is held by incomplete requests, so the connection that holds the most was \
+             closed; if this repeats, look for slow or stalled clients"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);
@@ -191,8 +191,7 @@ impl Gate {
             reason = reason.name(),
             %remote,
             others,
-            "{what} ({others} others were rejected or closed without a log line; the metric \
-             tidelog_connections_refused_total counts all)"
+            "{what}. Repeats are counted in tidelog_connections_refused_total"
         );
     }
 }

@@ -138,7 +138,7 @@ where
             Err(reset) => return reset.map(|_| ()),
             Ok(None) => return stream.send_data(Bytes::new(), true),
             Ok(Some(Err(error))) => {
-                tracing::debug!(%error, "aborted an HTTP/2 response midway: the rest of its content could not be produced");
+                tracing::debug!(%error, "an HTTP/2 response failed midway, so the client received only a part of it");
                 stream.send_reset(Reason::INTERNAL_ERROR);
                 return Ok(());
             }

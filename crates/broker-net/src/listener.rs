@@ -57,7 +57,7 @@ impl Listener {
             // Disable Nagle's algorithm: a single-record produce must not wait for more data to
             // fill a segment.
             if let Err(error) = io.set_nodelay(true) {
-                tracing::debug!(%error, %remote, "TCP_NODELAY");
+                tracing::debug!(%error, %remote, "cannot set TCP_NODELAY on a connection");
             }
             let connection = Connection {
                 slot,

@@ -73,7 +73,7 @@ impl WallClock {
         if is_off && !self.0.is_off.swap(true, Ordering::Relaxed) {
             tracing::error!(
                 ahead_seconds = skew_ms / 1000,
-                "this machine's clock differs from most brokers' clocks, or has jumped; fix its time \
+                "this machine's clock is out of step with most other brokers; fix its time \
                  synchronization. Until then, retention uses the other brokers' time"
             );
         }

@@ -408,7 +408,7 @@ impl Metadata {
         let choices = self.snapshot.borrow().brokers.len() + self.bootstrap.len();
         let foreign_error = self.home.failed(&error, choices, Instant::now());
         if let Some(foreign_error) = foreign_error.filter(|_| self.check_cluster().is_ok()) {
-            tracing::warn!(error = %foreign_error, "cannot continue: the brokers now belong to a different cluster");
+            tracing::warn!(error = %foreign_error, "this client can no longer reach its cluster");
             self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
         }
         let is_refusal = error.is_login_refusal();

@@ -10,7 +10,7 @@ use crate::command::Command;
 
 /// Error for a command that the sending broker may not propose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("broker {from} may not request this metadata change: {only}")]
+#[error("broker {from} requested a metadata change that only {only} may request")]
 pub struct UnauthorizedProposal {
     pub from: BrokerId,
     only: AllowedProposer,
@@ -18,9 +18,9 @@ pub struct UnauthorizedProposal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 enum AllowedProposer {
-    #[error("only broker {0} may")]
+    #[error("broker {0}")]
     Broker(BrokerId),
-    #[error("only the metadata leader may")]
+    #[error("the metadata leader")]
     MetadataLeader,
 }
 
@@ -87,7 +87,7 @@ mod tests {
         for command in about_one {
             assert_eq!(check(&command, id(1)), Ok(()));
             let refused = check(&command, id(2)).unwrap_err().to_string();
-            assert!(refused.contains("broker 2 may not"), "{refused}");
+            assert!(refused.contains("broker 2 requested"), "{refused}");
             assert!(refused.contains("only broker 1 may"), "{refused}");
         }
         let deletion = Command::DeleteTopic(DeleteTopic {

@@ -69,8 +69,8 @@ pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
 
 pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
     let message = format!(
-        "this partition is not assigned to member {member}; discard the offset, or commit it again with the \
-         topic id"
+        "this partition is not assigned to member {member}; discard the offset, or commit it again with \
+         the topic id"
     );
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }

@@ -84,7 +84,7 @@ async fn request_pre_vote(peers: &PeerPool, node: RaftNodeId, last: Option<LogId
         Err(status) => {
             tracing::debug!(
                 %node, status = %crate::peer::status_text(&status),
-                "cannot ask a voter whether it would support a metadata leader election"
+                "a voter did not respond to the pre-vote for a metadata leader election"
             );
             None
         }

@@ -265,9 +265,8 @@ impl Metadata {
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {} cannot register with this data directory (id {}): the cluster knows the \
-                     broker by a different data directory. Start it on that directory, or on an empty \
-                     one",
+                    "broker {} is registered with a different data directory than this one (id {}); \
+                     start it on that directory, or on an empty one",
                     register.broker, register.directory
                 ),
             )),

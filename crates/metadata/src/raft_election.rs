@@ -179,7 +179,7 @@ impl Elections {
             step_down::vote_for_no_node(&self.pre_voter.raft, term).await;
         }
         if let Err(error) = self.pre_voter.raft.trigger().elect().await {
-            tracing::warn!(%error, "raft stopped");
+            tracing::warn!(%error, "cannot start a metadata leader election, because the metadata service has stopped");
         }
         // Measure how long the node takes to sync its own vote: this no-op call queues behind that
         // sync. Vote requests are sent only after the sync.

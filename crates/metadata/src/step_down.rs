@@ -107,7 +107,7 @@ pub(crate) async fn vote_for_no_node(raft: &Raft, later: impl FnOnce(u64) -> u64
     let request = VoteRequest::new(Vote::new(next, NO_NODE), Some(last));
     let voted = raft.vote(request).await;
     if let Err(error) = &voted {
-        tracing::debug!(%error, "raft stopped");
+        tracing::debug!(%error, "the metadata service has stopped");
     }
     voted.is_ok()
 }

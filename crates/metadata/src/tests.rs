@@ -189,7 +189,8 @@ impl Group {
             match self.propose_registration(self.leader().await, broker).await {
                 Ok(outcome) => break outcome,
                 // The leader has changed.
-                Err(ProposeError::Indeterminate(why)) if why.contains("may not request") => {}
+                Err(ProposeError::Indeterminate(why))
+                    if why.contains("requested a metadata change that only") => {}
                 Err(error) => panic!("{error}"),
             }
         };

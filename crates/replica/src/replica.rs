@@ -526,8 +526,8 @@ impl Replica {
     ) -> Result<(bool, Vec<Effect>), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         if leader.isr.len() < leader.min_isr {
-            let message = "the partition has fewer in-sync replicas than min.insync.replicas; nothing was \
-                           deleted, retry later";
+            let message = "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was \
+                 deleted; retry later";
             return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));
         }
         let is_committed = leader.committed_start >= log_start || mutant::is_on(Mutant::AnswerDeletionEarly);
@@ -723,8 +723,8 @@ impl Replica {
 fn refusal(code: ErrorCode) -> Refusal {
     let what = match code {
         ErrorCode::NotEnoughReplicas => {
-            "the partition has fewer in-sync replicas than min.insync.replicas; nothing was appended, \
-             retry later"
+            "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was \
+             appended; retry later"
         }
         ErrorCode::NotEnoughReplicasAfterAppend => {
             "the batch was written, but to fewer in-sync replicas than min.insync.replicas, so it may be \

@@ -210,9 +210,8 @@ impl BrokerCerts {
         *logged = Some(Instant::now());
         match failure {
             TlsFailure::Hangup => tracing::warn!(
-                "broker {broker} closed the connection during the TLS handshake, perhaps because it runs \
-                 without --certs; restart it with --certs, or start this broker with --allow-open-network \
-                 to connect without TLS"
+                "broker {broker} closed the connection during the TLS handshake; if it runs without \
+                 TLS, restart it with --certs, or start this broker with --allow-open-network"
             ),
             TlsFailure::Refusal(_) => tracing::warn!("cannot connect to broker {broker}: {failure}"),
         }
@@ -232,7 +231,7 @@ impl BrokerCerts {
                 "names broker {id}, not broker {expected}; check the addresses in --cluster"
             )),
             (Some(Holder::Broker(id)), _) if self.revocations.borrow()(&certificate.digest) => refusal(
-                format!("is revoked; renew it with `tidelog cert DIR --broker {id}=HOST`"),
+                format!("is revoked; renew it with `tidelog cert CA_FOLDER --broker {id}=HOST`"),
             ),
             (Some(Holder::Broker(_)), _) => Ok(certificate),
             (_, Some(expected)) => refusal(format!(

@@ -82,9 +82,9 @@ fn explain(error: &rustls::Error) -> String {
         }
         InvalidCertificate(Bad::NotValidForNameContext { expected, .. }) => {
             return format!(
-                "the broker's certificate is not valid for the host {host}; connect with a host name that \
-                 the certificate lists, or reissue the certificate with `tidelog cert DIR --broker \
-                 ID={host}`",
+                "the broker's certificate is not valid for the host {host}; connect with a host name \
+                 that the certificate lists, or reissue the certificate with `tidelog cert CA_FOLDER \
+                 --broker ID={host}`",
                 host = expected.to_str()
             );
         }

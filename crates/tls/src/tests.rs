@@ -214,11 +214,9 @@ fn unusable_folder_is_refused_with_a_remedy() {
     let (ca, other) = (Ca::new(), Ca::new());
     let one = Holder::Broker(id(1));
     let problem = |folder: &Path, number| load(folder, number).unwrap_err().to_string();
-    assert!(
-        problem(&ca.issue(&one, expired()), 1).contains(
-            "has expired; create a new broker certificate with `tidelog cert DIR --broker 1=alpha`"
-        )
-    );
+    assert!(problem(&ca.issue(&one, expired()), 1).contains(
+        "has expired; create a new broker certificate with `tidelog cert CA_FOLDER --broker 1=alpha`"
+    ));
     assert!(problem(&ca.issue(&one, not_begun()), 1).contains("not valid yet"));
     assert!(problem(&ca.issue(&ada(), Validity::days(1)), 1).contains("names user ada"));
     assert!(problem(ca.0.path(), 1).contains("such as certs/broker-1"));

@@ -497,7 +497,7 @@ async fn deletion_without_room_to_move_stops_no_broker() -> Result<()> {
     wait::until("the broker to say that it has no room", TIMEOUT, async || {
         let said = broker.log_tail();
         ensure!(
-            said.contains("not enough free disk space to compact the data directory's record files"),
+            said.contains("cannot reclaim unused space in the log files, because the disk has no room"),
             "{said}"
         );
         Ok(())

@@ -94,8 +94,8 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
         ProducerStamp::from_wire(id, epoch, base_sequence)
     };
     if stamp.producer_id == UNSET_ID.0 {
-        let text = "producer id 0 is not valid; get an id from InitProducer, or produce without a producer id, \
-             epoch and sequence";
+        let text =
+            "producer id 0 is not valid; get an id from InitProducer, or omit the id, epoch and sequence";
         return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
     }
     fields().ok_or_else(|| {

@@ -127,7 +127,7 @@ impl Fetcher {
 }
 
 fn no_memory() -> Refusal {
-    let text = "the fetch timed out waiting for response buffer memory, which slow consumers are \
-                holding; retry the fetch";
+    let text = "the fetch timed out because slow consumers are holding all of the broker's fetch memory; retry \
+         the fetch";
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

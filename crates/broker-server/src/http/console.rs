@@ -94,9 +94,8 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     if logins.depends_on_address(&login.user) {
         let text = format!(
-            "user {} has an ACL rule that is limited to certain hosts, and cannot use this console: \
-             brokers would check the rule against the console's IP address, not the user's. Run `tidelog \
-             console` on your own host",
+            "user {} has an ACL rule that is limited to certain hosts, which this console cannot \
+             enforce; run `tidelog console` on your own host",
             login.user
         );
         return Err(ApiRefusal(
@@ -144,8 +143,8 @@ fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), A
         .and_then(header_login::normalized)
     else {
         let text = format!(
-            "this API needs a token, because it cannot forward your client certificate to other brokers. \
-             To get one, POST the JSON body {{}} to {LOGIN}; then send it as a Bearer token"
+            "this API needs a token instead of a client certificate; get one with POST {LOGIN} (body \
+             {{}}), and send it as a Bearer token"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
     };

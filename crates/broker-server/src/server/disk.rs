@@ -253,11 +253,7 @@ fn log_threshold(passed: usize, handle: &DiskHandle) {
         Some(refusal) if passed > 0 => refusal,
         _ => "free disk space is above broker.reserve again: produce requests are accepted".to_owned(),
     };
-    tracing::warn!(
-        room_bytes,
-        reserve_bytes,
-        "{what} (room_bytes is the usable free space)"
-    );
+    tracing::warn!(room_bytes, reserve_bytes, "{what}");
 }
 
 /// Measures the disk on the blocking pool. Logs a warning and returns `None` on failure.

@@ -82,8 +82,8 @@ impl BringUp {
         let named = images.wait_for(|image| image.cluster_id.is_some()).await;
         let Some(cluster) = named.ok().and_then(|image| image.cluster_id) else {
             return Err(
-                "the metadata service (Raft) stopped before the cluster id was assigned; look for the \
-                 cause earlier in this log, then restart the broker"
+                "the metadata service stopped before this broker joined a cluster; fix the cause shown \
+                 earlier in this log, then restart the broker"
                     .to_owned(),
             );
         };
@@ -148,16 +148,19 @@ impl BringUp {
         }
         match epoch {
             Some(epoch) => {
-                tracing::debug!(%epoch, "passed the new broker epoch to the replicas");
+                tracing::debug!(%epoch, "this broker's partitions now use its new broker epoch");
                 self.replicas.registered(epoch);
             }
             None => {
                 if self.stopping.is_cancelled() {
-                    tracing::info!("this broker is no longer registered because it is shutting down");
+                    tracing::info!(
+                        "this broker has stopped serving its partitions, because it is shutting down"
+                    );
                 } else {
                     tracing::warn!(
-                        "this broker is no longer registered with the cluster, and cannot serve requests \
-                         until it registers again"
+                        "this broker lost its session with the metadata leader and has stopped serving \
+                         its partitions; it rejoins automatically. If this repeats, check its network \
+                         and disk"
                     );
                 }
                 self.replicas.fence();

@@ -124,8 +124,8 @@ async fn propose_isr(
         .find(|(broker, _)| *broker == local)
         .map(incarnation)
     else {
-        tracing::error!(%partition, "internal error: dropped an ISR update that left out the partition's leader; the ISR is \
-             unchanged. Please report this bug");
+        tracing::error!(%partition, "internal error: ignored an ISR update that omitted the partition's leader; please report \
+             this bug");
         return IsrChangeOutcome::Unknown;
     };
     let command = proposal::alter_partition(AlterPartition {

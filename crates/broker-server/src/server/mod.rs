@@ -368,7 +368,8 @@ impl Server {
                 None => {
                     is_led = false;
                     tracing::warn!(
-                        "cannot transfer partition leaderships before shutdown: there is no metadata leader"
+                        "cannot transfer partition leaderships before shutdown, because there is no \
+                         metadata leader; stopping anyway"
                     );
                 }
             }
@@ -379,8 +380,8 @@ impl Server {
             && let Err(error) = registration.leave(timeout).await
             && is_led
         {
-            tracing::warn!(%error, "cannot notify the cluster of this shutdown; the metadata leader will fence this broker \
-                 once it detects that the broker has stopped");
+            tracing::warn!(%error, "cannot notify the cluster of this shutdown; the other brokers will detect it on their \
+                 own");
         }
         self.stop().await;
     }
@@ -425,7 +426,7 @@ impl Server {
             self.replicas.drained().await;
         };
         if tokio::time::timeout(CLOSE_TIMEOUT, settled).await.is_err() {
-            tracing::debug!("some streams were still open at shutdown");
+            tracing::debug!("stopping without waiting longer for unfinished requests; no action is needed");
         }
         close_store(Arc::clone(&self.store)).await;
         tracing::info!("broker stopped");

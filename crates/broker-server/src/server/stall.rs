@@ -150,15 +150,15 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
     match metadata.propose_elsewhere(&command, FENCE_TIMEOUT).await {
         Ok(_) => {
             tracing::info!(
-                "this broker was fenced at its own request because its disk hangs; other brokers now lead \
-                 its partitions"
+                "this broker handed its partitions over to other brokers, because its disk hangs; check \
+                 the disk"
             );
         }
         Err(error) => {
             tracing::warn!(
                 %error,
-                "this broker's disk is not responding; check the disk. The broker could not hand over its \
-                 partitions, so they get new leaders only when the broker's session times out"
+                "this broker's disk hangs, and its partitions get new leaders only once its session \
+                 times out; check the disk"
             );
         }
     }

@@ -335,8 +335,8 @@ impl SessionTask {
                 Err(refusal) => {
                     tracing::warn!(
                         %refusal,
-                        "this broker could not be unfenced; no action is needed, because it registers \
-                         again automatically unless it is stopping"
+                        "the metadata leader did not unfence this broker; unless it is stopping, the \
+                         broker registers again automatically"
                     );
                     return self.session.unfencing_refused(incarnation);
                 }
@@ -395,8 +395,8 @@ impl SessionTask {
     fn metadata_stopped(&self) {
         tracing::info!(
             epoch = self.session.epoch().map(|epoch| epoch.0),
-            "this broker's metadata service (Raft) has stopped, which ends its session with the metadata \
-             leader (normal during a shutdown; otherwise see the earlier errors)"
+            "this broker left the cluster because its metadata service stopped; unless it is shutting \
+             down, see the earlier errors"
         );
         self.fence.end();
         self.status.send_modify(|status| {

@@ -172,7 +172,7 @@ impl Session {
             self.purge_reports.record(self.broker, heartbeat.acted_index);
             self.metadata.note_supported_level(self.broker, heartbeat.speaks);
             let sent = self.events.send(SessionEvent::Heartbeat(incarnation)).await;
-            sent.map_err(|_| Status::unavailable("the controller is shutting down"))?;
+            sent.map_err(|_| Status::unavailable("the metadata leader is shutting down"))?;
         }
         let time = self.time(heartbeat.wall_ms, image.unfenced());
         Ok(pb::SessionResponse {

@@ -56,8 +56,7 @@ impl UnreachableReason {
                 known.is_logged = true;
                 tracing::warn!(
                     why,
-                    "this broker keeps losing its session with the metadata leader, because other brokers \
-                     cannot connect to it; check its advertised peer address and the firewall"
+                    "this broker keeps losing its session with the metadata leader"
                 );
             }
             None if known.is_logged => {

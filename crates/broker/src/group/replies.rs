@@ -82,8 +82,8 @@ impl Replies<Coordinator> for GroupReplies {
             Err(TrySendError::Full(effect)) => {
                 tracing::warn!(
                     %stream,
-                    "disconnecting a consumer that has stopped reading its group coordinator's messages; \
-                     to find the stuck consumer, look for a group that loses a member or has growing lag"
+                    "disconnecting a consumer that no longer reads from its group coordinator; look for \
+                     a stuck consumer in a group whose lag grows"
                 );
                 self.streams.remove(&stream);
                 Err(effect)

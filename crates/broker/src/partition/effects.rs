@@ -110,8 +110,8 @@ impl Partition {
             } => {
                 tracing::error!(
                     partition = %self.name(), %new_end, %high_watermark,
-                    "log truncation removed committed records from this replica, to match the leader's \
-                     log; they may be lost. Check for an unclean leader election"
+                    "this replica discarded committed records to match its leader's log, so they may be \
+                     lost; check for an unclean leader election"
                 );
             }
         }

@@ -94,10 +94,7 @@ impl ReplicaManager {
     /// first image.
     pub fn connect(&self, links: Arc<dyn FollowerLinks>) {
         if self.context.links.set(links).is_err() {
-            tracing::error!(
-                "internal error: replication was initialized twice; the second attempt was ignored. Please \
-                 report this bug"
-            );
+            tracing::error!("internal error: replication was initialized twice; please report this bug");
         }
     }
 

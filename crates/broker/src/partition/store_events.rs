@@ -98,7 +98,7 @@ impl StoreListener for StoreEvents {
 
     fn failed(&self, error: &StoreError) {
         let reason = self.describe(error);
-        tracing::error!("{reason}");
+        tracing::error!(error = %reason, "this broker can no longer store records");
         if self.failed.set(error.clone()).is_ok()
             && let Some(hooks) = self.hooks.get().and_then(Weak::upgrade)
         {

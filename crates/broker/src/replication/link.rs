@@ -74,7 +74,7 @@ impl Link {
                     tracing::debug!(
                         leader = %self.leader,
                         status = ended.message(),
-                        "this follower stopped fetching from the leader"
+                        "the replication connection to a partition leader ended; reconnecting"
                     );
                     peers.missed(self.leader);
                     let jitter_per_mille = rand::random_range(0..1000);
@@ -109,7 +109,7 @@ impl Link {
         };
         if outbound.try_send(first).is_err() {
             return Status::internal(
-                "internal error: cannot queue the first message of the replication stream",
+                "internal error: cannot send the first fetch request; please report this bug",
             );
         }
         let opened = tokio::select! {
@@ -144,7 +144,7 @@ impl Link {
                 }
                 answer = inbound.message() => match answer {
                     Ok(Some(answer)) => self.receive(answer),
-                    Ok(None) => return Status::unavailable("the leader closed the replication stream"),
+                    Ok(None) => return Status::unavailable("the leader closed the connection"),
                     Err(status) => return status,
                 },
                 () = self.changed(&mut registration) => {}

@@ -57,7 +57,8 @@ impl ReplicationService {
     fn check_hello(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
         let hello = first.hello.as_ref().ok_or_else(|| {
             Status::invalid_argument(
-                "protocol error: the follower did not identify itself in its first message to the leader",
+                "the follower's first fetch request has no broker id; check that all brokers run \
+                 compatible versions",
             )
         })?;
         let local = self.manager.local();
@@ -101,9 +102,7 @@ impl Replication for ReplicationService {
         let from = PeerRequest::of(&request)?.from;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| {
-            Status::invalid_argument(
-                "the replication stream was closed before the leader received a fetch request",
-            )
+            Status::invalid_argument("the follower disconnected before it sent a fetch request")
         })?;
         let peer = self.check_hello(&first, from)?;
         if let Some(what) = &*self.hanging.borrow() {

@@ -330,8 +330,8 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     }
     if problems > 0 {
         let text = format!(
-            "found {} in {batches} batches of {}; keep this directory for analysis. Restart the broker on \
-             an empty directory; the broker then copies its partitions from the other replicas",
+            "found {} in {batches} batches of {}; move this directory aside and restart the broker on \
+             an empty one, which it refills from the other replicas",
             plural(problems, "problem"),
             plural(partitions, "partition")
         );

@@ -168,8 +168,8 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
             // A hanging disk must not keep the process from exiting.
             if tokio::time::timeout(ABANDON, server.abandon()).await.is_err() {
                 tracing::warn!(
-                    "timed out closing this broker's log and metadata databases; exiting anyway. The next \
-                     start recovers them as after a crash"
+                    "the broker's storage did not close in time, so the next start recovers it as after \
+                     a crash; exiting anyway"
                 );
             }
             anyhow::bail!("broker {id} stopped: {reason}")

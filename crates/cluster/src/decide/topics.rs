@@ -169,7 +169,7 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
         format!(
             "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} \
              partitions, and {present} exist, including {deleted} in deleted topics that can still be \
-             restored. To make room, permanently delete topics that you no longer need",
+             restored; permanently delete topics that you no longer need",
             plural(more, "partition")
         ),
     )

@@ -59,8 +59,8 @@ impl PeerRequest {
         let known = request.extensions().get::<Self>().copied();
         known.ok_or_else(|| {
             Status::internal(
-                "internal error: the called broker did not check the caller's identity; this is a bug, \
-                 please report it",
+                "internal error: the receiving broker did not check who sent the request; please report \
+                 this bug",
             )
         })
     }
@@ -107,8 +107,8 @@ impl Interceptor for IdentityCheck {
         let theirs = cluster(metadata)?;
         if let (None, Some(ours), true) = (theirs, self.cluster_id.get(), self.for_members) {
             return Err(Status::failed_precondition(format!(
-                "broker {from} sent no cluster id, which is normal until it has joined; broker {} \
-                 serves only members of cluster {ours}",
+                "broker {from} sent no cluster id, so broker {} of cluster {ours} rejected its request; \
+                 this is normal until broker {from} has joined",
                 self.me
             )));
         }
@@ -141,8 +141,8 @@ fn broker(metadata: &MetadataMap, key: &'static str) -> Result<BrokerId, Status>
         .and_then(BrokerId::new)
         .ok_or_else(|| {
             Status::failed_precondition(format!(
-                "the call has no valid {key} header: this listener is only for brokers; clients must use \
-                 a client listener"
+                "this port is only for brokers, and the request has no valid {key} header; clients must \
+                 use a client listener"
             ))
         })
 }
@@ -154,7 +154,7 @@ fn cluster(metadata: &MetadataMap) -> Result<Option<ClusterId>, Status> {
     let id = value.to_str().ok().and_then(|text| Uuid::parse_str(text).ok());
     id.map(|id| Some(ClusterId(id))).ok_or_else(|| {
         Status::failed_precondition(format!(
-            "the request has no valid {CLUSTER_ID} header; this port is only for brokers, and clients \
+            "this port is only for brokers, and the request has no valid {CLUSTER_ID} header; clients \
              must use a client listener"
         ))
     })

@@ -65,8 +65,8 @@ pub enum Lane {
 pub enum PeerError {
     /// The broker's address is unknown.
     #[error(
-        "no address is known for broker {0}: that broker is not in the configured voter list, and has \
-         not registered yet"
+        "no address is known for broker {0}, which has not registered yet; wait for it, or list it in \
+         cluster.voters"
     )]
     UnknownBroker(BrokerId),
     /// The broker's address is malformed.
@@ -180,8 +180,8 @@ impl PeerPool {
         if *known != id {
             tracing::error!(
                 %known, other = %id,
-                "cluster id mismatch: this broker's data directory belongs to cluster {known}, but it \
-                 received metadata of cluster {id}; check --cluster and the data directory"
+                "this broker's data directory belongs to cluster {known}, but it received metadata of \
+                 cluster {id}; check --cluster and the data directory"
             );
         }
     }

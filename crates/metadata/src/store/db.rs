@@ -43,8 +43,8 @@ const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
-pub(super) const REMEDY: &str = "move this broker's data directory aside and start on an empty one (a majority of the metadata \
-     voters must be running)";
+pub(super) const REMEDY: &str =
+    "move this broker's data directory aside and start on an empty one while most voters are running";
 
 /// Returns the advice to append to `error`. The error for a newer format has its advice already.
 fn decode_advice(error: &DecodeError) -> String {
@@ -73,16 +73,13 @@ pub enum DbError {
         source: std::io::Error,
     },
     /// An earlier write failed.
-    #[error(
-        "metadata database: an earlier write failed ({0}). Check the disk and its free space, then \
-         restart the broker"
-    )]
+    #[error("metadata database: {0}; check the disk and its free space, then restart the broker")]
     Poisoned(String),
     /// The metadata database belongs to a different broker or data directory than the record
     /// database next to it.
     #[error(
         "metadata database {path} {found}, but the rest of the data directory belongs to broker \
-         {broker} (directory id {directory}). Restore both from the same backup, or {REMEDY}"
+         {broker} with directory id {directory}; restore both from the same backup, or {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.
@@ -95,10 +92,7 @@ pub enum DbError {
     },
     /// The database is empty, although there is evidence that it once held this node's vote and
     /// log.
-    #[error(
-        "metadata database {path} is empty, but {why}. The broker cannot start safely without its raft \
-         votes and log; restore the folder, or {REMEDY}"
-    )]
+    #[error("metadata database {path} is empty, but {why}; restore the folder, or {REMEDY}")]
     Lost {
         /// The metadata folder.
         path: PathBuf,
@@ -120,14 +114,14 @@ pub enum DbError {
     },
     /// The sync mark file is missing.
     #[error(
-        "metadata database {0}: the file `mark` is missing from this folder, so the broker cannot check \
-         for lost writes. Restore the file, or {REMEDY}"
+        "metadata database {0}: the file `mark` is missing, so the broker cannot check for lost writes; \
+         restore the file, or {REMEDY}"
     )]
     NoMark(PathBuf),
     /// Raft log entries are missing, although later entries exist or the missing entries are
     /// recorded as committed.
     #[error(
-        "metadata database {path}: log entries {from} to {to} are missing. Check the disk. To recover, \
+        "metadata database {path}: log entries {from} to {to} are missing; check the disk. To recover, \
          {REMEDY}"
     )]
     Gap {
@@ -140,9 +134,9 @@ pub enum DbError {
     },
     /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
-        "metadata log diverged at index {index} (term {own} here, {other} on the leader). This broker \
-         has newer metadata than the leader, because most voters were started from old backups. To keep \
-         it, restore newer backups on those voters. To discard it, {REMEDY}"
+        "metadata log diverged at index {index} (term {own} here, {other} on the leader), because most \
+         voters were started from old backups; restore newer backups on those voters. To accept the old \
+         metadata instead, {REMEDY}"
     )]
     Contradicted {
         index: u64,
@@ -256,9 +250,7 @@ impl Db {
     /// `sync` is set, when it is durable.
     pub(crate) async fn write(&self, batch: WriteBatch, sync: bool) -> Result<(), DbError> {
         let (done, written) = oneshot::channel();
-        let gone = || {
-            DbError::Poisoned("its writer thread has exited; see the earlier errors in the log".to_owned())
-        };
+        let gone = || DbError::Poisoned("its writer thread has exited".to_owned());
         self.queue
             .send(Job { batch, sync, done })
             .await

@@ -66,7 +66,7 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "{index} was not written ({why}). Check the disk and any earlier errors, then restart \
+                "{index} was not written ({why}); check the disk and any earlier errors, then restart \
                  the broker"
             ))
         };

@@ -81,7 +81,7 @@ impl Ballast {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 kept_bytes = self.size_bytes,
-                "the disk is full; to start, the broker deleted its reserve file `ballast`. Delete \
+                "the disk is full, so the broker deleted its reserve file `ballast` to start; delete \
                  topics, or free disk space"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -104,8 +104,8 @@ impl Ballast {
         match std::fs::remove_dir_all(&self.folder) {
             Ok(()) => tracing::warn!(
                 free_files,
-                "the disk is almost out of inodes (see `df -i`); the broker deleted its own reserve \
-                 files in `{FOLDER}` in order to start. Free more inodes on this disk"
+                "the disk is almost out of inodes, so the broker deleted its reserve files in \
+                 `{FOLDER}` to start; free more inodes (see `df -i`)"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {

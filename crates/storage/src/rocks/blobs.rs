@@ -78,8 +78,8 @@ impl BlobGc {
             let Some(files) = blobs.files_for_a_pass(free_bytes, self.pass_bytes) else {
                 tracing::warn!(
                     free_bytes,
-                    "not enough free disk space to reclaim the space of deleted records, which needs a \
-                     temporary copy; free some space. Retrying later"
+                    "cannot reclaim the space of deleted records, because the disk has no room for a \
+                     temporary copy; free some disk space"
                 );
                 break;
             };

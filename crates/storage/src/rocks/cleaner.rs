@@ -107,8 +107,8 @@ impl Cleaner {
             }
             if !has_room() {
                 tracing::warn!(
-                    "not enough free disk space to compact the data directory's record files; free some \
-                     space. Retrying later"
+                    "cannot reclaim unused space in the log files, because the disk has no room for a \
+                     temporary copy; free some disk space"
                 );
                 break;
             }

@@ -40,8 +40,8 @@ pub struct DirectoryMeta {
 }
 
 /// The remedy that error messages suggest for a damaged directory.
-const REMEDY: &str = "move the directory aside and start with an empty one. The broker then copies its partitions from the \
-     other replicas";
+const REMEDY: &str = "move the directory aside and start with an empty one, which the broker refills from the other \
+     replicas";
 
 /// The remedy for a data directory on a read-only filesystem.
 pub const READ_ONLY_REMEDY: &str = "remount the filesystem read-write; if the kernel made it read-only after errors (`dmesg`), check the \

@@ -51,7 +51,7 @@ impl Links {
             }
         }
         Err(io::Error::other(
-            "they change too fast; try again when the broker is less busy",
+            "the files change too fast; try again when the broker is less busy",
         ))
     }
 

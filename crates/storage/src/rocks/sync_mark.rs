@@ -119,9 +119,9 @@ impl SyncMark {
         let Some((counter, sequence)) = newest else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the file, which records how much data was synced to disk, is damaged; check the disk. \
-                 To recover, move the whole data directory aside and start with an empty one; the \
-                 broker then copies its partitions from the other replicas",
+                "the record of how much data was synced to disk is damaged; check the disk. To recover, \
+                 move the whole data directory aside and start with an empty one, which the broker \
+                 refills from the other replicas",
             ));
         };
         Ok(Self {

@@ -47,8 +47,9 @@ pub(super) fn certificate(
     } else {
         hosts.join(",")
     };
-    let renew =
-        format!("create a new broker certificate with `tidelog cert DIR --broker {broker}={all_hosts}`");
+    let renew = format!(
+        "create a new broker certificate with `tidelog cert CA_FOLDER --broker {broker}={all_hosts}`"
+    );
     let me = Holder::Broker(broker);
     match &certificate.holder {
         Some(holder) if *holder == me => {}

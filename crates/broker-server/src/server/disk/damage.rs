@@ -50,7 +50,7 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         };
         let command = Command::MarkBroker(MarkBroker { broker, disk });
         if let Err(error) = metadata.propose(command, PROPOSE_TIMEOUT).await {
-            tracing::debug!(%error, "cannot report this broker's damaged data to the controller; retrying");
+            tracing::debug!(%error, "cannot report this broker's damaged data to the metadata leader; retrying");
         }
     }
 }

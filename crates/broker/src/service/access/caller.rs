@@ -85,8 +85,8 @@ impl Caller {
         if self.login.as_ref().is_none_or(|LoginCheck(is_valid)| is_valid()) {
             return Ok(());
         }
-        let text = "nothing was changed because the login is no longer valid (the user or credential was \
-                    removed or has expired); log in again with a valid credential";
+        let text = "nothing was changed, because the user or credential of this login was removed or has \
+             expired; log in again";
         Err(Refusal::new(ErrorCode::SaslAuthenticationFailed, text))
     }
 

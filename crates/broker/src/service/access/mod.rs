@@ -74,8 +74,7 @@ impl Caller {
             }
             let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
             refused.message = format!(
-                "cannot access the topic with id {}: {} (replace NAME with the topic's name, which is \
-                 hidden from this user)",
+                "cannot access the topic with id {}: {} (NAME stands for the topic's name)",
                 topic.id, refused.message
             );
             refused

@@ -132,7 +132,8 @@ impl Logins {
             Some(Holder::Broker(_)) => (
                 "",
                 refusal(
-                    "is a broker certificate; create a user certificate with `tidelog cert DIR --user NAME`",
+                    "is a broker certificate; create a user certificate with `tidelog cert CA_FOLDER \
+                     --user NAME`",
                 ),
             ),
             None => (

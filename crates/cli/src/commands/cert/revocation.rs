@@ -41,8 +41,8 @@ pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
         .and_then(|folder| Certificate::read(&folder.join(CERTIFICATE_FILE)).ok());
     if own.is_some_and(|own| own.digest == certificate.digest) {
         let text = format!(
-            "cannot revoke the certificate of {holder}: this command is logged in with that certificate; \
-             renew it first with `tidelog cert`, then revoke the old certificate ({PREVIOUS_FILE})"
+            "cannot revoke the certificate of {holder}, because this command is logged in with it; \
+             renew it first with `tidelog cert`, then revoke {PREVIOUS_FILE}"
         );
         return Err(Failure::usage(text).into());
     }

@@ -27,8 +27,8 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
         || is_other(&sync.protocol, change.group.protocol.as_ref())
     {
         let message = format!(
-            "the member's protocol type or assignor differs from the one selected for group {id}; rejoin \
-             the group"
+            "the SyncGroup request names a different assignor or protocol type than group {id} uses; \
+             rejoin the group"
         );
         return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
     }

@@ -117,9 +117,7 @@ impl Appender {
     /// bytes.
     pub(crate) fn append(&mut self, batches: &[Bytes], changes: &[u8]) -> io::Result<u32> {
         let too_long = || {
-            io::Error::other(
-                "a single write exceeds the maximum size of a log file; this is a bug, please report it",
-            )
+            io::Error::other("a single write exceeds the maximum size of a log file; please report this bug")
         };
         let batches = || batches.iter().map(|batch| &batch[..]);
         let header = FrameHeader {

@@ -144,7 +144,7 @@ fn deleted_wal_stops_store_and_loses_nothing() {
     delete(&database_file(dir.path(), "log"));
     let error = failure(&recorder);
     assert!(
-        error.contains("the write-ahead log in") && error.contains("(its content was saved)"),
+        error.contains("the write-ahead log in") && error.contains("but its content was saved"),
         "{error}"
     );
     drop(store);
