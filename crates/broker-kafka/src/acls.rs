@@ -22,8 +22,8 @@ use crate::call::Call;
 use crate::convert::text;
 
 const SECURITY_DISABLED: i16 = 54;
-const NO_ACLS: &str = "ACLs are unavailable because authentication is off on this broker; start the broker with certificates \
-     (--certs). To create ACLs before that, use `tidelog acl add`";
+const NO_ACLS: &str = "ACLs are unavailable because authentication is off on this broker; start the broker with \
+     certificates (--certs). To create ACLs before that, use Tidelog's own command line";
 /// In a filter, this code of any enum matches every value.
 const ANY: i8 = 1;
 /// The pattern type of a filter for every rule that applies to a name.

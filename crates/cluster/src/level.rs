@@ -130,8 +130,7 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
     }
     let text = format!(
         "the cluster stays at feature level {at} because a topic is named {name}, which level {FOURTH} \
-         reserves. Delete that topic; to keep its records, then restore it under another name (`tidelog \
-         topic restore`)"
+         reserves; delete that topic. To keep its records, restore it afterwards under another name"
     );
     Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }

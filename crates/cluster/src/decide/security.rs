@@ -166,6 +166,6 @@ pub fn user_exists(name: &UserName) -> Refusal {
 
 /// Returns the refusal for a user that does not exist.
 pub fn no_such_user(name: &UserName) -> Refusal {
-    let text = format!("user {name} does not exist: check the name, or run `tidelog user create {name}`");
+    let text = format!("user {name} does not exist; check the name, or create the user");
     Refusal::new(ErrorCode::ResourceNotFound, text)
 }

@@ -108,7 +108,7 @@ impl Caller {
         }
         if matches!(self.principal, Principal::ConsoleUser(_)) && operations.contains(&Operation::Alter) {
             let text = "a web console login cannot change users, tokens or ACL rules; authenticate with a \
-                 password, a certificate or an API token (`tidelog token create`)";
+                 password, a certificate or an API token";
             return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text));
         }
         Ok(())

@@ -129,13 +129,7 @@ impl Logins {
             .and_then(|certificate| certificate.holder.as_ref())
         {
             Some(Holder::User(user)) => (user.as_str(), self.admit(user, Credential::Certificate, attempt)),
-            Some(Holder::Broker(_)) => (
-                "",
-                refusal(
-                    "is a broker certificate; create a user certificate with `tidelog cert CA_FOLDER \
-                     --user NAME`",
-                ),
-            ),
+            Some(Holder::Broker(_)) => ("", refusal("is a broker certificate; use a user certificate")),
             None => (
                 "",
                 refusal("does not name a user; it needs the URI tidelog://user/NAME"),
@@ -287,7 +281,7 @@ impl Logins {
             if is_revoked || certificate.remaining_ms() <= 0 {
                 let state = if is_revoked { "is revoked" } else { "has expired" };
                 return Err(LoginError::Certificate(format!(
-                    "{state}; create a new one with `tidelog cert`"
+                    "{state}; ask the cluster's operator for a new one"
                 )));
             }
         }

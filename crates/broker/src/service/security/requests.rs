@@ -174,7 +174,7 @@ impl Plan<'_> {
             ChangeRequest::RemoveRule(rule) => {
                 self.require(self.current.has_rule(&rule), || {
                     not_found(format!(
-                        "ACL rule \"{rule}\" does not exist; `tidelog acl list` shows the rules"
+                        "ACL rule \"{rule}\" does not exist; list the rules to see how each is written"
                     ))
                 })?;
                 Edit::RemoveRule(rule)
@@ -247,7 +247,7 @@ impl Plan<'_> {
         let Some(start) = parse_token_id(id) else {
             return Err(invalid(format!(
                 "invalid token id: expected {TOKEN_ID_DIGITS} hex digits, not the token itself \
-                 ({TOKEN_PREFIX}...); `tidelog token list` shows the ids"
+                 ({TOKEN_PREFIX}...); list the tokens to see their ids"
             )));
         };
         let mut before = Digest([0; 32]);
@@ -258,7 +258,7 @@ impl Plan<'_> {
             .collect();
         self.require(!found.is_empty(), || {
             not_found(format!(
-                "no token has the id {id}; `tidelog token list` shows the ids"
+                "no token has the id {id}; list the tokens to see their ids"
             ))
         })?;
         self.edits.extend(found.into_iter().map(Edit::RevokeToken));
