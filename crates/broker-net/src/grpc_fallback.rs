@@ -27,7 +27,7 @@ impl Protocol for OrGrpc {
             match shutdown.run_until_cancelled(context.io.is_http2()).await {
                 Some(Ok(true)) => self.grpc.serve(context).await,
                 Some(Ok(false)) => self.protocol.serve(context).await,
-                Some(Err(error)) => tracing::debug!(%error, "connection failed"),
+                Some(Err(error)) => tracing::debug!(%error, "an HTTP connection ended with an error"),
                 None => {}
             }
         })

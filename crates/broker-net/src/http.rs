@@ -147,7 +147,7 @@ impl Http {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "connection failed");
+            tracing::debug!(%error, "an HTTP connection ended with an error");
         }
     }
 }

@@ -395,9 +395,8 @@ impl StoreError {
                 "{self}; check the disk. If the other replicas are intact, restart this broker on an \
                  empty data directory"
             ),
-            Self::Bug { .. } | Self::Closed | Self::UnknownPartition(_) | Self::AlreadyExists { .. } => {
-                self.to_string()
-            }
+            Self::Bug { .. } | Self::AlreadyExists { .. } => format!("{self}, and restart the broker"),
+            Self::Closed | Self::UnknownPartition(_) => self.to_string(),
         }
     }
 }
@@ -421,7 +420,7 @@ mod tests {
         };
         for error in [
             StoreError::Failed(what()),
-            StoreError::Failed("a file is gone; restore it".to_owned()),
+            StoreError::Failed("a file is missing; restore it".to_owned()),
             StoreError::UnknownPartition(partition),
             corrupt,
             bug,

@@ -441,8 +441,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
         })
     } else {
         Step::Blocked(
-            "a voter reports that a newer data directory has replaced this broker's; start the other \
-             voters, so that they can confirm or refute this"
+            "this broker's data directory may be outdated, because a voter knows the broker by a newer \
+             one; start the other voters, so that a majority can decide"
                 .to_owned(),
         )
     })

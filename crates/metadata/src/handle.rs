@@ -59,7 +59,7 @@ pub enum StartError {
     #[error("invalid raft timings: {0}")]
     Timings(String),
     /// The runtime or Raft failed to start.
-    #[error("raft failed to start: {0}")]
+    #[error("the metadata service failed to start: {0}")]
     Raft(String),
 }
 

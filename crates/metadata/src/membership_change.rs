@@ -174,8 +174,8 @@ async fn others_are_gone(
              correct the address in --cluster"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "the metadata leader finds that broker {broker} is not responding at {place} ({why}); check \
-             the addresses in --cluster"
+            "broker {broker} is not responding at {place} when the metadata leader calls it ({why}); \
+             check the addresses in --cluster"
         ))),
     }
 }

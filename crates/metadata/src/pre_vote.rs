@@ -53,7 +53,7 @@ impl PreVoter {
                 Ok(Some(Ok((node, None)))) => poll.mark_silent(node),
                 Ok(Some(Err(_))) | Err(_) => {}
                 Ok(None) => {
-                    tracing::debug!(?poll, "pre-vote round failed");
+                    tracing::debug!("too few voters agreed in the pre-vote for a metadata leader election");
                     return false;
                 }
             }
@@ -83,7 +83,7 @@ async fn request_pre_vote(peers: &PeerPool, node: RaftNodeId, last: Option<LogId
         Err(status) if status.code() == Code::Unimplemented => Some(PreVote::GRANTED),
         Err(status) => {
             tracing::debug!(
-                %node, status = %crate::peer::status_text(&status),
+                broker = node.broker().map(tidelog_types::BrokerId::get), status = %crate::peer::status_text(&status),
                 "a voter did not respond to the pre-vote for a metadata leader election"
             );
             None

@@ -363,7 +363,7 @@ impl Server {
             match readiness::while_led(&*self.health, self.heartbeat, drain).await {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "cannot transfer partition leaderships before shutdown");
+                    tracing::warn!(%error, "cannot transfer partition leaderships before shutdown; stopping anyway");
                 }
                 None => {
                     is_led = false;

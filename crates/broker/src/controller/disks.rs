@@ -105,8 +105,7 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             tracing::warn!(
                 %error,
                 %broker,
-                "the disk of broker {broker} {state}, but partition leaderships cannot be moved yet, \
-                 because the cluster metadata update failed"
+                "the disk of broker {broker} {state}, but its partition leaderships cannot be moved yet"
             );
         }
     }

@@ -164,13 +164,15 @@ async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason:
         FenceReason::Refuses => "it refuses connections, so its process has stopped",
         FenceReason::Gone => "its connection closed, and it is unreachable",
     };
-    tracing::warn!(broker = %id, epoch = %broker.epoch, why, "fencing broker {id}");
+    tracing::warn!(broker = %id, epoch = %broker.epoch, why, "fencing broker {id}, so its partitions get new leaders");
     match metadata
         .propose(Command::FenceBroker(broker), PROPOSE_TIMEOUT)
         .await
     {
         // If the command is refused, the broker has registered again in the meantime and is alive.
-        Ok(outcome) => tracing::debug!(?outcome, "fenced"),
-        Err(error) => tracing::warn!(%error, broker = %id, "cannot fence broker {id}"),
+        Ok(outcome) => tracing::debug!(?outcome, "the request to fence broker {id} was processed"),
+        Err(error) => {
+            tracing::warn!(%error, broker = %id, "cannot fence broker {id}, so its partitions have no new leaders yet");
+        }
     }
 }

@@ -318,7 +318,7 @@ impl SessionTask {
         match proposed {
             ProposalOutcome::Registration(Ok(Outcome { index, result })) => match result {
                 Ok(epoch) => {
-                    tracing::info!(%epoch, "registered");
+                    tracing::info!(%epoch, "this broker registered with the metadata leader");
                     self.session.registered(epoch, index, now);
                 }
                 Err(refusal) => {

@@ -69,7 +69,7 @@ async fn propose(metadata: &Metadata, command: Command) -> bool {
             metadata.wait_for_index(outcome.index).await && outcome.result.is_ok()
         }
         Err(error) => {
-            tracing::warn!(%error, "a background update of the cluster metadata failed");
+            tracing::warn!(%error, "a background update of the cluster metadata failed; the broker retries it automatically");
             false
         }
     }

@@ -80,7 +80,7 @@ impl Partition {
                 producers,
                 forgotten,
             } => {
-                tracing::debug!(partition = %self.id(), %to, "truncating");
+                tracing::debug!(partition = %self.name(), %to, "truncating this replica's log");
                 state.truncated(to);
                 store.truncate(Truncate {
                     partition: self.local,
@@ -94,7 +94,7 @@ impl Partition {
                 state.trimmed();
             }
             Effect::ResetLog { start, producers } => {
-                tracing::debug!(partition = %self.id(), %start, "resetting the log to a new start offset");
+                tracing::debug!(partition = %self.name(), %start, "discarding this replica's log, and restarting it at a new offset");
                 state.truncated(start);
                 store.reset_log(ResetLog {
                     partition: self.local,
@@ -118,7 +118,7 @@ impl Partition {
     }
 
     fn role_changed(&self, state: &mut State, role: Role) {
-        tracing::debug!(partition = %self.id(), ?role, "replica role changed");
+        tracing::debug!(partition = %self.name(), ?role, "replica role changed");
         let leads = matches!(role, Role::Leader { .. });
         {
             let mut schedule = self.context.retention.schedule.lock();
@@ -151,7 +151,7 @@ impl Partition {
 
     /// Sends an ISR proposal. `maximal_isr` holds the members of the current and the proposed ISR.
     fn propose(self: &Arc<Self>, proposal: IsrProposal, maximal_isr: &[BrokerId]) {
-        tracing::debug!(partition = %self.id(), isr = ?proposal.isr, "proposing an ISR update");
+        tracing::debug!(partition = %self.name(), isr = ?proposal.isr, "proposing an ISR update");
         let event = if proposal.isr.len() < maximal_isr.len() {
             PartitionEvent::IsrShrinking
         } else {
@@ -162,14 +162,14 @@ impl Partition {
         let answer = self.context.hooks.propose_isr(self.id(), proposal.clone());
         let task = async move {
             let outcome = answer.await;
-            tracing::debug!(partition = %partition.id(), ?outcome, "ISR update finished");
+            tracing::debug!(partition = %partition.name(), ?outcome, "ISR update finished");
             partition.drive(|replica, now| replica.isr_changed(&proposal, &outcome, now));
         };
         self.context.tasks.spawn_on(task, &self.context.runtime);
     }
 
     fn rebuild_producers(self: &Arc<Self>, from: Offset, until: Offset) {
-        tracing::debug!(partition = %self.id(), %from, %until, "rebuilding producer state from the log");
+        tracing::debug!(partition = %self.name(), %from, %until, "rebuilding producer state from the log");
         let partition = Arc::clone(self);
         let task = async move {
             let (store, local) = (Arc::clone(&partition.context.store), partition.local);

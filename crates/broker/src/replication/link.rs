@@ -120,7 +120,7 @@ impl Link {
             Ok(response) => response.into_inner(),
             Err(status) => return status,
         };
-        tracing::info!(leader = %self.leader, "replication stream opened");
+        tracing::info!(leader = %self.leader, "this broker connected to a partition leader to replicate from it");
         self.machine.lock().opened(self.now());
         self.pump(&outbound, inbound).await
     }
@@ -275,7 +275,7 @@ impl Link {
             FetchResponseError::Batch(_) => FetchOutcome::Refused,
         };
         if outcome == FetchOutcome::Refused {
-            tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "rejected an invalid fetch response from the leader");
+            tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "rejected an invalid fetch response from the leader; fetching again");
         }
         outcome
     }

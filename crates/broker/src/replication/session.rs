@@ -62,7 +62,7 @@ impl Session {
                 Ok(Some(message)) => self.receive(message),
                 Ok(None) => break,
                 Err(status) => {
-                    tracing::debug!(follower = %self.peer.broker, %status, "replication stream ended");
+                    tracing::debug!(follower = %self.peer.broker, %status, "a follower's replication connection ended");
                     break;
                 }
             }

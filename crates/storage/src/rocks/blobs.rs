@@ -86,7 +86,7 @@ impl BlobGc {
             tracing::debug!(
                 garbage_bytes = blobs.garbage_bytes,
                 files,
-                "collecting blob files"
+                "reclaiming the space of deleted records"
             );
             collect(shared, blobs.part(files))?;
             left = left.saturating_sub(files);

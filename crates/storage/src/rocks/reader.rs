@@ -159,7 +159,7 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
     }
     iterator
         .status()
-        .map_err(|error| super::db::failed("reading the database", &error))?;
+        .map_err(|error| failed("reading the database", &error))?;
     log.normalize();
     Ok(log)
 }

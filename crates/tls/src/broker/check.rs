@@ -61,7 +61,8 @@ pub(super) fn certificate(
         }
         None => {
             return Err(format!(
-                "the certificate lacks the URI {} among its subject alternative names; {renew}",
+                "the certificate does not identify this broker, because it has no subject alternative \
+                 name {}; {renew}",
                 me.uri()
             ));
         }

@@ -110,7 +110,7 @@ impl Authorizer {
         let client_id = Printable(&client_id);
         let address = address.map(tracing::field::display);
         if self.settings.mode == SecurityMode::Secure {
-            tracing::warn!(count, address, %client_id, "refused: {sentence}");
+            tracing::warn!(count, address, %client_id, "denied a request: {sentence}");
         } else {
             tracing::info!(
                 count,

@@ -404,7 +404,7 @@ impl Session {
         let count = self.stop_reading();
         let text = why.to_string();
         let error = match why.code() {
-            // The coordinator's advice to rejoin is for this library, not for the reader of the log.
+            // The coordinator's advice to rejoin is for this library, not for the log's reader.
             Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => without_advice(&text),
             _ => &text,
         };
