@@ -23,7 +23,7 @@ pub enum ErrorKind {
     /// The call timed out. [`Error::maybe_written`] shows whether a record may still be in the log.
     /// Retriable.
     TimedOut,
-    /// The producer or consumer was closed: create a new one. Not retriable.
+    /// The producer, consumer or worker was closed: create a new one. Not retriable.
     Closed,
     /// The producer's buffer is full: wait, or use the call that waits for space. Retriable.
     BufferFull,

@@ -26,10 +26,11 @@
 //!
 //! Start with a [`Client`], which holds the cluster's metadata and the connections. It creates:
 //!
-//! - [`Admin`]: manages topics, groups, offsets and the cluster
+//! - [`Admin`]: manages topics, groups, queues, offsets and the cluster
 //! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from manually
 //!   assigned partitions ([`Client::consumer`])
 //! - [`Producer`]: sends records and returns acknowledgements
+//! - [`Worker`]: works off a queue, record by record ([`Client::queue`])
 //!
 //! # Depending on it
 //!
@@ -86,6 +87,8 @@ mod leaders;
 mod metadata;
 mod offsets;
 mod producer;
+mod queue;
+mod queue_types;
 mod reachability;
 mod record;
 #[cfg(test)]
@@ -94,14 +97,19 @@ mod wire;
 
 pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers};
 pub use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, Refusal, TopicId, TopicName,
-    TopicPartition, UnknownOperation,
+    BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, QueueId, Refusal, TopicId,
+    TopicName, TopicPartition, UnknownOperation,
 };
 
 pub use acks::Acks;
 pub use admin::Admin;
 pub use admin::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+pub use admin_types::queues::{
+    DeadLetterPage, NewQueue, QueueChange, QueueConfig, QueueCounts, QueueDescription, QueuePartition,
+    QueueSummary, QueueTotals, RecordState, RecordStatus, Redrive, RedriveCounts, RedriveStep,
+    WorkerDescription,
+};
 pub use admin_types::security::{
     AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedToken, InvalidAclHost, IssuedSecret,
     MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt,
@@ -121,4 +129,9 @@ pub use consumer::{
 pub use error::{Error, ErrorKind, Result};
 pub use offsets::{OffsetAt, PartitionOffset};
 pub use producer::{DeliveryFuture, Producer, ProducerBuilder, SendError};
+pub use queue::{Confirmation, Message, Worker, WorkerBuilder};
+pub use queue_types::{
+    Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
+    RecordPosition,
+};
 pub use record::{ConsumedRecord, Header, Record, RecordMetadata};

@@ -109,6 +109,20 @@ impl Record {
         self
     }
 
+    /// Asks queues not to deliver the record before this time, in milliseconds since 1970.
+    /// Consumers of the log see it at once.
+    #[must_use]
+    pub fn deliver_at_ms(self, time_ms: i64) -> Self {
+        self.header("tidelog.deliver-at", time_ms.to_string())
+    }
+
+    /// Asks queues to make the record a dead letter if it still waits at this time, in milliseconds
+    /// since 1970.
+    #[must_use]
+    pub fn expires_at_ms(self, time_ms: i64) -> Self {
+        self.header("tidelog.expires-at", time_ms.to_string())
+    }
+
     /// Returns an upper bound for the record's size in a batch, in bytes. This amount of buffer
     /// memory is reserved for it.
     pub(crate) fn size_bytes(&self) -> usize {

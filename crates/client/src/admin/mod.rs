@@ -1,8 +1,9 @@
-//! Admin: topics, groups, offsets, security and the cluster.
+//! Admin: topics, groups, queues, offsets, security and the cluster.
 
 mod change;
 mod groups;
 mod load;
+pub(crate) mod queues;
 pub(crate) mod read;
 mod security;
 
@@ -36,8 +37,8 @@ const OTHER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// metadata is lagging.
 const METADATA_LAG: Duration = Duration::from_millis(400);
 
-/// Manages topics, groups and offsets, and describes the cluster. Retriable failures are retried,
-/// at another broker if necessary.
+/// Manages topics, groups, queues and offsets, and describes the cluster. Retriable failures are
+/// retried, at another broker if necessary.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -456,8 +457,16 @@ impl Retry {
     /// Waits before the next attempt. Returns `error` if it is not retriable, or if there is no
     /// time for another attempt.
     pub(crate) async fn backoff(&mut self, error: Error) -> Result<()> {
+        if !error.is_retriable() {
+            return Err(error);
+        }
+        self.pause(error).await
+    }
+
+    /// Like [`backoff`](Self::backoff), for a caller that has decided to retry `error`.
+    async fn pause(&mut self, error: Error) -> Result<()> {
         let wake = Instant::now() + self.pauses.next().unwrap_or(crate::backoff::LONGEST);
-        if !error.is_retriable() || wake + SHORTEST_ATTEMPT > self.deadline {
+        if wake + SHORTEST_ATTEMPT > self.deadline {
             return Err(error);
         }
         if self.warn_at.is_some_and(|at| at <= Instant::now()) {

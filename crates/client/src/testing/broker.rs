@@ -6,12 +6,14 @@ use futures::Stream;
 use tidelog_proto::v1::admin_server::AdminServer;
 use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::log_server::LogServer;
+use tidelog_proto::v1::queues_server::QueuesServer;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Status;
 
 use super::model::SharedModel;
+use super::queues::{FakeQueues, FakeWork};
 use super::session::FakeSession;
 
 /// The response half of a stream.
@@ -23,6 +25,7 @@ pub(super) struct Broker {
     pub(super) model: SharedModel,
     /// Hands each group member's session stream to the test, which plays the coordinator's part.
     pub(super) sessions: mpsc::UnboundedSender<FakeSession>,
+    pub(super) work: mpsc::UnboundedSender<FakeWork>,
 }
 
 impl Broker {
@@ -30,6 +33,9 @@ impl Broker {
         tonic::transport::Server::builder()
             .add_service(AdminServer::new(self.clone()))
             .add_service(LogServer::new(self.clone()))
+            .add_service(QueuesServer::new(FakeQueues {
+                streams: self.work.clone(),
+            }))
             .add_service(GroupsServer::new(self))
             .serve_with_incoming(TcpListenerStream::new(listener))
             .await

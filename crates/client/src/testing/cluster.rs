@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use super::broker::Broker;
 use super::model::{Model, Reply, RequestLog, SharedModel};
 use super::partition::{Leadership, Partition};
+use super::queues::FakeWork;
 use super::session::FakeSession;
 use super::{TOPIC, within};
 use crate::client::Client;
@@ -21,6 +22,7 @@ pub(crate) struct FakeCluster {
     /// The session streams that group members have opened. The test plays the coordinator's part on
     /// them.
     sessions: mpsc::UnboundedReceiver<FakeSession>,
+    work: mpsc::UnboundedReceiver<FakeWork>,
     _brokers: JoinSet<()>,
 }
 
@@ -40,6 +42,7 @@ impl FakeCluster {
 
     async fn start_on(addresses: impl IntoIterator<Item = String>) -> Self {
         let (opened, sessions) = mpsc::unbounded_channel();
+        let (work_opened, work) = mpsc::unbounded_channel();
         let model = SharedModel::new(Model {
             coordinator: 1,
             ..Model::default()
@@ -53,12 +56,14 @@ impl FakeCluster {
                 id,
                 model: model.clone(),
                 sessions: opened.clone(),
+                work: work_opened.clone(),
             };
             brokers.spawn(broker.serve(listener));
         }
         Self {
             model,
             sessions,
+            work,
             _brokers: brokers,
         }
     }
@@ -76,6 +81,11 @@ impl FakeCluster {
     /// Waits until `holds` is true for the model.
     pub(crate) async fn until(&self, holds: impl FnMut(&Model) -> bool) {
         within(self.model.until(holds)).await;
+    }
+
+    /// Waits for the next stream that a worker opens.
+    pub(crate) async fn work(&mut self) -> FakeWork {
+        within(self.work.recv()).await.unwrap()
     }
 
     /// Adds another topic.

@@ -12,6 +12,7 @@
 //! | `session` | a member's stream, seen from the coordinator |
 //! | `model`, `partition` | shared broker state, received requests, injected faults |
 //! | `broker`, `log`, `groups`, `admin` | a broker and its three services |
+//! | `queues` | a worker's stream, seen from the broker |
 //! | `records` | batches and partition names |
 
 /// Implements unused RPCs, each given as `name(Request) -> Response;`, by returning UNIMPLEMENTED.
@@ -39,6 +40,7 @@ mod groups;
 mod log;
 mod model;
 mod partition;
+mod queues;
 mod records;
 mod session;
 
@@ -47,6 +49,7 @@ use std::time::Duration;
 pub(crate) use cluster::FakeCluster;
 pub(crate) use model::Reply;
 pub(crate) use partition::Leadership;
+pub(crate) use queues::FakeWork;
 pub(crate) use records::{assigned, batch, partition, topic_id, value_at};
 pub(crate) use session::FakeSession;
 

@@ -8,8 +8,11 @@ pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod metadata;
 pub(crate) mod produce;
+pub(crate) mod queue_messages;
+pub(crate) mod queues;
 pub(crate) mod security;
 pub(crate) mod session;
+pub(crate) mod work;
 
 use std::error::Error as _;
 use std::time::Duration;

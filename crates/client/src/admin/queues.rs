@@ -1,0 +1,271 @@
+//! Admin calls for queues, single polls, and acknowledgements by receipt.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tidelog_types::{ErrorCode, QueueId};
+use tokio::time::Instant;
+
+use super::{Admin, METADATA_LAG, Retry};
+use crate::admin_types::queues::{
+    DeadLetterPage, NewQueue, QueueChange, QueueDescription, QueueSummary, RecordStatus, Redrive,
+    RedriveCounts, RedriveStep,
+};
+use crate::connection::Channel;
+use crate::error::{Error, Result};
+use crate::queue_types::{
+    Acknowledgement, MAX_ACKNOWLEDGEMENTS, ReceiveOptions, ReceivedMessages, RecordPosition,
+};
+use crate::wire::{queue_messages, queues as wire};
+
+/// Timeout for one broker, which may itself wait for a new coordinator. When it expires, another
+/// broker is tried.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A call for a queue that does not exist fails with `GROUP_ID_NOT_FOUND`.
+impl Admin {
+    /// Creates a queue, and returns its id once its start is stored. The queue then gets every
+    /// record that is produced afterwards. Fails with `DUPLICATE_RESOURCE` if a queue or a consumer
+    /// group has the name.
+    pub async fn create_queue(&self, queue: NewQueue) -> Result<QueueId> {
+        // With the id, a broker recognizes the repetition of an attempt whose response was lost.
+        let id = QueueId(uuid::Builder::from_random_bytes(rand::random()).into_uuid());
+        let call = |channel, left| wire::create(channel, queue.clone(), id, left);
+        self.call_any_broker(self.timeout, call).await?;
+        Ok(id)
+    }
+
+    /// Changes a queue's configs atomically.
+    pub async fn alter_queue(&self, queue: &str, change: QueueChange) -> Result<()> {
+        let call = |channel, left| wire::alter(channel, queue, change.clone(), left);
+        self.call_for_queue(self.timeout, call).await
+    }
+
+    /// Returns a queue's counts, partitions, workers and configs.
+    pub async fn describe_queue(&self, queue: &str) -> Result<QueueDescription> {
+        let call = |channel, left| wire::describe(channel, queue, left);
+        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+    }
+
+    /// Lists the queues that this client may describe, sorted by name. With a `topic`, lists only
+    /// that topic's queues.
+    pub async fn list_queues(&self, topic: Option<&str>) -> Result<Vec<QueueSummary>> {
+        let (mut queues, mut next) = (Vec::new(), String::new());
+        loop {
+            let page = |channel, left| wire::list(channel, topic, next.clone(), left);
+            let (more, token) = self.call_any_broker(ATTEMPT_TIMEOUT, page).await?;
+            queues.extend(more);
+            if token.is_empty() {
+                return Ok(queues);
+            }
+            next = token;
+        }
+    }
+
+    /// Returns the state of one record in a queue. It changes nothing.
+    pub async fn inspect_record(&self, queue: &str, position: &RecordPosition) -> Result<RecordStatus> {
+        let call = |channel, left| wire::inspect(channel, queue, position, left);
+        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+    }
+
+    /// Returns a page of a queue's dead records: those that stay in it, then those that wait in its
+    /// dead-letter queue. `token` is `None` for the first page.
+    pub async fn list_dead_letters(&self, queue: &str, token: Option<&str>) -> Result<DeadLetterPage> {
+        let call = |channel, left| wire::dead_letters(channel, queue, token, left);
+        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+    }
+
+    /// Gives a queue's dead records new attempts, or discards them. `progress` gets the counts so
+    /// far after each step. The timeout applies to each step.
+    ///
+    /// After an error the finished steps stay in effect, and another call handles the rest. The
+    /// counts leave out the records of a step whose response was lost.
+    pub async fn redrive(
+        &self,
+        queue: &str,
+        redrive: &Redrive,
+        mut progress: impl FnMut(RedriveCounts),
+    ) -> Result<RedriveCounts> {
+        let (mut total, mut token) = (RedriveCounts::default(), None);
+        loop {
+            let step = self.redrive_step(queue, redrive, token.as_deref()).await?;
+            total.changed += step.counts.changed;
+            total.gone += step.counts.gone;
+            progress(total);
+            if step.next_token.is_none() {
+                return Ok(total);
+            }
+            token = step.next_token;
+        }
+    }
+
+    /// Does one step of [`redrive`](Self::redrive). `token` is `None` for the first step.
+    pub async fn redrive_step(
+        &self,
+        queue: &str,
+        redrive: &Redrive,
+        token: Option<&str>,
+    ) -> Result<RedriveStep> {
+        let call = |channel, left| wire::redrive(channel, queue, redrive, token, left);
+        self.call_for_queue(self.timeout, call).await
+    }
+
+    /// Finishes every record that the queue's topics have now, and returns how many were
+    /// unfinished, dead ones in the queue included. The topics do not change.
+    pub async fn purge_queue(&self, queue: &str) -> Result<u64> {
+        let call = |channel, left| wire::purge(channel, queue, false, left);
+        self.call_for_queue(self.timeout, call).await
+    }
+
+    /// Returns the number of records that [`purge_queue`](Self::purge_queue) would finish.
+    pub async fn preview_purge(&self, queue: &str) -> Result<u64> {
+        let call = |channel, left| wire::purge(channel, queue, true, left);
+        self.call_for_queue(ATTEMPT_TIMEOUT, call).await
+    }
+
+    /// Deletes a queue and its state. The topics do not change.
+    pub async fn delete_queue(&self, queue: &str) -> Result<()> {
+        let mut tries = QueueRetry::within(self.timeout);
+        let mut is_unclear = false;
+        loop {
+            match wire::delete(self.client.inner.any_channel()?, queue, tries.left()).await {
+                Ok(()) => return Ok(()),
+                // An earlier attempt, whose response was lost, has deleted the queue.
+                Err(error) if is_unclear && is_unknown_queue(&error) => return Ok(()),
+                Err(error) => {
+                    is_unclear |= error.is_outcome_unknown();
+                    tries.backoff(error).await?;
+                }
+            }
+        }
+    }
+
+    /// Polls a queue once. Each message stays locked until it is
+    /// [acknowledged](Self::acknowledge) or its lock ends. The wait is added to the timeout.
+    ///
+    /// This suits scripts and tools. A [`Worker`](crate::Worker) is faster, and renews its locks.
+    pub async fn receive(&self, queue: &str, options: &ReceiveOptions) -> Result<ReceivedMessages> {
+        let longest_wait = options.wait.min(ReceiveOptions::MAX_WAIT);
+        let mut tries = QueueRetry::within(self.timeout + longest_wait);
+        let (began, mut attempt) = (Instant::now(), options.clone());
+        loop {
+            let channel = self.client.inner.any_channel()?;
+            let timeout = tries.left().min(longest_wait + ATTEMPT_TIMEOUT);
+            match queue_messages::receive(channel, queue, attempt.clone(), timeout).await {
+                Ok(received) => return Ok(received),
+                Err(error) => tries.backoff(error).await?,
+            }
+            attempt.wait = options.wait.saturating_sub(began.elapsed());
+        }
+    }
+
+    /// Stores the outcomes of deliveries, and returns one result for each, in their order. With a
+    /// `queue`, receipts of other queues are refused. A receipt that is no longer valid gets
+    /// `INVALID_RECORD_STATE`. After a retriable error the outcome may or may not be stored.
+    pub async fn acknowledge(&self, queue: Option<&str>, all: &[Acknowledgement]) -> Result<Vec<Result<()>>> {
+        let mut results = Vec::with_capacity(all.len());
+        for some in all.chunks(MAX_ACKNOWLEDGEMENTS) {
+            results.extend(self.acknowledge_some(queue.unwrap_or_default(), some).await?);
+        }
+        Ok(results)
+    }
+
+    /// Repeats the acknowledgements that fail with a retriable error, until the timeout.
+    async fn acknowledge_some(&self, queue: &str, some: &[Acknowledgement]) -> Result<Vec<Result<()>>> {
+        let mut tries = QueueRetry::within(self.timeout);
+        let mut results = vec![Ok(()); some.len()];
+        let mut open: Vec<usize> = (0..some.len()).collect();
+        let mut is_answered = false;
+        loop {
+            let channel = self.client.inner.any_channel()?;
+            let request = open.iter().map(|at| some[*at].clone()).collect();
+            let timeout = tries.left().min(ATTEMPT_TIMEOUT);
+            let error = match queue_messages::acknowledge(channel, queue, request, timeout).await {
+                Ok(failures) => {
+                    is_answered = true;
+                    let mut failures: HashMap<_, _> = failures.into_iter().collect();
+                    for (index, at) in open.iter().enumerate() {
+                        results[*at] = failures.remove(&index).map_or(Ok(()), Err);
+                    }
+                    open.retain(|at| results[*at].as_ref().is_err_and(Error::is_retriable));
+                    match open.first().and_then(|at| results[*at].clone().err()) {
+                        Some(error) => error,
+                        None => return Ok(results),
+                    }
+                }
+                Err(error) => error,
+            };
+            if let Err(error) = tries.backoff(error).await {
+                return if is_answered { Ok(results) } else { Err(error) };
+            }
+        }
+    }
+
+    async fn call_for_queue<T, F>(
+        &self,
+        attempt: Duration,
+        call: impl Fn(Channel, Duration) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let mut tries = QueueRetry::within(self.timeout);
+        loop {
+            match call(self.client.inner.any_channel()?, tries.left().min(attempt)).await {
+                Ok(response) => return Ok(response),
+                Err(error) => tries.backoff(error).await?,
+            }
+        }
+    }
+}
+
+fn is_unknown_queue(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::GroupIdNotFound)
+}
+
+/// Decides whether an error is worth another attempt. An unknown queue or topic is, for a moment:
+/// it may just have been created through another broker.
+#[derive(Debug, Default)]
+pub(crate) struct LagAllowance {
+    unknown_since: Option<Instant>,
+}
+
+impl LagAllowance {
+    /// Returns `error` unless the call should be repeated.
+    pub(crate) fn check(&mut self, error: &Error) -> Result<()> {
+        let is_repeated = if is_unknown_queue(error) || error.is_unknown_topic() {
+            self.unknown_since.get_or_insert_with(Instant::now).elapsed() < METADATA_LAG
+        } else {
+            error.is_retriable()
+        };
+        if is_repeated {
+            Ok(())
+        } else {
+            Err(error.clone().into_final())
+        }
+    }
+}
+
+/// A [`Retry`] with a [`LagAllowance`].
+pub(crate) struct QueueRetry {
+    tries: Retry,
+    lag: LagAllowance,
+}
+
+impl QueueRetry {
+    pub(crate) fn within(timeout: Duration) -> Self {
+        Self {
+            tries: Retry::within(timeout),
+            lag: LagAllowance::default(),
+        }
+    }
+
+    pub(crate) fn left(&self) -> Duration {
+        self.tries.left()
+    }
+
+    pub(crate) async fn backoff(&mut self, error: Error) -> Result<()> {
+        self.lag.check(&error)?;
+        self.tries.pause(error).await
+    }
+}
