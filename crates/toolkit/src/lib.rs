@@ -5,14 +5,16 @@
 //! - [`record_output`], [`record_input`]: a record as JSON
 //! - [`filter`]: selects records by regular expressions
 //! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
+//! - [`queue`]: a queue's options, and its JSON forms
 //! - [`verdict`]: decides whether a cluster is well
-//! - [`units`]: durations and sizes in topic configs
+//! - [`units`]: durations, and sizes in configs
 //! - [`suggest`]: finds the name that was probably meant
 
 pub mod filter;
 pub mod lag;
 pub mod moment;
 pub mod position;
+pub mod queue;
 pub mod record_input;
 pub mod record_output;
 pub mod reset;

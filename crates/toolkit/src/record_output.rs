@@ -5,7 +5,7 @@ use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
-use tidelog_client::{ConsumedRecord, Headers};
+use tidelog_client::{ConsumedRecord, Headers, QueueRecord};
 
 /// A record to show, borrowed from wherever it was read.
 #[derive(Debug, Clone)]
@@ -43,6 +43,26 @@ impl<'a> From<&'a ConsumedRecord> for ShownRecord<'a> {
         Self {
             headers: shown_headers(&record.headers).collect(),
             ..Self::without_headers(record)
+        }
+    }
+}
+
+impl<'a> From<&'a QueueRecord> for ShownRecord<'a> {
+    /// Queues do not report leader epochs, so the epoch is 0.
+    fn from(record: &'a QueueRecord) -> Self {
+        let headers = record.headers.iter().map(|header| ShownHeader {
+            key: header.key.as_bytes(),
+            value: header.value.as_deref(),
+        });
+        Self {
+            topic: record.topic.as_str(),
+            partition: record.partition,
+            offset: record.offset,
+            leader_epoch: 0,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.collect(),
         }
     }
 }

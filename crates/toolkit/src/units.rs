@@ -1,4 +1,6 @@
-//! Units in the values of topic configs, which brokers take only as plain numbers.
+//! Units in the values of configs, which brokers take only as plain numbers.
+
+use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
 
@@ -26,6 +28,20 @@ pub fn without_unit(name: &str, value: &str) -> String {
         _ => None,
     };
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
+/// Parses a duration such as `30s`, `1h30m` or `7d`. Only 0 needs no unit.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    match (millis(text), text.parse::<u64>()) {
+        (Some(millis), _) => Ok(Duration::from_millis(millis)),
+        (_, Ok(0)) => Ok(Duration::ZERO),
+        (_, Ok(number)) => Err(format!(
+            "{text:?} has no unit; use {number}ms, {number}s, {number}m or {number}h"
+        )),
+        _ => Err(format!(
+            "{text:?} is not a duration; use one such as 500ms, 30s, 5m, 12h or 7d"
+        )),
+    }
 }
 
 fn millis(value: &str) -> Option<u64> {

@@ -1,0 +1,249 @@
+//! The JSON forms of queues. Times are milliseconds since 1970, and what is unknown is null.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use tidelog_client::{
+    Hindrance, QueueCounts, QueueDescription, QueueId, QueueMessage, QueueSummary, RecordPosition,
+    RecordState, RecordStatus, TopicName,
+};
+
+use crate::record_output::ShownRecord;
+
+#[derive(Debug, Serialize)]
+pub struct ShownQueue<'a> {
+    name: &'a str,
+    queue_id: QueueId,
+    topics: &'a [String],
+    #[serde(flatten)]
+    counts: ShownCounts,
+    oldest_timestamp: Option<i64>,
+    worker_count: u32,
+    hindrance: Option<ShownHindrance<'a>>,
+    dead_letter_topic: Option<&'a str>,
+    dead_letters: Option<u64>,
+    holds_retention: bool,
+    totals: ShownTotals,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownCounts {
+    available: Option<u64>,
+    acquired: Option<u64>,
+    delayed: Option<u64>,
+    dead: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownTotals {
+    deliveries: u64,
+    accepted: u64,
+    released: u64,
+    rejected: u64,
+    lost: u64,
+}
+
+#[derive(Debug, Serialize)]
+pub struct ShownHindrance<'a> {
+    kind: &'a str,
+    message: &'a str,
+}
+
+/// The fields of [`ShownQueue`], with partitions, workers and configs.
+#[derive(Debug, Serialize)]
+pub struct ShownDescription<'a> {
+    #[serde(flatten)]
+    queue: ShownQueue<'a>,
+    partitions: Vec<ShownPartition<'a>>,
+    workers: Vec<ShownWorker<'a>>,
+    /// The configs that the queue sets.
+    configs: BTreeMap<&'a str, &'a str>,
+    /// The other configs, with their defaults.
+    default_configs: BTreeMap<&'a str, &'a str>,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownPartition<'a> {
+    topic: &'a str,
+    partition: u32,
+    start: Option<u64>,
+    end: Option<u64>,
+    #[serde(flatten)]
+    counts: ShownCounts,
+    hindrance: Option<ShownHindrance<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownWorker<'a> {
+    name: &'a str,
+    sessions: u32,
+    acquired: u64,
+}
+
+/// The fields of a record, with those of its delivery.
+#[derive(Debug, Serialize)]
+pub struct ShownMessage<'a> {
+    #[serde(flatten)]
+    record: ShownRecord<'a>,
+    receipt: &'a str,
+    delivery: u32,
+    locked_until: i64,
+}
+
+#[derive(Debug, Serialize)]
+pub struct ShownStatus<'a> {
+    #[serde(flatten)]
+    position: ShownPosition<'a>,
+    state: &'static str,
+    deliveries: u32,
+    first_delivery: Option<i64>,
+    /// The end of the lock or delay, or the time at which the record was finished.
+    time: Option<i64>,
+    worker: Option<&'a str>,
+    reason: Option<&'a str>,
+    dead_letter: Option<ShownPosition<'a>>,
+    record: Option<ShownRecord<'a>>,
+    value_cut: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownPosition<'a> {
+    topic: Option<&'a str>,
+    partition: u32,
+    offset: u64,
+}
+
+/// Returns a state's name in JSON.
+pub fn state_name(state: RecordState) -> &'static str {
+    match state {
+        RecordState::NotWritten => "not_written",
+        RecordState::NotScanned => "not_scanned",
+        RecordState::Available => "available",
+        RecordState::Delayed => "delayed",
+        RecordState::Acquired => "acquired",
+        RecordState::Dead => "dead",
+        RecordState::DeadLetter => "dead_letter",
+        RecordState::Accepted => "accepted",
+        RecordState::Discarded => "discarded",
+        RecordState::Done => "done",
+        RecordState::BeforeStart => "before_start",
+        RecordState::Deleted => "deleted",
+        _ => "unknown",
+    }
+}
+
+impl<'a> From<&'a QueueSummary> for ShownQueue<'a> {
+    fn from(queue: &'a QueueSummary) -> Self {
+        Self {
+            name: &queue.name,
+            queue_id: queue.queue_id,
+            topics: &queue.topics,
+            counts: queue.counts.into(),
+            oldest_timestamp: queue.oldest_timestamp_ms,
+            worker_count: queue.worker_count,
+            hindrance: queue.hindrance.as_ref().map(Into::into),
+            dead_letter_topic: queue.dead_letter_topic.as_deref(),
+            dead_letters: queue.dead_letters,
+            holds_retention: queue.holds_retention,
+            totals: ShownTotals {
+                deliveries: queue.totals.deliveries,
+                accepted: queue.totals.accepted,
+                released: queue.totals.released,
+                rejected: queue.totals.rejected,
+                lost: queue.totals.lost,
+            },
+        }
+    }
+}
+
+impl From<Option<QueueCounts>> for ShownCounts {
+    fn from(counts: Option<QueueCounts>) -> Self {
+        Self {
+            available: counts.map(|counts| counts.available),
+            acquired: counts.map(|counts| counts.acquired),
+            delayed: counts.map(|counts| counts.delayed),
+            dead: counts.map(|counts| counts.dead),
+        }
+    }
+}
+
+impl<'a> From<&'a Hindrance> for ShownHindrance<'a> {
+    fn from(hindrance: &'a Hindrance) -> Self {
+        Self {
+            kind: &hindrance.kind,
+            message: &hindrance.message,
+        }
+    }
+}
+
+impl<'a> From<&'a QueueDescription> for ShownDescription<'a> {
+    fn from(queue: &'a QueueDescription) -> Self {
+        let partitions = queue.partitions.iter().map(|partition| ShownPartition {
+            topic: &partition.topic,
+            partition: partition.partition,
+            start: partition.start_offset,
+            end: partition.high_watermark,
+            counts: queue.summary.counts.and(Some(partition.counts)).into(),
+            hindrance: partition.hindrance.as_ref().map(Into::into),
+        });
+        let workers = queue.workers.iter().map(|worker| ShownWorker {
+            name: &worker.name,
+            sessions: worker.sessions,
+            acquired: worker.acquired,
+        });
+        let configs = |is_default| {
+            let some = queue
+                .configs
+                .iter()
+                .filter(|config| config.is_default == is_default);
+            some.map(|config| (config.name.as_str(), config.value.as_str()))
+                .collect()
+        };
+        Self {
+            queue: (&queue.summary).into(),
+            partitions: partitions.collect(),
+            workers: workers.collect(),
+            configs: configs(false),
+            default_configs: configs(true),
+        }
+    }
+}
+
+impl<'a> ShownMessage<'a> {
+    /// `received_ms` is the time at which the message arrived.
+    pub fn new(message: &'a QueueMessage, received_ms: i64) -> Self {
+        Self {
+            record: (&message.record).into(),
+            receipt: &message.receipt,
+            delivery: message.delivery,
+            locked_until: received_ms.saturating_add(message.lock.as_millis() as i64),
+        }
+    }
+}
+
+impl<'a> From<&'a RecordStatus> for ShownStatus<'a> {
+    fn from(status: &'a RecordStatus) -> Self {
+        Self {
+            position: (&status.position).into(),
+            state: state_name(status.state),
+            deliveries: status.deliveries,
+            first_delivery: status.first_delivery_ms,
+            time: status.time_ms,
+            worker: status.worker.as_deref(),
+            reason: status.reason.as_deref(),
+            dead_letter: status.dead_letter.as_ref().map(Into::into),
+            record: status.record.as_ref().map(Into::into),
+            value_cut: status.is_value_cut,
+        }
+    }
+}
+
+impl<'a> From<&'a RecordPosition> for ShownPosition<'a> {
+    fn from(position: &'a RecordPosition) -> Self {
+        Self {
+            topic: position.topic.as_ref().map(TopicName::as_str),
+            partition: position.partition,
+            offset: position.offset,
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Queues: the options that stand for configs, the place of a record, and the JSON forms.
+
+pub mod json;
+mod options;
+
+pub use options::QueueOptions;
+use tidelog_client::RecordPosition;
+
+/// Parses `PARTITION:OFFSET` or `TOPIC:PARTITION:OFFSET`.
+pub fn record_position(text: &str) -> Result<RecordPosition, String> {
+    let parse = || {
+        let mut parts = text.rsplitn(3, ':');
+        Some(RecordPosition {
+            offset: parts.next()?.parse().ok()?,
+            partition: parts.next()?.parse().ok()?,
+            topic: parts.next().map(str::parse).transpose().ok()?,
+        })
+    };
+    parse().ok_or_else(|| {
+        format!(
+            "{text:?} is not the place of a record; use PARTITION:OFFSET such as 2:41, or \
+             TOPIC:PARTITION:OFFSET"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn position_round_trips_with_and_without_topic() {
+        for text in ["2:41", "orders:0:18446744073709551615"] {
+            assert_eq!(record_position(text).unwrap().to_string(), text);
+        }
+        for bad in ["", "41", "2:", ":2:41", "a b:2:41", "-1:4", "a:b:2:41"] {
+            assert!(record_position(bad).unwrap_err().contains("2:41, or"), "{bad}");
+        }
+    }
+}
