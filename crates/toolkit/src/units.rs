@@ -44,6 +44,16 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Formats an age in one unit, such as `45s` or `3d`. A negative age counts as 0.
+pub fn rough_duration(millis: i64) -> String {
+    match millis.max(0) / 1000 {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ ..7200 => format!("{}m", seconds / 60),
+        seconds @ ..172_800 => format!("{}h", seconds / 3600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
 fn millis(value: &str) -> Option<u64> {
     if value.parse::<i64>().is_ok() {
         return None;

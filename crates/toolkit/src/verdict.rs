@@ -2,6 +2,7 @@
 //! these findings. A broker's own troubles and reasons are those of its `/readyz`.
 
 pub mod listeners;
+pub mod queues;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,6 +38,8 @@ pub struct HealthFinding {
     pub broker: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<String>,
     /// The time at which it began, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
@@ -62,6 +65,7 @@ impl HealthFinding {
             action: action.into(),
             broker: None,
             group: None,
+            queue: None,
             since: None,
         }
     }

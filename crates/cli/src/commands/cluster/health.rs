@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use tidelog_client::ClusterDescription;
-use tidelog_toolkit::verdict::listeners;
+use tidelog_client::{Admin, ClusterDescription, ErrorKind};
 use tidelog_toolkit::verdict::{Severity, findings};
+use tidelog_toolkit::verdict::{listeners, queues};
 
 use super::status::{Figures, figures};
 use crate::args::ConnectFlags;
@@ -70,6 +70,10 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         }
     }
     let healthy = troubles.is_empty();
+    // In an unhealthy cluster, queues are held up as a consequence, and slow to answer.
+    if healthy && cluster.feature_level >= queues::FEATURE_LEVEL {
+        report_queues(&admin).await;
+    }
     let shown = HealthOutput {
         healthy,
         troubles: &troubles,
@@ -87,6 +91,19 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         troubles.join(", ")
     );
     Err(Failure::new(Exit::Unhealthy, text).into())
+}
+
+/// Warns of the queues that need attention.
+async fn report_queues(admin: &Admin) {
+    match admin.list_queues(None).await {
+        Ok(all) => {
+            for finding in queues::findings(admin, &all).await {
+                crate::report!("tidelog: warning: {}", finding.brief);
+            }
+        }
+        Err(error) if error.kind() == ErrorKind::Unsupported => {}
+        Err(error) => crate::report!("tidelog: warning: the queues were not checked: {error}"),
+    }
 }
 
 /// Checks the health of this host's broker.
