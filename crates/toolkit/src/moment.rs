@@ -32,6 +32,19 @@ pub fn moment(text: &str) -> Result<i64, String> {
     at(text, Timestamp::now())
 }
 
+/// Parses a point in time that may also be written as a duration from now, such as `+10m`.
+pub fn coming_moment(text: &str) -> Result<i64, String> {
+    let now = Timestamp::now();
+    match crate::units::duration(text) {
+        Ok(length) => Ok(now.as_millisecond().saturating_add(length.as_millis() as i64)),
+        Err(_) => at(text, now).map_err(|_| {
+            format!(
+                "{text:?} is not a valid time; use +10m (in ten minutes), @2026-11-30T14:00Z or @1796047200"
+            )
+        }),
+    }
+}
+
 /// True if the text looks like an attempt to write a point in time. If parsing then fails, the
 /// error should explain the time syntax.
 pub fn looks_like_moment(text: &str) -> bool {

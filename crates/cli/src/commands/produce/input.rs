@@ -4,6 +4,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use tidelog_client::{Header, Record};
 
+use tidelog_toolkit::moment::coming_moment;
 use tidelog_toolkit::record_input::JsonRecord;
 
 use super::line::InvalidRecord;
@@ -46,6 +47,14 @@ pub(super) struct InputFlags {
     /// 1970, @2026-11-30T14:00Z, @2026-11-30, or -1h for one hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = timestamp)]
     timestamp: Option<i64>,
+    /// Time before which queues do not deliver the records: +10m from the command's start, or
+    /// @2026-11-30T14:00Z
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = coming_moment)]
+    deliver_at: Option<i64>,
+    /// Time at which queues make the records dead letters if they still wait, written like
+    /// --deliver-at
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = coming_moment)]
+    expires_at: Option<i64>,
 }
 
 /// The format of the input lines.
@@ -86,7 +95,10 @@ impl InputFlags {
         }
         record.partition = self.partition.or(record.partition);
         record.timestamp_ms = self.timestamp.or(record.timestamp_ms);
-        Ok(Some(record))
+        let record = self.deliver_at.into_iter().fold(record, Record::deliver_at_ms);
+        Ok(Some(
+            self.expires_at.into_iter().fold(record, Record::expires_at_ms),
+        ))
     }
 
     fn of_text(&self, topic: &str, line: Bytes) -> Result<Record, String> {
