@@ -41,6 +41,32 @@ pub(crate) fn listen_for_command() -> Result<CancellationToken> {
     listen_for(Some(GRACE))
 }
 
+/// The tokens that the first and the second signal cancel.
+pub(crate) struct Signals {
+    pub(crate) first: CancellationToken,
+    pub(crate) second: CancellationToken,
+}
+
+/// Installs the signal handlers for a command that runs other programs. After the first signal
+/// these may finish, without a time limit. The process exits a few seconds after the second.
+pub(crate) fn listen_for_worker() -> Result<Signals> {
+    let (mut signals, second) = (signals()?, CancellationToken::new());
+    let tokens = Signals {
+        first: first(),
+        second: second.clone(),
+    };
+    tokio::spawn(async move {
+        signals.recv().await;
+        FIRST.cancel();
+        second_signal(&mut signals).await;
+        second.cancel();
+        tokio::time::sleep(GRACE).await;
+        stderr::flush(AT_ONCE);
+        std::process::exit(Exit::Interrupted as i32);
+    });
+    Ok(tokens)
+}
+
 /// Builds the error of an interrupted command. `left` describes what was not done.
 pub(crate) fn ended(left: &str) -> anyhow::Error {
     Failure::new(Exit::Interrupted, format!("interrupted: {left}")).into()

@@ -1,4 +1,4 @@
-//! Suggests similar names if a topic, group or config does not exist.
+//! Suggests similar names if a topic, group, queue or config does not exist.
 
 use std::time::Duration;
 
@@ -80,6 +80,32 @@ pub(crate) async fn group_error(admin: &Admin, name: &str, error: Error) -> anyh
     };
     let hint = hint(name, names.iter().map(String::as_str), "tidelog group list");
     Failure::new(Exit::NotFound, format!("group {name:?} does not exist; {hint}")).into()
+}
+
+/// Passes on the result of a call for a queue. Suggests a similar name if the queue does not exist.
+pub(crate) async fn for_queue<T>(admin: &Admin, name: &str, result: Result<T, Error>) -> anyhow::Result<T> {
+    if !result
+        .as_ref()
+        .is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound))
+    {
+        return Ok(result?);
+    }
+    let queues = admin
+        .clone()
+        .timeout(LOOKUP_TIMEOUT)
+        .list_queues(None)
+        .await
+        .unwrap_or_default();
+    if queues.iter().any(|queue| queue.name == name) {
+        // The error is about another queue, such as that of the dead letters.
+        return Ok(result?);
+    }
+    let hint = hint(
+        name,
+        queues.iter().map(|queue| queue.name.as_str()),
+        "tidelog queue list",
+    );
+    Err(Failure::new(Exit::NotFound, format!("queue {name:?} does not exist; {hint}")).into())
 }
 
 #[cfg(test)]

@@ -31,6 +31,11 @@ pub(crate) fn connected(target: String) {
     *since() = Some(Instant::now());
 }
 
+/// Records that the cluster has answered one step of a longer command.
+pub(crate) fn answered() {
+    *since() = Some(Instant::now());
+}
+
 /// Runs a user prompt. Its duration does not count as waiting for the cluster.
 pub(crate) fn for_the_user<T>(prompt: impl FnOnce() -> T) -> T {
     *since() = None;

@@ -76,7 +76,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "produce",
         "  printf 'ada\\torder placed\\n' | tidelog produce orders --key-delimiter '\\t'
-  tidelog produce orders orders-1.txt orders-2.txt --compression zstd",
+  tidelog produce orders orders-1.txt orders-2.txt --compression zstd
+  echo 'remind ada' | tidelog produce reminders --deliver-at +2h",
     ),
     (
         "consume",
@@ -108,6 +109,68 @@ const EXAMPLES: &[(&str, &str)] = &[
         "group delete",
         "  tidelog group delete inventory
   tidelog group delete inventory payment --yes",
+    ),
+    (
+        "queue create",
+        "  tidelog queue create payment --topic orders --lock 30s --attempts 5 --dead-letters payment-dead
+  tidelog queue create mail --topic orders --from beginning --backoff 10s --ttl 1d",
+    ),
+    (
+        "queue alter",
+        "  tidelog queue alter payment --attempts 10 --backoff 1s
+  tidelog queue alter payment --no-hold --delete-config share.delay.ms",
+    ),
+    (
+        "queue list",
+        "  tidelog queue list
+  tidelog queue list --topic orders -o json",
+    ),
+    (
+        "queue describe",
+        "  tidelog queue describe payment
+  tidelog queue describe payment -o wide",
+    ),
+    (
+        "queue work",
+        "  tidelog queue work payment --workers 8 --exec ./charge
+  tidelog queue work payment --until-empty --time-limit 5m --exec python3 -- charge.py --live",
+    ),
+    (
+        "queue receive",
+        "  tidelog queue receive payment
+  tidelog queue receive payment -n 10 --wait 20s --lock 10m -o json",
+    ),
+    (
+        "queue ack",
+        "  tidelog queue ack RECEIPT
+  tidelog queue ack RECEIPT --release --delay 5m
+  tidelog queue ack RECEIPT --reject --reason 'card expired'",
+    ),
+    (
+        "queue inspect",
+        "  tidelog queue inspect payment 2:41
+  tidelog queue inspect payment orders:2:41 -o json",
+    ),
+    (
+        "queue dead-letters",
+        "  tidelog queue dead-letters payment
+  tidelog queue dead-letters payment -n 1000 -o json",
+    ),
+    (
+        "queue redrive",
+        "  tidelog queue redrive payment --dry-run
+  tidelog queue redrive payment
+  tidelog queue redrive payment 2:41 0:7 --discard",
+    ),
+    (
+        "queue purge",
+        "  tidelog queue purge payment --dry-run
+  tidelog queue purge payment --yes",
+    ),
+    (
+        "queue delete",
+        "  tidelog queue delete payment
+  tidelog queue delete payment payment-dead --yes",
     ),
     (
         "cluster status",

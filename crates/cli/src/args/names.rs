@@ -1,4 +1,4 @@
-//! Shell completion of topic and group names.
+//! Shell completion of topic, group and queue names.
 //!
 //! The names are fetched from the cluster within [`NAMES_TIMEOUT`]. On failure the shell offers no
 //! names and shows no message.
@@ -28,6 +28,8 @@ const TOPICS: &[(&str, &str)] = &[
     ("produce", "topic"),
     ("consume", "topics"),
     ("group reset-offsets", "topic"),
+    ("queue create", "topic"),
+    ("queue list", "topic"),
     ("bench produce", "topic"),
     ("bench consume", "topic"),
     ("bench latency", "topic"),
@@ -43,7 +45,20 @@ const GROUPS: &[(&str, &str)] = &[
     ("group delete", "groups"),
 ];
 
-/// Adds a completer to an argument that takes topic or group names.
+/// Arguments that take queue names, as (command, argument id).
+const QUEUES: &[(&str, &str)] = &[
+    ("queue alter", "queue"),
+    ("queue describe", "queue"),
+    ("queue work", "queue"),
+    ("queue receive", "queue"),
+    ("queue inspect", "queue"),
+    ("queue dead-letters", "queue"),
+    ("queue redrive", "queue"),
+    ("queue purge", "queue"),
+    ("queue delete", "queues"),
+];
+
+/// Adds a completer to an argument that takes topic, group or queue names.
 pub(super) fn with_names(arg: Arg, path: &str) -> Arg {
     let is_in = |list: &[(&str, &str)]| list.contains(&(path, arg.get_id().as_str()));
     if is_in(TOPICS) {
@@ -54,6 +69,9 @@ pub(super) fn with_names(arg: Arg, path: &str) -> Arg {
     }
     if is_in(GROUPS) {
         return arg.add(ArgValueCompleter::new(groups));
+    }
+    if is_in(QUEUES) {
+        return arg.add(ArgValueCompleter::new(queues));
     }
     arg
 }
@@ -76,6 +94,13 @@ fn groups(typed: &OsStr) -> Vec<CompletionCandidate> {
     candidates(typed, async |client| {
         let groups = client.admin().list_groups().await?.groups;
         Ok(groups.into_iter().map(|group| group.group_id).collect())
+    })
+}
+
+fn queues(typed: &OsStr) -> Vec<CompletionCandidate> {
+    candidates(typed, async |client| {
+        let queues = client.admin().list_queues(None).await?;
+        Ok(queues.into_iter().map(|queue| queue.name).collect())
     })
 }
 
@@ -127,7 +152,7 @@ mod tests {
     #[test]
     fn listed_arguments_exist_and_have_completers() {
         let all = command();
-        for (path, id) in TOPICS.iter().chain(DELETED).chain(GROUPS) {
+        for (path, id) in TOPICS.iter().chain(DELETED).chain(GROUPS).chain(QUEUES) {
             let of = path
                 .split(' ')
                 .fold(&all, |command, name| command.find_subcommand(name).unwrap());

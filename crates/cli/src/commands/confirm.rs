@@ -16,10 +16,14 @@ pub(crate) struct ConfirmFlag {
     yes: bool,
 }
 
+/// True if [`ask`] prompts. A question that takes work to phrase is skipped otherwise.
+pub(crate) fn would_ask(flag: ConfirmFlag) -> bool {
+    !flag.yes && io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Prompts for confirmation if there is a terminal, and fails unless the user answers yes.
 pub(crate) fn ask(flag: ConfirmFlag, question: &str) -> Result<()> {
-    let terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
-    if flag.yes || !terminal {
+    if !would_ask(flag) {
         return Ok(());
     }
     crate::waiting::for_the_user(|| ask_on(question, &mut io::stderr().lock(), &mut io::stdin().lock()))

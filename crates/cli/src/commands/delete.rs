@@ -1,4 +1,4 @@
-//! Code shared by the commands that delete topics or groups by name.
+//! Code shared by the commands that delete topics, groups or queues by name.
 
 use anyhow::Result;
 use clap::Args;

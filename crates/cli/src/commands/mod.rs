@@ -13,6 +13,7 @@ mod each;
 mod group;
 mod log;
 mod produce;
+mod queue;
 mod security;
 mod server;
 mod topic;
@@ -47,6 +48,9 @@ pub(crate) enum Command {
     /// Manage consumer groups and their offsets
     #[command(subcommand)]
     Group(group::Command),
+    /// Work off topics record by record, with retries and dead letters
+    #[command(subcommand)]
+    Queue(queue::Command),
     /// Show cluster status and health, and finalize upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -83,6 +87,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Produce(flags) => produce::run(flags),
         Command::Consume(flags) => consume::run(flags),
         Command::Group(command) => group::run(command),
+        Command::Queue(command) => queue::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::User(command) => security::user::run(command),
         Command::Token(command) => security::token::run(command),
@@ -138,9 +143,17 @@ pub(crate) fn with_cluster<W>(work: impl FnOnce(CancellationToken) -> W) -> Resu
 where
     W: Future<Output = Result<()>>,
 {
+    with_signals(interrupt::listen_for_command, work)
+}
+
+/// Like [`with_cluster`], with the signal handlers that `listen` installs.
+pub(crate) fn with_signals<S, W>(listen: fn() -> Result<S>, work: impl FnOnce(S) -> W) -> Result<()>
+where
+    W: Future<Output = Result<()>>,
+{
     logging::start_command()?;
     let runtime = runtime()?;
-    let result = runtime.block_on(async { work(interrupt::listen_for_command()?).await });
+    let result = runtime.block_on(async { work(listen()?).await });
     // Do not wait for blocking threads. Those that read standard input or write standard output may
     // block forever.
     runtime.shutdown_background();

@@ -5,7 +5,7 @@ use tidelog_toolkit::units::without_unit;
 
 /// Parses NAME=VALUE and converts units: `retention.ms=7d` becomes 604800000, and
 /// `max.message.bytes=4MiB` 4194304. A value without a unit is left unchanged.
-pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
+pub(crate) fn name_and_value(text: &str) -> Result<(String, String), String> {
     let (name, value) = text
         .split_once('=')
         .map(|(name, value)| (name.trim(), value))

@@ -19,6 +19,8 @@ use uuid::Uuid;
 use super::{Effect, run_interruptible};
 use crate::output::moment;
 
+pub(super) use configs::name_and_value;
+
 /// `tidelog topic …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -1,0 +1,111 @@
+//! The tables and cells that several commands show.
+
+use jiff::Timestamp;
+use tidelog_client::{QueueCounts, QueueSummary};
+use tidelog_toolkit::units::rough_duration;
+
+use crate::output::{Columns, or_dash};
+
+/// Maximum number of bytes of a key or value in a table, unless it is wide.
+const EXCERPT_BYTES: usize = 60;
+
+/// Returns one row for each queue.
+pub(super) fn summaries(queues: &[QueueSummary], wide: bool) -> Columns {
+    let mut names = vec![
+        "QUEUE",
+        "TOPICS",
+        "AVAILABLE",
+        "ACQUIRED",
+        "DELAYED",
+        "DEAD",
+        "OLDEST",
+        "WORKERS",
+    ];
+    if wide {
+        names.extend([
+            "DEAD-LETTERS",
+            "HOLD",
+            "DELIVERIES",
+            "ACCEPTED",
+            "RELEASED",
+            "REJECTED",
+            "LOST",
+        ]);
+    }
+    let mut columns = Columns::new(&names);
+    let now_ms = Timestamp::now().as_millisecond();
+    for queue in queues {
+        // Users look for dead letters under DEAD, wherever they are kept.
+        let all = queue.counts.map(|counts| QueueCounts {
+            dead: counts.dead + queue.dead_letters.unwrap_or(0),
+            ..counts
+        });
+        let age = |oldest_ms| rough_duration(now_ms.saturating_sub(oldest_ms));
+        let mut row = vec![queue.name.clone(), queue.topics.join(",")];
+        row.extend(counts(all));
+        row.extend([
+            or_dash(queue.oldest_timestamp_ms.map(age)),
+            queue.worker_count.to_string(),
+        ]);
+        if wide {
+            let totals = queue.totals;
+            row.extend([
+                or_dash(queue.dead_letter_topic.as_ref()),
+                queue.holds_retention.to_string(),
+            ]);
+            let totals = [
+                totals.deliveries,
+                totals.accepted,
+                totals.released,
+                totals.rejected,
+                totals.lost,
+            ];
+            row.extend(totals.map(|total| total.to_string()));
+        }
+        columns.row(row);
+    }
+    columns
+}
+
+/// Returns the cells for AVAILABLE, ACQUIRED, DELAYED and DEAD.
+pub(super) fn counts(counts: Option<QueueCounts>) -> [String; 4] {
+    match counts {
+        Some(it) => [it.available, it.acquired, it.delayed, it.dead].map(|count| count.to_string()),
+        None => ["-"; 4].map(str::to_owned),
+    }
+}
+
+/// Prints why a queue is held up, if it is.
+pub(super) fn report_hindrance(queue: &QueueSummary) {
+    if let Some(hindrance) = &queue.hindrance {
+        crate::report!("tidelog: warning: queue {} is held up: {hindrance}", queue.name);
+    }
+}
+
+/// Formats a key or value as text. Unless `whole` is set, only its beginning is shown.
+pub(super) fn content(bytes: Option<&[u8]>, whole: bool) -> String {
+    let Some(bytes) = bytes else {
+        return "-".to_owned();
+    };
+    match std::str::from_utf8(bytes) {
+        Ok(text) if whole || text.len() <= EXCERPT_BYTES => text.to_owned(),
+        Ok(text) => format!("{}…", &text[..text.floor_char_boundary(EXCERPT_BYTES)]),
+        Err(_) => format!("({} of binary data)", tidelog_types::plural(bytes.len(), "byte")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_text_is_cut_between_characters() {
+        let text = format!("a{}", "é".repeat(40));
+        assert_eq!(
+            content(Some(text.as_bytes()), false),
+            format!("a{}…", "é".repeat(29))
+        );
+        assert_eq!(content(Some(text.as_bytes()), true), text);
+        assert_eq!(content(Some(&[0xff, 0]), true), "(2 bytes of binary data)");
+    }
+}

@@ -1,0 +1,91 @@
+//! `tidelog queue create`
+
+use anyhow::Result;
+use clap::Args;
+use serde::Serialize;
+use tidelog_client::{Admin, ErrorCode, QueueId};
+use tidelog_toolkit::queue::QueueOptions;
+
+use super::options::OptionFlags;
+use crate::args::ConnectFlags;
+use crate::commands::confirm::several;
+use crate::exit::Failure;
+use crate::output::{self, OutputFlag};
+use crate::suggest;
+
+/// Flags of `tidelog queue create`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Queue name, which no consumer group may have
+    name: String,
+    /// Topic whose records the queue hands out; repeatable
+    #[arg(short, long, value_name = "TOPIC", required = true, value_delimiter = ',')]
+    topic: Vec<String>,
+    /// First records to hand out: `beginning`, an age such as -1h, or `latest`, the default
+    #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
+    from: Option<String>,
+    #[command(flatten)]
+    options: OptionFlags,
+    /// Succeed if the queue already exists, whatever its settings
+    #[arg(long)]
+    if_not_exists: bool,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+/// The JSON output.
+#[derive(Debug, Serialize)]
+struct CreateOutput<'a> {
+    name: &'a str,
+    queue_id: QueueId,
+    /// False if the queue existed already.
+    created: bool,
+}
+
+/// Runs the command.
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let options = QueueOptions {
+        from: flags.from.clone(),
+        ..flags.options.options()
+    };
+    let queue = options
+        .new_queue(&flags.name, &flags.topic)
+        .map_err(Failure::usage)?;
+    let admin = flags.connect.admin().await?;
+    let (queue_id, created) = match admin.create_queue(queue).await {
+        Ok(id) => (id, true),
+        Err(error) => (existing(&admin, flags, error).await?, false),
+    };
+    let name = &flags.name;
+    let is_from_now = !(options.to_configs()).is_ok_and(|all| all.contains_key("share.auto.offset.reset"));
+    let sentence = match (created, several("topic", &flags.topic)) {
+        (false, _) => format!("queue {name} exists already"),
+        (true, topics) if is_from_now => {
+            format!("queue {name} created on {topics}; it gets the records produced from now on")
+        }
+        (true, topics) => format!("queue {name} created on {topics}"),
+    };
+    let shown = CreateOutput {
+        name,
+        queue_id,
+        created,
+    };
+    output::done(flags.output.output, &shown, &sentence)
+}
+
+/// Returns the id of the queue that is in the way, if `--if-not-exists` allows for it.
+async fn existing(admin: &Admin, flags: &Flags, error: tidelog_client::Error) -> Result<QueueId> {
+    // A consumer group of the name causes the same error.
+    if flags.if_not_exists
+        && error.code() == Some(ErrorCode::DuplicateResource)
+        && let Ok(queue) = admin.describe_queue(&flags.name).await
+    {
+        return Ok(queue.summary.queue_id);
+    }
+    Err(match flags.topic.as_slice() {
+        [topic] if error.message().contains(topic) => suggest::topic_error(admin, topic, error).await,
+        _ => error.into(),
+    })
+}

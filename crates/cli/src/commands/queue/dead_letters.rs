@@ -1,0 +1,70 @@
+//! `tidelog queue dead-letters`
+
+use anyhow::Result;
+use clap::Args;
+use tidelog_client::RecordStatus;
+use tidelog_toolkit::queue::json::ShownStatus;
+
+use super::cells::content;
+use crate::args::ConnectFlags;
+use crate::output::{self, Columns, OutputFlag, OutputFormat, or_dash};
+use crate::suggest::for_queue;
+
+/// Flags of `tidelog queue dead-letters`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Queue name
+    queue: String,
+    /// List at most this many dead letters
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    max_messages: u64,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+/// Runs the command.
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let (admin, format) = (flags.connect.admin().await?, flags.output.output);
+    let mut columns = Columns::new(&["RECORD", "DELIVERIES", "REASON", "COPY", "KEY", "VALUE"]);
+    let (mut token, mut found) = (None, 0);
+    loop {
+        let page = admin.list_dead_letters(&flags.queue, token.as_deref()).await;
+        let page = for_queue(&admin, &flags.queue, page).await?;
+        for status in &page.dead_letters {
+            found += 1;
+            match format {
+                _ if found > flags.max_messages => break,
+                OutputFormat::Json => output::json_line(&ShownStatus::from(status))?,
+                _ => columns.row(row(status, format == OutputFormat::Wide)),
+            }
+        }
+        token = page.next_token;
+        if token.is_none() || found > flags.max_messages {
+            break;
+        }
+    }
+    if format != OutputFormat::Json {
+        columns.print()?;
+    }
+    if found > flags.max_messages {
+        crate::report!(
+            "tidelog: queue {} has more dead letters; raise -n to list them",
+            flags.queue
+        );
+    }
+    Ok(())
+}
+
+fn row(status: &RecordStatus, wide: bool) -> [String; 6] {
+    let record = status.record.as_ref();
+    [
+        status.position.to_string(),
+        status.deliveries.to_string(),
+        or_dash(status.reason.as_ref()),
+        or_dash(status.dead_letter.as_ref()),
+        content(record.and_then(|record| record.key.as_deref()), wide),
+        content(record.and_then(|record| record.value.as_deref()), wide),
+    ]
+}

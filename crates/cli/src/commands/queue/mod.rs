@@ -1,0 +1,72 @@
+//! `tidelog queue`
+
+mod ack;
+mod alter;
+mod cells;
+mod create;
+mod dead_letters;
+mod delete;
+mod describe;
+mod inspect;
+mod list;
+mod options;
+mod purge;
+mod receive;
+mod redrive;
+mod work;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+use super::{Effect, run_interruptible};
+
+/// `tidelog queue …`
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a queue on one or more topics
+    Create(create::Flags),
+    /// Change a queue's settings
+    Alter(alter::Flags),
+    /// List queues with their backlogs
+    List(list::Flags),
+    /// Show a queue's counts, partitions, workers and configs
+    Describe(describe::Flags),
+    /// Run a program for each message
+    Work(work::Flags),
+    /// Lock messages, and print them with their receipts
+    Receive(receive::Flags),
+    /// Accept, release, reject or renew messages by their receipts
+    Ack(ack::Flags),
+    /// Show the state of one record in a queue
+    Inspect(inspect::Flags),
+    /// List a queue's dead letters
+    DeadLetters(dead_letters::Flags),
+    /// Give dead letters new attempts, or discard them; asks for confirmation on a terminal
+    Redrive(redrive::Flags),
+    /// Finish all of a queue's records without delivering them; asks for confirmation on a terminal
+    Purge(purge::Flags),
+    /// Delete queues, but not their topics; asks for confirmation on a terminal
+    Delete(delete::Flags),
+}
+
+/// Runs the subcommand.
+pub(crate) fn run(command: &Command) -> Result<()> {
+    use Effect::{Changes, Reads};
+    match command {
+        Command::Create(flags) => run_interruptible(Changes, create::run(flags)),
+        Command::Alter(flags) => run_interruptible(Changes, alter::run(flags)),
+        Command::List(flags) => run_interruptible(Reads, list::run(flags)),
+        Command::Describe(flags) => run_interruptible(Reads, describe::run(flags)),
+        Command::Work(flags) => work::run(flags),
+        Command::Receive(flags) => receive::run(flags),
+        Command::Ack(flags) => run_interruptible(Changes, ack::run(flags)),
+        Command::Inspect(flags) => run_interruptible(Reads, inspect::run(flags)),
+        Command::DeadLetters(flags) => run_interruptible(Reads, dead_letters::run(flags)),
+        Command::Redrive(flags) => run_interruptible(Changes, redrive::run(flags)),
+        Command::Purge(flags) => run_interruptible(Changes, purge::run(flags)),
+        Command::Delete(flags) => {
+            delete::confirm(flags)?;
+            run_interruptible(Changes, delete::run(flags))
+        }
+    }
+}

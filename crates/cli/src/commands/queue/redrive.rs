@@ -1,0 +1,122 @@
+//! `tidelog queue redrive`
+
+use anyhow::Result;
+use clap::Args;
+use serde::Serialize;
+use tidelog_client::{Admin, RecordPosition, Redrive, RedriveCounts};
+use tidelog_toolkit::queue::record_position;
+use tidelog_types::plural;
+use tokio::time::Instant;
+
+use crate::args::ConnectFlags;
+use crate::commands::confirm::{self, ConfirmFlag};
+use crate::exit::{Exit, Failure};
+use crate::output::{self, OutputFlag};
+use crate::suggest::for_queue;
+use crate::{report, waiting};
+
+/// Flags of `tidelog queue redrive`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Queue name
+    queue: String,
+    /// Only these records, as `tidelog queue dead-letters` lists them; by default all
+    #[arg(value_parser = record_position)]
+    records: Vec<RecordPosition>,
+    /// Discard the dead letters instead
+    #[arg(long, conflicts_with = "republish")]
+    discard: bool,
+    /// If an original record is deleted, produce its dead letter to the original's topic, where
+    /// every reader sees it
+    #[arg(long)]
+    republish: bool,
+    /// Count the dead letters, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+/// The JSON output.
+#[derive(Debug, Serialize)]
+struct RedriveOutput<'a> {
+    name: &'a str,
+    dry_run: bool,
+    /// Dead letters that were redriven or discarded, or would be.
+    changed: u64,
+    /// Dead letters that stay, because their originals are deleted or purged.
+    gone: u64,
+}
+
+/// Runs the command.
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let (admin, name) = (flags.connect.admin().await?, &flags.queue);
+    let (verb, done) = if flags.discard {
+        ("Discard", "discarded")
+    } else {
+        ("Redrive", "redriven")
+    };
+    if !flags.dry_run && confirm::would_ask(flags.confirm) {
+        let planned = steps(&admin, flags, true, "counted").await?.changed;
+        if planned > 0 {
+            let question = format!("{verb} {} of queue {name}?", plural(planned, "dead letter"));
+            confirm::ask(flags.confirm, &question)?;
+        }
+    }
+    let progress_word = if flags.dry_run { "counted" } else { done };
+    let RedriveCounts { changed, gone } = steps(&admin, flags, flags.dry_run, progress_word).await?;
+    let letters = plural(changed, "dead letter");
+    let sentence = if flags.dry_run {
+        format!("{letters} of queue {name} would be {done} (dry run)")
+    } else {
+        format!("{letters} of queue {name} {done}")
+    };
+    let shown = RedriveOutput {
+        name,
+        dry_run: flags.dry_run,
+        changed,
+        gone,
+    };
+    output::done(flags.output.output, &shown, &sentence)?;
+    if gone == 0 {
+        return Ok(());
+    }
+    let text = format!(
+        "{} cannot be redriven, because the original records are deleted or purged; use --republish or \
+         --discard",
+        plural(gone, "dead letter")
+    );
+    if flags.dry_run {
+        report!("tidelog: warning: {text}");
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Failed, text).into())
+}
+
+/// Does all steps, and reports their progress once a second.
+async fn steps(admin: &Admin, flags: &Flags, preview: bool, done: &str) -> Result<RedriveCounts> {
+    let redrive = Redrive {
+        only: flags.records.clone(),
+        discard: flags.discard,
+        republish: flags.republish,
+        preview,
+    };
+    let mut reported = Instant::now();
+    let progress = |so_far: RedriveCounts| {
+        waiting::answered();
+        if reported.elapsed() >= waiting::NOTICE_DELAY {
+            reported = Instant::now();
+            report!("tidelog: {} {done} so far", plural(so_far.changed, "dead letter"));
+        }
+    };
+    for_queue(
+        admin,
+        &flags.queue,
+        admin.redrive(&flags.queue, &redrive, progress).await,
+    )
+    .await
+}
