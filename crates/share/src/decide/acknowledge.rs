@@ -154,6 +154,14 @@ impl Builder<'_> {
                 .flat_map(|session| partition.list.held_by(*session, None));
             entries.map(|(span, state)| (*id, span, state))
         });
+        let mut entries = entries.peekable();
+        if entries.peek().is_none() {
+            // A deposed coordinator does not know its successor's grants, and must not answer.
+            let mut partitions = queue.partitions.iter();
+            if let Some((id, bounds)) = partitions.find_map(|(id, own)| Some((*id, own.bounds?))) {
+                self.set_bounds(id, bounds);
+            }
+        }
         let mut moved = 0;
         // The locks of any further entries end by themselves.
         for (id, span, state) in entries.take(MAX_HELD_RECEIPTS) {

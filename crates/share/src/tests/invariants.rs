@@ -127,6 +127,19 @@ fn q3_late_end_of_a_session_spares_its_successor() {
 }
 
 #[test]
+fn q3_deposed_coordinator_confirms_no_resumption() {
+    let mut rig = rig(1);
+    rig.replicates = false;
+    let (old, held) = (SessionId(1), vec![(place().partition, Offset(0))]);
+    let new = Some(SessionId(2));
+    let request = rig.send(Request::Resume { old, new, held });
+    assert_eq!(rig.reply(request), None);
+    rig.replicates = true;
+    rig.run();
+    assert_eq!(rig.reply(request), Some(Ok(Reply::Changed(0))));
+}
+
+#[test]
 fn q3_lock_outlasts_a_successor_whose_clock_is_ahead() {
     let mut rig = rig(1);
     rig.receive(1, 1);
