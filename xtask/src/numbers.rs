@@ -19,6 +19,9 @@ fn numbers() -> impl Iterator<Item = String> {
         ('M', 32..=32),
         ('P', 33..=36),
         ('K', 37..=39),
+        ('Q', 1..=6),
+        ('Q', 8..=9),
+        ('Q', 11..=12),
     ];
     let invariants = kinds
         .into_iter()

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::event::Event;
+use crate::event::{Event, EventKind};
 use crate::invariant::Invariant;
 use crate::invariants::{self, Check};
 use crate::world::Moment;
@@ -44,6 +44,8 @@ impl std::error::Error for Violation {}
 pub struct Checker {
     world: World,
     checks: Vec<(Invariant, Box<dyn Check>)>,
+    /// The checks of queues. They join `checks` with the first queue, and cost nothing before.
+    dormant: Vec<(Invariant, Box<dyn Check>)>,
     taken: usize,
     last_at: Duration,
 }
@@ -65,9 +67,12 @@ impl fmt::Debug for Checker {
 impl Checker {
     /// Creates a checker for a new history.
     pub fn new() -> Self {
+        let all = invariants::all().into_iter();
+        let (checks, dormant) = all.partition(|(invariant, _)| *invariant < Invariant::Q1);
         Self {
             world: World::default(),
-            checks: invariants::all(),
+            checks,
+            dormant,
             taken: 0,
             last_at: Duration::ZERO,
         }
@@ -87,6 +92,9 @@ impl Checker {
         };
         self.taken += 1;
         self.last_at = event.at;
+        if matches!(event.kind, EventKind::Queue { .. }) {
+            self.checks.append(&mut self.dormant);
+        }
         for (invariant, check) in &mut self.checks {
             if let Err(message) = check.before(&moment, &self.world) {
                 return Err(violation(*invariant, &moment, message));
@@ -103,7 +111,7 @@ impl Checker {
 
     /// Runs the final checks at the end of the history. If the run stopped early, only requirements
     /// whose deadline had passed by its last event are checked. The requirements for a complete run
-    /// are checked at the [`Ended`](crate::EventKind::Ended) event instead.
+    /// are checked at the [`Ended`](EventKind::Ended) event instead.
     pub fn finish(&mut self) -> Result<(), Violation> {
         for (invariant, check) in &mut self.checks {
             if let Err(message) = check.finish(self.last_at) {

@@ -325,6 +325,10 @@ pub enum EventKind {
         partitions: Vec<TopicIdPartition>,
     },
 
+    // ---- queues
+    /// An event of the queue with this name.
+    Queue { queue: Name, event: Box<QueueEvent> },
+
     // ---- inside replicas
     /// A broker process started and recovered this log from its disk.
     Recovered {
@@ -526,4 +530,104 @@ pub enum EventKind {
     },
     /// The run has ended and the cluster has settled. `up` lists the brokers that are running.
     Ended { up: Vec<BrokerId> },
+}
+
+/// The place of a record in a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Place {
+    pub partition: TopicIdPartition,
+    pub offset: Offset,
+}
+
+/// Identifies one poll, or one stream of a worker with all its resumptions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Session(pub u64);
+
+/// The configs of a queue that its invariants depend on. They must not change during a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct QueueRules {
+    pub delivery_limit: Option<u32>,
+    /// Time from a record's send until its first delivery.
+    pub delay: Duration,
+    pub holds_retention: bool,
+    pub has_dead_letter_topic: bool,
+    /// True if the list may become full, and then drops dead records.
+    pub drops_dead: bool,
+}
+
+/// A record as a worker got it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct QueueMessage {
+    pub place: Place,
+    pub value: Value,
+    /// The number of this delivery, from 1.
+    pub delivery: u32,
+}
+
+/// A worker's verdict on a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Accept,
+    /// Holds the delay that the worker asked for, or zero.
+    Release(Duration),
+    Reject,
+    /// Holds the length of the new lock.
+    Renew(Duration),
+    /// The worker did not look at the record, so the delivery does not count.
+    Unused,
+}
+
+/// The events of one queue. Only `Granted` and `DeadLetterWritten` come from inside brokers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum QueueEvent {
+    /// The queue is about to be created. This is its first event.
+    Declared(QueueRules),
+    /// The queue reported that it has taken on the records of a partition from this place on.
+    Started(Place),
+    /// A worker asks for records. A session has one such request at a time. On a stream, the
+    /// request begins when the worker gives the credit.
+    ReceiveBegan {
+        request: Request,
+        session: Session,
+        lock: Duration,
+    },
+    /// A coordinator responds to one attempt of a request for records.
+    Granted { request: Request, places: Vec<Place> },
+    /// A request for records has ended. It has no messages if it failed or was given up.
+    Received {
+        request: Request,
+        messages: Vec<QueueMessage>,
+    },
+    /// A worker sends an acknowledgement for the first time.
+    AcknowledgeBegan {
+        request: Request,
+        /// The request that brought the receipt.
+        receipt: Request,
+        place: Place,
+        outcome: Outcome,
+    },
+    /// An acknowledgement has ended. It counts as refused only if its receipt was found stale, and
+    /// there was no earlier attempt.
+    AcknowledgeEnded { request: Request, result: CommitResult },
+    /// A stream broke, or its worker died. The event's time must not be later than the time at
+    /// which the broker noticed.
+    StreamBroke(Session),
+    /// The first new stream after a break has taken over every receipt that was not settled.
+    StreamResumed(Session),
+    /// An operator begins to give a record new attempts.
+    RedriveBegan { request: Request, place: Place },
+    /// A redrive from the dead-letter topic has ended with success, and its letter is accepted.
+    Redriven { request: Request },
+    /// A broker's copy of a dead record was acknowledged.
+    DeadLetterWritten(Place),
+    /// A client read the dead letter of this record.
+    DeadLetterRead(Place),
+    /// The cluster has healed, the workers have had time to accept everything, and all dead letters
+    /// were read. This follows [`EventKind::ReadToEnd`].
+    Settled {
+        /// The records that the queue lists as dead.
+        dead: Vec<Place>,
+        /// For each partition that has one, a record that is neither finished nor dead.
+        unfinished: Vec<Place>,
+    },
 }

@@ -5,15 +5,15 @@ use std::fmt;
 macro_rules! invariants {
     ($($name:ident: $statement:literal,)*) => {
         /// An invariant. The letter gives its scope: `C` for clients, `G` for groups, `P` for
-        /// partition replicas, `M` for metadata, `L` for liveness.
+        /// partition replicas, `M` for metadata, `L` for liveness, `Q` for queues.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Invariant {
             $(#[doc = $statement] $name,)*
         }
 
         impl Invariant {
-            /// All invariants, ordered by number.
-            pub const ALL: [Self; 36] = [$(Self::$name,)*];
+            /// All invariants, ordered by number. Those of queues count apart, and come last.
+            pub const ALL: [Self; 46] = [$(Self::$name,)*];
 
             /// Returns a one-line statement of the invariant.
             pub const fn statement(self) -> &'static str {
@@ -69,6 +69,16 @@ invariants! {
     P34: "records that were reported as deleted never come back",
     P35: "compaction takes a record only where a newer one of its key is committed, or it deletes its key, and changes nothing else",
     P36: "no replica is left with a record whose key was deleted since, once compaction has removed that deletion elsewhere",
+    Q1: "every record of a queue is accepted, open or dead, unless it was deleted",
+    Q2: "after an acknowledged accept, a record is not handed out again, unless it is redriven",
+    Q3: "a record has one holder, until its lock ends or it is given back",
+    Q4: "each delivery that a worker saw counts, up to the limit, and a repeated request costs none",
+    Q5: "a receipt of an older grant changes nothing",
+    Q6: "no record comes before it is visible",
+    Q8: "a dead record leaves its queue only after its copy is replicated",
+    Q9: "a record's last repetition is alone with its worker",
+    Q11: "in a healed cluster whose workers accept, only dead records remain",
+    Q12: "retention by age deletes nothing that a holding queue has open, also after a redrive",
 }
 
 impl fmt::Display for Invariant {

@@ -41,6 +41,16 @@ mod p33_expires_what_is_old;
 mod p34_deleted_stays_deleted;
 mod p35_newest_of_key_stays;
 mod p36_deleted_keys_stay_deleted;
+mod q01_none_dropped;
+mod q02_accepted_is_done;
+mod q03_one_holder;
+mod q04_deliveries_count;
+mod q05_stale_receipts;
+mod q06_not_before_visible;
+mod q08_copied_before_removed;
+mod q09_last_is_alone;
+mod q11_all_worked_off;
+mod q12_retention_waits;
 #[cfg(test)]
 mod tests;
 
@@ -109,4 +119,14 @@ checks! {
     P34: p34_deleted_stays_deleted::DeletedStaysDeleted,
     P35: p35_newest_of_key_stays::NewestOfKeyStays,
     P36: p36_deleted_keys_stay_deleted::DeletedKeysStayDeleted,
+    Q1: q01_none_dropped::NoneDropped,
+    Q2: q02_accepted_is_done::AcceptedIsDone,
+    Q3: q03_one_holder::OneHolder,
+    Q4: q04_deliveries_count::DeliveriesCount,
+    Q5: q05_stale_receipts::StaleReceipts,
+    Q6: q06_not_before_visible::NotBeforeVisible,
+    Q8: q08_copied_before_removed::CopiedBeforeRemoved,
+    Q9: q09_last_is_alone::LastIsAlone,
+    Q11: q11_all_worked_off::AllWorkedOff,
+    Q12: q12_retention_waits::RetentionWaits,
 }

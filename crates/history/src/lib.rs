@@ -29,6 +29,9 @@
 //!   return every record that was acknowledged before the `ReadToEnd` event.
 //!   [`EventKind::GroupSettled`] is recorded once the group has received all records of the last
 //!   such read.
+//! - Queues are judged by time as well. A lock begins no earlier than the request for it, and a
+//!   broker's clock runs at most 2 % fast. A deletion of a queue's records is in the history before
+//!   the queue learns of it.
 //! - If a history lacks the events that an invariant needs, the invariant is trivially satisfied.
 //!   Real clusters record no broker-internal events.
 //! - If a topic allows unclean elections ([`EventKind::UncleanElection`]) and one happens, the
@@ -43,7 +46,7 @@
 //! - [`invariant`]: the invariants, by number
 //! - [`checker`]: applies events to the state and runs every check
 //! - `world`: the state built from the events: sends, replica logs, committed records,
-//!   registrations
+//!   registrations, the deliveries of queues
 //! - `invariants`: one file per invariant, with histories that it must reject and accept
 //! - [`digest`]: a hash of a history, used to compare two runs
 //! - `render`: formats an event as a readable line

@@ -1,6 +1,8 @@
 //! Formats an event as one readable line. The line includes all of the event's data, so a digest
 //! can hash lines instead of events.
 
+mod queue;
+
 use std::fmt::{self, Display, Formatter};
 
 use tidelog_types::{EpochEntry, LeaderEpoch, PartitionRegistration, ProducerState};
@@ -233,6 +235,7 @@ impl EventKind {
                     List(partitions)
                 )
             }
+            Self::Queue { queue, event } => write!(f, "queue {queue:?}: {event}"),
             _ => return None,
         })
     }

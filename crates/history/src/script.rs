@@ -1,5 +1,7 @@
 //! Helpers for writing test histories with three brokers, one topic and small numbers.
 
+pub(crate) mod queue;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -4,18 +4,20 @@
 mod committed;
 mod comparison;
 mod partition;
+mod queue;
 mod replica;
 
 use std::time::Duration;
 
 use tidelog_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-use crate::event::{EventKind, SendId, Sender, Value};
+use crate::event::{EventKind, Name, Place, QueueEvent, QueueMessage, SendId, Sender, Value};
 use crate::hash::Map;
 use crate::paged::PagedMap;
 
 pub(crate) use comparison::Comparison;
 pub(crate) use partition::Partition;
+pub(crate) use queue::{Acknowledgement, Queue, Receive, Record};
 pub(crate) use replica::{Floor, Replica};
 
 /// An event and its position in the history.
@@ -41,6 +43,7 @@ pub(crate) struct World {
     unclean_election: Map<TopicId, bool>,
     compared: Comparison,
     disks: Map<BrokerId, Disk>,
+    queues: Map<Name, Queue>,
 }
 
 /// A send and its outcome, as seen by the sender.
@@ -104,6 +107,40 @@ impl World {
     pub(crate) fn is_compacted(&self, partition: TopicIdPartition, offset: Offset) -> bool {
         let known = self.partition(partition);
         known.is_some_and(|known| known.compacted.get(offset.0).is_some())
+    }
+
+    /// True if retention, a trim or compaction may have removed the record, or if an unclean
+    /// election may have replaced it.
+    pub(crate) fn may_lack(&self, Place { partition, offset }: Place) -> bool {
+        let known = self.partition(partition);
+        known.is_some_and(|known| known.is_unclean || offset < known.log_start)
+            || self.is_compacted(partition, offset)
+    }
+
+    /// True if the partition has had an unclean election, so that an offset may have had several
+    /// records.
+    pub(crate) fn is_unclean(&self, partition: TopicIdPartition) -> bool {
+        self.partition(partition).is_some_and(|known| known.is_unclean)
+    }
+
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &Queue> {
+        self.queues.values()
+    }
+
+    /// If the event belongs to a declared queue, returns that queue and the event's details.
+    pub(crate) fn queue_event<'a>(&self, moment: &Moment<'a>) -> Option<(&Queue, &'a QueueEvent)> {
+        let EventKind::Queue { queue, event } = moment.kind else {
+            return None;
+        };
+        Some((self.queues.get(queue)?, event))
+    }
+
+    /// If the event ends a request for records, returns the queue, that request and its messages.
+    pub(crate) fn received<'a>(&self, moment: &Moment<'a>) -> Option<(&Queue, &Receive, &'a [QueueMessage])> {
+        let (queue, QueueEvent::Received { request, messages }) = self.queue_event(moment)? else {
+            return None;
+        };
+        Some((queue, queue.receives.get(request)?, messages))
     }
 
     /// True if the topic allows unclean elections.
@@ -218,6 +255,14 @@ impl World {
             | EventKind::ReadToEnd {
                 partition, log_start, ..
             } => self.at(*partition).begins(*log_start),
+            EventKind::Queue { queue, event } => {
+                if let QueueEvent::Declared(rules) = **event {
+                    let new = Queue::new(Name::clone(queue), rules);
+                    self.queues.insert(Name::clone(queue), new);
+                } else if let Some(queue) = self.queues.get_mut(queue) {
+                    queue.apply(event, moment.position, moment.at);
+                }
+            }
             _ => {}
         }
     }

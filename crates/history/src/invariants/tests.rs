@@ -37,6 +37,16 @@ mod p33_expires_what_is_old;
 mod p34_deleted_stays_deleted;
 mod p35_newest_of_key_stays;
 mod p36_deleted_keys_stay_deleted;
+mod q01_none_dropped;
+mod q02_accepted_is_done;
+mod q03_one_holder;
+mod q04_deliveries_count;
+mod q05_stale_receipts;
+mod q06_not_before_visible;
+mod q08_copied_before_removed;
+mod q09_last_is_alone;
+mod q11_all_worked_off;
+mod q12_retention_waits;
 
 use crate::checker::check;
 use crate::event::Event;
@@ -121,6 +131,16 @@ each! {
     p34_deleted_stays_deleted: P34,
     p35_newest_of_key_stays: P35,
     p36_deleted_keys_stay_deleted: P36,
+    q01_none_dropped: Q1,
+    q02_accepted_is_done: Q2,
+    q03_one_holder: Q3,
+    q04_deliveries_count: Q4,
+    q05_stale_receipts: Q5,
+    q06_not_before_visible: Q6,
+    q08_copied_before_removed: Q8,
+    q09_last_is_alone: Q9,
+    q11_all_worked_off: Q11,
+    q12_retention_waits: Q12,
 }
 
 #[test]
