@@ -81,6 +81,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "log",
             "producer",
             "replica",
+            "share",
             "history",
         ],
     ),

@@ -1,5 +1,7 @@
 //! The configuration of a run, drawn from its seed.
 
+pub(crate) mod queues;
+
 use std::time::Duration;
 
 use tidelog_cluster::FeatureLevel;
@@ -7,10 +9,16 @@ use tidelog_replica::Settings;
 use tidelog_replica::feed::Limits;
 use tidelog_types::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 
+use self::queues::{DEAD_LETTER_TOPIC, QueuesConfig, dead_letter_partition};
 use crate::random::Random;
 
 /// Number of metadata voters.
 pub(crate) const VOTERS: usize = 3;
+
+/// True if the run of this seed has queues, as every fourth has.
+pub const fn has_queues(seed: u64) -> bool {
+    seed % 4 == 3
+}
 
 /// A topic of the run.
 #[derive(Debug, Clone)]
@@ -94,6 +102,7 @@ pub(crate) struct Config {
     pub(crate) coordinator_faults: CoordinatorFaults,
     /// True if clients act only on a scenario's instructions until the scenario ends.
     pub(crate) is_directed: bool,
+    pub(crate) queues: Option<QueuesConfig>,
 }
 
 impl Config {
@@ -168,6 +177,7 @@ impl Config {
                 slow_member: 2,
             },
             is_directed: false,
+            queues: None,
         }
     }
 
@@ -207,7 +217,34 @@ impl Config {
             survives_disk_loss: true,
             coordinator_faults: CoordinatorFaults::default(),
             is_directed: true,
+            queues: None,
         }
+    }
+
+    /// Adds queues to a configuration that was drawn.
+    pub(crate) fn add_queues(&mut self, random: &mut Random) {
+        self.feature_level = FeatureLevel::NEWEST;
+        // Holds matter only where records expire by age.
+        if random.per_mille(250) {
+            self.topics[0].retention_ms = Some(random.between(1_000, 6_000));
+        }
+        let topics = self.topics.iter().map(|topic| topic.id).collect();
+        self.queues = Some(QueuesConfig::draw(topics, self.brokers, self.faulty, random));
+    }
+
+    /// Returns the queues of a run that has some.
+    pub(crate) fn queues(&self) -> &QueuesConfig {
+        self.queues.as_ref().expect("the run has queues")
+    }
+
+    /// Returns the dead-letter topic, if the run has one. Only queues read and write it.
+    pub(crate) fn dead_letter_topic(&self) -> Option<TopicSpec> {
+        self.queues.as_ref()?.dead_letters.as_ref()?;
+        Some(TopicSpec {
+            name: DEAD_LETTER_TOPIC.parse().expect("a topic's name"),
+            id: dead_letter_partition().topic_id,
+            ..topic(0, 1, 3, 2)
+        })
     }
 
     /// Adds a topic.

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_history::event::{Incarnation, SendId, Value};
-use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
+use tidelog_history::EventKind;
+use tidelog_history::event::{Incarnation, QueueEvent, SendId, Value};
+use tidelog_types::{BrokerId, LeaderEpoch, QueueId, TopicIdPartition};
 
 use crate::broker::Timer;
 use crate::config::Config;
@@ -14,6 +15,9 @@ use crate::network::{Item, Network};
 use crate::random::Random;
 use crate::recorder::Recorder;
 use crate::schedule::Schedule;
+
+/// The true wall clock time at the start of a run, in milliseconds since 1970.
+pub(crate) const START_MS: i64 = 1_700_000_000_000;
 
 /// An event in the simulation's schedule.
 #[derive(Debug)]
@@ -105,7 +109,7 @@ impl Context {
 
     /// Returns the true wall clock time, in milliseconds since 1970.
     pub(crate) fn wall_ms(&self) -> i64 {
-        1_700_000_000_000 + self.now.as_millis() as i64
+        START_MS + self.now.as_millis() as i64
     }
 
     /// Returns a new unique id.
@@ -145,7 +149,13 @@ impl Context {
     }
 
     /// Adds an event to the history of the run.
-    pub(crate) fn record(&mut self, what: tidelog_history::EventKind) {
+    pub(crate) fn record(&mut self, what: EventKind) {
         self.history.record(self.now, what);
+    }
+
+    /// Adds an event of one of the run's queues to the history.
+    pub(crate) fn record_of_queue(&mut self, queue: QueueId, event: QueueEvent) {
+        let (queue, event) = (self.config.queues().queue(queue).name.clone(), Box::new(event));
+        self.record(EventKind::Queue { queue, event });
     }
 }

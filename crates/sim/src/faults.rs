@@ -20,6 +20,7 @@ use tidelog_history::Invariant;
 use tidelog_types::{BrokerId, TopicIdPartition};
 
 use crate::broker::Process;
+use crate::config::queues::state_topic;
 use crate::config::{Config, VOTERS};
 use crate::context::SimEvent;
 use crate::message::Site;
@@ -57,10 +58,14 @@ enum Kind {
     DeleteTopic,
     AddPartition,
     Upgrade,
+    CrashQueueCoordinator,
+    PauseQueueCoordinator,
+    AlterQueue,
+    DeleteDeadLetterTopic,
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 27] = [
+const KINDS: [(Kind, u64); 31] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -88,6 +93,10 @@ const KINDS: [(Kind, u64); 27] = [
     (Kind::DeleteTopic, 6),
     (Kind::AddPartition, 5),
     (Kind::Upgrade, 30),
+    (Kind::CrashQueueCoordinator, 14),
+    (Kind::PauseQueueCoordinator, 7),
+    (Kind::AlterQueue, 12),
+    (Kind::DeleteDeadLetterTopic, 2),
 ];
 
 /// Time allowed for operations in progress to finish once all faults are repaired. It is much
@@ -147,6 +156,10 @@ impl Nemesis {
         let is_possible = |kind: Kind| match kind {
             Kind::DiskLoss => config.survives_disk_loss,
             Kind::Upgrade => config.feature_level < FeatureLevel::NEWEST,
+            Kind::CrashQueueCoordinator
+            | Kind::PauseQueueCoordinator
+            | Kind::AlterQueue
+            | Kind::DeleteDeadLetterTopic => config.queues.is_some(),
             _ => true,
         };
         let mut kinds = Vec::new();
@@ -355,6 +368,10 @@ impl World {
             Kind::DeleteTopic => self.delete_topic(),
             Kind::AddPartition => self.add_partition(),
             Kind::Upgrade => self.upgrade(),
+            Kind::CrashQueueCoordinator => self.crash_one(self.queue_coordinator(), 10, 4000),
+            Kind::PauseQueueCoordinator => self.pause_one(self.queue_coordinator()),
+            Kind::AlterQueue => self.alter_queue(),
+            Kind::DeleteDeadLetterTopic => self.delete_dead_letter_topic(),
         }
     }
 
@@ -452,11 +469,12 @@ impl World {
         true
     }
 
-    /// True if all topics of the run exist.
+    /// True if all topics of the run exist, except that of the queues' state, which comes later.
     pub(crate) fn has_topics(&self) -> bool {
-        let count = self.context.config.topics.len() + 1;
+        let config = &self.context.config;
+        let count = config.topics.len() + 1 + usize::from(config.dead_letter_topic().is_some());
         self.newest_image()
-            .is_some_and(|image| image.topics().len() == count)
+            .is_some_and(|image| image.topics().filter(|topic| topic.id != state_topic()).count() == count)
     }
 
     /// True if every broker that lost its disk has caught up again.
@@ -686,6 +704,7 @@ impl World {
 mod forgery;
 mod forgetting;
 mod network;
+mod queues;
 #[cfg(test)]
 mod tests;
 mod topics;

@@ -10,9 +10,9 @@ use tidelog_types::mutant::Mutant;
 use crate::recorder::FailureKind;
 use crate::recorder::FailureKind::Invariant as By;
 
-/// The first seed that catches each mutant, and the resulting failure. A panic also counts as
+/// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 65] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -42,11 +42,11 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
     (Mutant::CopyWhatIsReplicated, 1, By(Invariant::G12)),
     (Mutant::CutBeforeCopied, 0, By(Invariant::G12)),
     (Mutant::TrustClaimedPeer, 0, By(Invariant::M32)),
-    (Mutant::ForgetRefusedFetch, 3, By(Invariant::L31)),
+    (Mutant::ForgetRefusedFetch, 21, By(Invariant::L31)),
     (Mutant::DropDeferredFetch, 5, By(Invariant::L31)),
     (Mutant::ResumeStreamSilently, 0, By(Invariant::L31)),
     (Mutant::KeepEpochThoughTargetMoved, 2, By(Invariant::G14)),
-    (Mutant::GrantWhileLeading, 27, By(Invariant::L31)),
+    (Mutant::GrantWhileLeading, 5, By(Invariant::L31)),
     (Mutant::SkipDialBack, 10, By(Invariant::L31)),
     (Mutant::DeafLeaderStays, 10, By(Invariant::L31)),
     (Mutant::OneWaySession, 56, By(Invariant::L31)),
@@ -64,6 +64,20 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
     (Mutant::SendWholeRuns, 28, By(Invariant::L31)),
     (Mutant::DeleteByAbsence, 6, By(Invariant::P18)),
     (Mutant::LeadOnAfterRestart, 8, By(Invariant::M26)),
+    (Mutant::TakeOverAnywhere, 11, By(Invariant::Q2)),
+    (Mutant::AcceptUnread, 3, By(Invariant::Q1)),
+    (Mutant::RespondBeforeReplicated, 7, By(Invariant::Q2)),
+    (Mutant::RewindToHighWatermark, 23, By(Invariant::Q2)),
+    (Mutant::ReleaseByMember, 51, By(Invariant::Q3)),
+    (Mutant::TrustStoredTime, 39, By(Invariant::Q3)),
+    (Mutant::ForgetRunningDeliveries, 7, By(Invariant::Q4)),
+    (Mutant::GrantTwice, 3, By(Invariant::Q4)),
+    (Mutant::ReceiptByCount, 3, By(Invariant::Q5)),
+    (Mutant::ForgetStoredTimes, 3, By(Invariant::Q6)),
+    (Mutant::RemoveBeforeWritten, 219, By(Invariant::Q8)),
+    (Mutant::BatchLastDelivery, 3, By(Invariant::Q9)),
+    (Mutant::ForgetToWake, 3, By(Invariant::Q11)),
+    (Mutant::KeepOldHold, 43, By(Invariant::Q12)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -76,7 +90,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
 /// - Bugs with purged topics, or with a disk that loses entries which only one other voter has, are
 ///   caught by scripted scenarios.
 /// - Bugs in logins and rights are caught by the tests beside those rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 39] = [
+pub const ELSEWHERE: [(Mutant, &str, &str); 25] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -122,20 +136,6 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 39] = [
     (Mutant::EmptyMeansOpen, "security test", "SEC7"),
     (Mutant::SkipNonce, "security test", "SEC8"),
     (Mutant::PrintSecret, "security test", "SEC9"),
-    (Mutant::TakeOverAnywhere, "queue test", "Q2"),
-    (Mutant::AcceptUnread, "queue test", "Q1"),
-    (Mutant::RespondBeforeReplicated, "queue test", "Q2"),
-    (Mutant::RewindToHighWatermark, "queue test", "Q2"),
-    (Mutant::ReleaseByMember, "queue test", "Q3"),
-    (Mutant::TrustStoredTime, "queue test", "Q3"),
-    (Mutant::ForgetRunningDeliveries, "queue test", "Q4"),
-    (Mutant::GrantTwice, "queue test", "Q4"),
-    (Mutant::ReceiptByCount, "queue test", "Q5"),
-    (Mutant::ForgetStoredTimes, "queue test", "Q6"),
-    (Mutant::RemoveBeforeWritten, "queue test", "Q8"),
-    (Mutant::BatchLastDelivery, "queue test", "Q9"),
-    (Mutant::ForgetToWake, "queue test", "Q11"),
-    (Mutant::KeepOldHold, "queue test", "Q12"),
 ];
 
 /// Returns the invariant that is required to catch a mutant, if there is one. This is set for
@@ -146,8 +146,25 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         Mutant::AnswerDuplicateEarly => Some(Invariant::P24),
         Mutant::ResumeOldEpoch => Some(Invariant::P20),
         Mutant::ServeBeforeReplayed => Some(Invariant::G12),
+        Mutant::AcceptUnread => Some(Invariant::Q1),
+        Mutant::TakeOverAnywhere | Mutant::RespondBeforeReplicated | Mutant::RewindToHighWatermark => {
+            Some(Invariant::Q2)
+        }
+        Mutant::ReleaseByMember | Mutant::TrustStoredTime => Some(Invariant::Q3),
+        Mutant::ForgetRunningDeliveries | Mutant::GrantTwice => Some(Invariant::Q4),
+        Mutant::ReceiptByCount => Some(Invariant::Q5),
+        Mutant::ForgetStoredTimes => Some(Invariant::Q6),
+        Mutant::RemoveBeforeWritten => Some(Invariant::Q8),
+        Mutant::BatchLastDelivery => Some(Invariant::Q9),
+        Mutant::ForgetToWake => Some(Invariant::Q11),
+        Mutant::KeepOldHold => Some(Invariant::Q12),
         _ => None,
     }
+}
+
+/// True if only a run with queues can catch the mutant.
+pub fn needs_queues(mutant: Mutant) -> bool {
+    own(mutant).is_some_and(|invariant| invariant >= Invariant::Q1)
 }
 
 /// Returns the mutants that the simulation must catch.

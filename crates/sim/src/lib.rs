@@ -1,5 +1,5 @@
 //! Deterministic simulation of whole clusters: the production code of `replica`, `cluster`,
-//! `coordinator`, `group` and `producer` on simulated disks, network and time.
+//! `coordinator`, `group`, `share` and `producer` on simulated disks, network and time.
 //!
 //! [`run()`] derives a cluster, its clients and its faults from a seed, and runs them for a few
 //! minutes of virtual time on one thread. [`tidelog_history`] checks the history as it is written.
@@ -9,19 +9,19 @@
 //! - `disk`, `network`: data loss, delays and broken connections
 //! - `raft`: the metadata log
 //! - `broker`: a broker process, which connects the production state machines to the simulated I/O
-//! - `clients`: producers, readers and group members
+//! - `clients`: producers, readers, group members, and the workers and operator of queues
 //! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
-//! - [`mod@run`], `recorder`, `panics`: one run, from seed to verdict
+//! - [`mod@run`], `backlog`, `recorder`, `panics`: one run, from seed to verdict
 //! - [`report`]: many runs and their summary
 //! - [`scenario`]: scripted tests on a simulated cluster, without random faults
 //! - `known` (only in builds with mutants): the seeds that catch each mutant
 //!
 //! # What is modelled, and what is missing
 //!
-//! All decision logic is production code: the crates `replica`, `cluster`, `coordinator`, `group`
-//! and `producer`, and the checker in `history`. The code that performs I/O for them is not. The
-//! modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real I/O code are left to
-//! its own tests, the torture tests and the crash tests.
+//! All decision logic is production code: the crates `replica`, `cluster`, `coordinator`, `group`,
+//! `share` and `producer`, and the checker in `history`. The code that performs I/O for them is
+//! not. The modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real I/O code
+//! are left to its own tests, the torture tests and the crash tests.
 //!
 //! - **openraft** and its storage: `raft` is a small, separate Raft with the same guarantees. Every
 //!   node has the whole log. Nothing is purged, and no snapshot is sent. A starting node builds its
@@ -42,9 +42,13 @@
 //!   Only scenarios ([`scenario`]) purge a topic, recreate it under the same name, or downgrade a
 //!   broker. Members without a committed offset start at the log start. There are no unclean
 //!   elections, and no produces with `acks=1` or `acks=0`.
+//! - **Queues**: every fourth seed has some ([`has_queues`]), and scenarios have none. A dispatcher
+//!   runs on its worker's machine. Records have no headers. No queue is purged, deleted or given a
+//!   new start, and no dead record is discarded by an operator.
 //! - **Threads**: the handling of one event is never interrupted. A broker's background reads and
 //!   writes run as separate events at random later times.
 
+mod backlog;
 mod broker;
 mod clients;
 mod config;
@@ -65,6 +69,7 @@ pub mod scenario;
 mod schedule;
 mod world;
 
+pub use config::has_queues;
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
 pub use scenario::{Cluster, Scenario};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use tidelog_sim::report::{Report, describe, run_seeds};
-use tidelog_sim::{Options, run};
+use tidelog_sim::{Options, has_queues, run};
 
 /// Interval between progress reports.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -28,6 +28,10 @@ struct Arguments {
     /// Run only this seed.
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
+    /// Run only those of the seeds that have queues. With --all-mutants, search only for the
+    /// mutants of queues.
+    #[arg(long, conflicts_with = "seed")]
+    queues: bool,
     /// Print every event of the run.
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -90,7 +94,8 @@ fn begin(arguments: &Arguments) -> Result<bool, String> {
     while from < seeds.end && report.failed.is_none() {
         let to = from.saturating_add(step).min(seeds.end);
         let last = std::sync::Mutex::new(Instant::now());
-        let part = run_seeds(from..to, arguments.jobs, prepare, |report| show(report, &last));
+        let chosen = (from..to).filter(|seed| !arguments.queues || has_queues(*seed));
+        let part = run_seeds(chosen, arguments.jobs, prepare, |report| show(report, &last));
         report.runs += part.runs;
         report.stats.add(&part.stats);
         report.elapsed += part.elapsed;
@@ -186,9 +191,9 @@ mod mutants {
 mod mutants {
     use std::ops::Range;
 
-    use tidelog_sim::known::{KNOWN, line, own, simulated, table};
+    use tidelog_sim::known::{KNOWN, line, needs_queues, own, simulated, table};
     use tidelog_sim::report::run_seeds;
-    use tidelog_sim::{FailureKind, Options, run};
+    use tidelog_sim::{FailureKind, Options, has_queues, run};
     use tidelog_types::mutant::{Mutant, switch_here};
 
     use super::Arguments;
@@ -241,7 +246,7 @@ mod mutants {
         }
         let mut all_noticed = true;
         let mut found = Vec::new();
-        for mutant in simulated() {
+        for mutant in simulated().filter(|mutant| !arguments.queues || needs_queues(*mutant)) {
             let seeds = arguments.seeds.clone().unwrap_or(SEEDS);
             let name = mutant.name();
             if let Some((seed, broken)) = hunt(mutant, seeds, arguments.jobs) {
@@ -263,7 +268,10 @@ mod mutants {
     /// particular invariant for the mutant, only a violation of that invariant counts.
     fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, FailureKind)> {
         while !seeds.is_empty() {
-            let report = run_seeds(seeds.clone(), jobs, || switch_here(Some(mutant)), |_| ());
+            let chosen = seeds
+                .clone()
+                .filter(|seed| has_queues(*seed) || !needs_queues(mutant));
+            let report = run_seeds(chosen, jobs, || switch_here(Some(mutant)), |_| ());
             switch_here(None);
             let failed = report.failed?;
             let broken = failed.violation?.broken;

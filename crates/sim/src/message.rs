@@ -8,12 +8,16 @@ use tidelog_cluster::clocks::ClusterTime;
 use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome};
 use tidelog_group::{AssignmentVersion, CommitFailure, Effect, Join, MemberEpoch, MemberId, OffsetToCommit};
-use tidelog_history::event::{Incarnation, Value};
+use tidelog_history::event::{Incarnation, Place, Value};
 use tidelog_replica::Progress;
 use tidelog_replica::feed::PartitionResponse as FollowerAnswer;
 use tidelog_replica::link::Request;
+use tidelog_share::dispatch::Coverage;
+use tidelog_share::scan::{Scan, ScanResult};
+use tidelog_share::{Reply, Span};
 use tidelog_types::{
-    BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Offset, ProducerId, ProducerStamp, Refusal, TopicIdPartition,
+    BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Offset, ProducerId, ProducerStamp, QueueId, Refusal,
+    TopicIdPartition,
 };
 
 use crate::disk::Batch;
@@ -182,6 +186,48 @@ pub(crate) enum ClientRequest {
         member: Option<(MemberId, MemberEpoch)>,
         partition: TopicIdPartition,
     },
+    /// Brokers send these to each other too.
+    Queue(Box<QueueCall>),
+}
+
+/// A call to the coordinator of a queue, or to the leader of a partition.
+#[derive(Debug, Clone)]
+pub(crate) enum QueueCall {
+    Decide(QueueId, tidelog_share::Request),
+    Scan(Scan),
+    Read {
+        partition: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        spans: Vec<Span>,
+    },
+    /// Stores the dead letters of these records.
+    Publish(LeaderEpoch, Vec<Place>),
+    /// Asks whether the log has this record, and makes the leader's answers about holds void.
+    Confirm(LeaderEpoch, Place),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum QueueAnswer {
+    Reply(Reply),
+    Scan(ScanResult),
+    Read(QueueRead),
+    /// Holds the offset of the first dead letter.
+    Published(Offset),
+    HasRecord(bool),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct QueueRead {
+    pub(crate) records: Vec<QueueRecord>,
+    pub(crate) coverage: Coverage,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct QueueRecord {
+    pub(crate) offset: Offset,
+    pub(crate) value: Value,
+    /// The original, if the record is a dead letter.
+    pub(crate) original: Option<Place>,
 }
 
 /// A broker's response.
@@ -206,6 +252,24 @@ pub(crate) enum ClientResponse {
     Offset(Option<Offset>),
     Done,
     Refused(Refusal),
+    Queue(Box<QueueAnswer>),
+}
+
+impl ClientResponse {
+    /// Returns the response to a [`QueueCall`].
+    pub(crate) fn into_queue_answer(self) -> Result<QueueAnswer, Refusal> {
+        match self {
+            Self::Queue(answer) => Ok(*answer),
+            Self::Refused(error) => Err(error),
+            other => unreachable!("a queue's call is answered with {other:?}"),
+        }
+    }
+}
+
+impl From<Result<QueueAnswer, Refusal>> for ClientResponse {
+    fn from(answer: Result<QueueAnswer, Refusal>) -> Self {
+        answer.map_or_else(Self::Refused, |answer| Self::Queue(Box::new(answer)))
+    }
 }
 
 /// A message from a member on its stream.

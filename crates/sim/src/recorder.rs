@@ -100,6 +100,26 @@ pub struct RunStats {
     pub upgrades: u64,
     /// Metadata disks that lost synced entries.
     pub forgetful_disks: u64,
+    /// Records that the workers of queues got.
+    pub deliveries: u64,
+    /// Deliveries that were not the first of their record.
+    pub redeliveries: u64,
+    /// Acknowledgements that a queue refused.
+    pub stale_receipts: u64,
+    /// Streams of workers that were resumed after a break.
+    pub resumed_streams: u64,
+    /// Dead records that were copied to the dead-letter topic.
+    pub dead_letters: u64,
+    /// Dead letters whose originals were opened again.
+    pub redrives: u64,
+    /// Answers of queues that retention used.
+    pub holds: u64,
+    /// Unfinished records of queues that were deleted.
+    pub lost_records: u64,
+    /// Number of times that a full list held up a worker, or dropped dead records.
+    pub full_lists: u64,
+    /// Batches that snapshots of the queues' state wrote.
+    pub queue_snapshots: u64,
     /// The longest time from healing until every partition had acknowledged a produce, in
     /// milliseconds.
     pub recovery_ms: u64,
@@ -173,6 +193,16 @@ impl RunStats {
             ("partitions added", &mut self.added_partitions),
             ("clusters upgraded", &mut self.upgrades),
             ("disks that forgot", &mut self.forgetful_disks),
+            ("deliveries of queues", &mut self.deliveries),
+            ("and repeated ones", &mut self.redeliveries),
+            ("stale receipts", &mut self.stale_receipts),
+            ("streams resumed", &mut self.resumed_streams),
+            ("dead letters", &mut self.dead_letters),
+            ("dead letters redriven", &mut self.redrives),
+            ("holds on retention", &mut self.holds),
+            ("unfinished records deleted", &mut self.lost_records),
+            ("full lists", &mut self.full_lists),
+            ("batches of queues' snapshots", &mut self.queue_snapshots),
         ]
     }
 }

@@ -1,8 +1,7 @@
 //! Runs many seeds and summarizes the results.
 
 use std::fmt::Write as _;
-use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -29,22 +28,21 @@ pub struct Report {
 /// `prepare` is called on each thread before its first run. `progress` is called after each run
 /// with the report so far.
 pub fn run_seeds(
-    seeds: Range<u64>,
+    seeds: impl Iterator<Item = u64> + Send,
     jobs: usize,
     prepare: impl Fn() + Sync,
     progress: impl Fn(&Report) + Sync,
 ) -> Report {
-    let next = AtomicU64::new(seeds.start);
+    let seeds = Mutex::new(seeds);
     let has_failed = AtomicBool::new(false);
     let started = Instant::now();
     let report = Mutex::new(Report::default());
     let work = || {
         prepare();
         while !has_failed.load(Ordering::Relaxed) {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
+            let Some(seed) = seeds.lock().unwrap_or_else(PoisonError::into_inner).next() else {
                 return;
-            }
+            };
             let verdict = run(seed, Options::default());
             has_failed.fetch_or(verdict.violation.is_some(), Ordering::Relaxed);
             let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);

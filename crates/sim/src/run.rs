@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_history::event::Obligation;
+use tidelog_history::event::{Obligation, QueueEvent};
 use tidelog_history::{EventKind, Invariant};
-use tidelog_types::{BrokerId, TopicIdPartition};
+use tidelog_types::{BrokerId, Offset, TopicIdPartition};
 
+use crate::backlog::Backlog;
 use crate::config::TopicSpec;
 use crate::panics;
 use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
@@ -25,6 +26,9 @@ const UNREACHABLE_PER_MILLE: u64 = 150;
 /// Timeout for each step of a run's final phase, in which the clients finish their work and the
 /// brokers converge.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
+/// Time within which workers must finish all records (Q11). Dead records that their topic refused
+/// wait for a minute of it.
+const WORKED_OFF_WITHIN: Duration = Duration::from_mins(3);
 /// Interval between checks of a wait condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -203,6 +207,7 @@ impl World {
             })
             .ok_or_else(|| late("the group is not handed everything"))?;
         }
+        self.settle_queues(&ends);
         let until = self.context.now + Duration::from_secs(3);
         self.run_until(until);
         self.wait(SETTLED_WITHIN, |world| world.has_expired())
@@ -225,6 +230,25 @@ impl World {
         let up = self.hosts.iter().map(|host| host.broker).collect();
         self.context.record(EventKind::Ended { up });
         Ok(())
+    }
+
+    /// Waits until the queues have worked off the records below `ends`, and records what they have
+    /// left, in time or not.
+    fn settle_queues(&mut self, ends: &BTreeMap<TopicIdPartition, Offset>) {
+        let is_done = |backlog: &Backlog| backlog.unfinished.is_empty();
+        self.wait(WORKED_OFF_WITHIN, |world| {
+            world.backlogs(ends).iter().all(is_done)
+        });
+        // Dead letters must be read before the queue that wrote them is judged.
+        for Backlog {
+            queue,
+            dead,
+            unfinished,
+        } in self.backlogs(ends).into_iter().rev()
+        {
+            self.context
+                .record_of_queue(queue, QueueEvent::Settled { dead, unfinished });
+        }
     }
 
     /// True if every replica of every topic with time-based retention is empty. Meaningful only

@@ -10,7 +10,7 @@ use tidelog_types::{BrokerId, DirectoryId};
 
 use crate::broker::{Disks, ExitReason, Process, Timer};
 use crate::clients::Clients;
-use crate::config::{Config, VOTERS};
+use crate::config::{Config, VOTERS, has_queues};
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
 use crate::faults::{FaultStep, Nemesis};
@@ -74,7 +74,10 @@ impl World {
     /// done anything yet.
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
-        let config = Config::draw(&mut random);
+        let mut config = Config::draw(&mut random);
+        if has_queues(seed) {
+            config.add_queues(&mut random);
+        }
         Self::of(config, random, options)
     }
 

@@ -56,6 +56,16 @@ fn invariants_hold_and_coverage_is_reached() {
         added_partitions: 50,
         upgrades: 5,
         forgetful_disks: 20,
+        deliveries: 50_000,
+        redeliveries: 2000,
+        stale_receipts: 500,
+        resumed_streams: 150,
+        dead_letters: 1000,
+        redrives: 300,
+        holds: 200,
+        lost_records: 1000,
+        full_lists: 10,
+        queue_snapshots: 3000,
         recovery_ms: 1,
     };
     let seen = report.stats;

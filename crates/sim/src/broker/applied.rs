@@ -71,6 +71,9 @@ impl AppliedMetadata {
         if !image.purged().is_empty() {
             digest = digest_onto(digest, image.purged());
         }
+        if !image.queues.is_empty() {
+            digest = digest_onto(digest, &image.queues);
+        }
         digest = parts(digest, &mut self.digests.brokers, &image.brokers);
         let by_id = |topic: &Arc<TopicImage>| (topic.id, Arc::clone(topic));
         let (topics, deleted) = (image.topics().map(by_id), image.deleted_topics().map(by_id));

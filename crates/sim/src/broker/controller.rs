@@ -23,6 +23,7 @@ use tidelog_types::{BrokerId, TopicId};
 use super::Process;
 use super::metadata::Purpose;
 use super::reach::PendingHeartbeat;
+use crate::config::queues::{QueueSpec, state_topic};
 use crate::config::{Config, TopicSpec, VOTERS};
 use crate::context::Context;
 use crate::message::{Heartbeat, Message};
@@ -217,7 +218,11 @@ impl Process {
         let Some(controller) = &mut self.controller else {
             return;
         };
-        let fresh_id = || context.config.offsets_topic.id;
+        let offsets_topic = context.config.offsets_topic.id;
+        let fresh_id = || match self.applied.image.topic(offsets_topic) {
+            None => offsets_topic,
+            Some(_) => state_topic(),
+        };
         let moment = UpkeepInput {
             image: &self.applied.image,
             voters: VOTERS as u32,
@@ -234,8 +239,8 @@ impl Process {
     }
 
     /// Acts as the cluster's operator. Once all brokers are active, so that each of them gets
-    /// replicas, it creates the user topics one by one. It then restores deleted topics, and keeps
-    /// requesting the newest feature level in case all brokers now support it.
+    /// replicas, it creates the user topics one by one. It then restores deleted topics, creates
+    /// the queues, and keeps requesting the newest feature level in case all brokers support it.
     fn operate(&mut self, context: &mut Context) {
         let Some(controller) = &mut self.controller else {
             return;
@@ -245,7 +250,7 @@ impl Process {
         }
         controller.operate_at = context.now + OPERATOR_INTERVAL;
         let image = &self.applied.image;
-        let command = if let Some(topic) = missing_topic(image, &context.config).cloned() {
+        let command = if let Some(topic) = missing_topic(image, &context.config) {
             let placement_start = if context.config.is_directed {
                 apart_from_metadata(&topic, self.broker, &context.config)
             } else {
@@ -255,6 +260,8 @@ impl Process {
         } else if let Some(topic_id) = topic_to_restore(image, context) {
             let name = None;
             Command::RestoreTopic(RestoreTopic { topic_id, name })
+        } else if let Some(queue) = missing_queue(image, context) {
+            Command::CreateQueue(queue.creation.clone())
         } else if image.feature_level < FeatureLevel::NEWEST && !context.config.is_directed {
             Command::RaiseFeatureLevel(FeatureLevel::NEWEST)
         } else {
@@ -264,22 +271,35 @@ impl Process {
     }
 }
 
-/// Returns the default internal topics, with the run's partition count for the offsets topic.
+/// Returns the default internal topics, with the run's partition counts.
 fn topics_of(config: &Config) -> Vec<InternalTopic> {
     let mut topics = internal_topics();
-    for topic in topics.iter_mut().filter(|topic| !topic.is_for_queues) {
-        topic.partitions = config.offsets_topic.partitions;
+    for topic in &mut topics {
+        topic.partitions = match &config.queues {
+            Some(queues) if topic.is_for_queues => queues.state_partitions,
+            _ => config.offsets_topic.partitions,
+        };
     }
     topics
 }
 
-fn missing_topic<'a>(image: &ClusterImage, config: &'a Config) -> Option<&'a TopicSpec> {
+fn missing_topic(image: &ClusterImage, config: &Config) -> Option<TopicSpec> {
     let active = image.brokers.values().filter(|broker| broker.is_active()).count() as u32;
     if active < config.brokers {
         return None;
     }
     let exists = |id| image.topic(id).or_else(|| image.deleted_topic(id)).is_some();
-    config.topics.iter().find(|topic| !exists(topic.id))
+    let missing = config.topics.iter().find(|topic| !exists(topic.id)).cloned();
+    missing.or_else(|| config.dead_letter_topic().filter(|topic| !exists(topic.id)))
+}
+
+fn missing_queue<'a>(image: &ClusterImage, context: &'a Context) -> Option<&'a QueueSpec> {
+    let queues = context.config.queues.as_ref()?;
+    let is_missing = |queue: &&QueueSpec| !image.queues.contains_key(&queue.id());
+    queues
+        .all()
+        .find(is_missing)
+        .filter(|_| queues.created_at <= context.now)
 }
 
 /// Returns a topic that was deleted long enough ago to be restored.

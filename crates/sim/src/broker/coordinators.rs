@@ -1,17 +1,20 @@
 //! The list of a broker's coordinators. Each gets role changes, metadata images and ticks.
 
+use std::sync::Arc;
+
 use tidelog_cluster::ClusterImage;
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
 use super::Process;
 use super::groups::Groups;
 use super::kind::Kind;
+use super::queues::Queues;
 use super::shard::Shards;
 use crate::context::Context;
 
 /// Every kind of coordinator. A new kind implements [`Kind`] in a file of its own, and gets a line
 /// here.
-const KINDS: &[Entry] = &[Entry::of::<Groups>()];
+const KINDS: &[Entry] = &[Entry::of::<Groups>(), Entry::of::<Queues>()];
 
 /// An event of the broker that coordinators react to.
 #[derive(Clone, Copy)]
@@ -30,7 +33,7 @@ pub(super) enum CoordinatorEvent<'a> {
     Due(TopicIdPartition),
     /// The metadata has changed. This comes before the image's leader changes, so that a new shard
     /// does not start with an older view.
-    Image(&'a ClusterImage),
+    Image(&'a Arc<ClusterImage>),
     Tick,
 }
 

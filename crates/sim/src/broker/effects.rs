@@ -192,6 +192,7 @@ impl Process {
             self.acknowledge(id, &waiter, context);
         }
         self.wake_readers_soon(id, context);
+        self.serve_parked(Some(id), context);
         self.notify_followers(id, context);
         self.notify_coordinators(CoordinatorEvent::Progress(id), context);
     }

@@ -10,7 +10,9 @@ use tidelog_group::{
     RequestId, State, StreamId, Topic, Topics,
 };
 use tidelog_history::{EventKind, Invariant};
-use tidelog_types::{GroupId, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, murmur2};
+use tidelog_types::{
+    GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, murmur2,
+};
 
 use super::Process;
 use super::kind::Kind;
@@ -19,6 +21,10 @@ use crate::context::Context;
 use crate::message::{Address, ClientResponse, MemberMessage, Message};
 use crate::network::Handle;
 use crate::recorder::{RecordPosition, name};
+
+/// Size of a log, in bytes, below which its coordinator does not trim it. Kept small, so that
+/// trimming happens often.
+const MIN_LOG_BYTES: usize = 6 * 1024;
 
 /// The coordinator of consumer groups, on the offsets topic.
 pub(super) struct Groups;
@@ -40,7 +46,7 @@ impl Kind for Groups {
         config.offsets_topic.id
     }
 
-    fn view(image: &ClusterImage) -> Topics {
+    fn view(image: &Arc<ClusterImage>) -> Topics {
         let deleted = image
             .deleted_topics()
             .map(|topic| (topic.id, topic.partitions.len() as u32));
@@ -54,11 +60,11 @@ impl Kind for Groups {
         topics.with_deleted(deleted)
     }
 
-    fn machine(topics: Arc<Topics>, min_log_bytes: usize, config: &Config) -> Coordinator {
+    fn machine(_: (PartitionIndex, LeaderEpoch), topics: Arc<Topics>, config: &Config) -> Coordinator {
         let config = GroupConfig {
             heartbeat_interval: config.group_heartbeat,
             session_timeout: config.group_session,
-            min_log_bytes,
+            min_log_bytes: MIN_LOG_BYTES,
             ..GroupConfig::default()
         };
         Coordinator::new(config, topics)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::{Executor, Machine};
 use tidelog_history::Invariant;
-use tidelog_types::{Offset, PartitionIndex, Refusal, TopicId};
+use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicId};
 
 use super::Process;
 use crate::config::Config;
@@ -24,19 +24,30 @@ pub(super) trait Kind: Sized + 'static {
     type Machine: Machine<Record: Clone + Send + Sync>;
     /// The part of the cluster metadata that the state machines depend on.
     type View: Default + PartialEq;
-    /// One shard's events that wait for replication before they go into the history.
+    /// The kind's own state for one state machine, such as events that wait for replication before
+    /// they go into the history.
     type Events: Default;
 
     /// The invariant that [`Self::equals_replay`] checks.
     const REPLAY_INVARIANT: Invariant;
 
+    /// True if a state machine may start only once its broker knows the cluster time. Until then a
+    /// wrong wall clock goes unnoticed.
+    const NEEDS_CLUSTER_TIME: bool = false;
+
     /// Returns the id of the topic that stores the state.
     fn state_topic(config: &Config) -> TopicId;
 
-    fn view(image: &ClusterImage) -> Self::View;
+    fn view(image: &Arc<ClusterImage>) -> Self::View;
 
-    /// Creates an empty state machine that trims its log only above `min_log_bytes`.
-    fn machine(view: Arc<Self::View>, min_log_bytes: usize, config: &Config) -> Self::Machine;
+    /// Creates the empty state machine for a partition and a leader epoch.
+    fn machine(shard: (PartitionIndex, LeaderEpoch), view: Arc<Self::View>, config: &Config)
+    -> Self::Machine;
+
+    /// Returns the error of a broker's wall clock that only this kind sees, in milliseconds.
+    fn skew_ms(_broker: BrokerId, _config: &Config) -> i64 {
+        0
+    }
 
     /// Passes a changed view to a state machine.
     fn follow(machine: &mut Self::Machine, view: Arc<Self::View>);

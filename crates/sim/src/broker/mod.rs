@@ -18,6 +18,7 @@
 //! - `link`, `follower_session`: the follower's and the leader's side of replication
 //! - `coordinators`, `kind`, `shard`: the list of coordinators, and what all of them need
 //! - `groups`: the group coordinator
+//! - `queues`: the coordinator of queues, and the leader's part in them
 
 mod applied;
 mod compaction;
@@ -31,6 +32,7 @@ mod link;
 mod metadata;
 mod partition;
 mod produce;
+mod queues;
 mod reach;
 mod registration;
 mod replicas;
@@ -69,6 +71,7 @@ use link::LeaderStream;
 use metadata::Proposals;
 use partition::Partition;
 use produce::ProducerIds;
+use queues::QueueWork;
 use reach::Reach;
 use registration::Registration;
 use replicas::Manager;
@@ -161,6 +164,7 @@ pub(crate) struct Process {
     followers: BTreeMap<Handle, FollowerSession>,
     /// One [`shard::Shards`] for each kind of coordinator.
     shards: Vec<Box<dyn Any>>,
+    queues: QueueWork,
     producer_ids: ProducerIds,
     uses: BTreeMap<Handle, ConnectionUse>,
     /// For each session stream, the broker id and broker epoch in its most recent heartbeat.
@@ -227,6 +231,7 @@ impl Process {
             links: BTreeMap::new(),
             followers: BTreeMap::new(),
             shards: Vec::new(),
+            queues: QueueWork::default(),
             producer_ids: ProducerIds::default(),
             uses: BTreeMap::new(),
             registrations_of_sessions: BTreeMap::new(),
@@ -402,6 +407,7 @@ impl Process {
         self.tick_replicas(context);
         self.advance_links(context);
         self.notify_coordinators(CoordinatorEvent::Tick, context);
+        self.tick_queues(context);
         self.tick_stop(context);
         let after = context.random.millis(20, 60);
         self.schedule(after, Timer::Tick, context);
@@ -514,6 +520,7 @@ impl Process {
             }
             Message::ProposalResult { id, result } => self.proposed(id, result, context),
             Message::ClientRequest { id, request } => self.request(from, id, request, context),
+            Message::ClientResponse { id, response } => self.queue_call_ended(id, Some(response), context),
             _ => {}
         }
     }

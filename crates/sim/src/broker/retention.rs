@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_history::EventKind;
-use tidelog_replica::retention::{INTERVALS_PER_CHECK, Moment, NextCheck, Policy, Reason, plan};
+use tidelog_replica::retention::{INTERVALS_PER_CHECK, Moment, NextCheck, Policy, Reason, plan_with_hold};
 use tidelog_types::TopicIdPartition;
 
 use super::Process;
@@ -51,7 +51,8 @@ impl Process {
             return Some(NextCheck::NEVER);
         }
         let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
-        let plan = plan(&log, bounds.offsets, policy, moment);
+        let hold = || self.held_from(id, bounds.leader_epoch, context);
+        let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
         let Some(expired) = plan.expired else {
             return plan.next;
         };

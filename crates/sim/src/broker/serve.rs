@@ -57,6 +57,7 @@ impl Process {
                 member,
                 offsets,
             } => self.commit(from, id, group, member, offsets, context),
+            ClientRequest::Queue(call) => self.queue_call((from, id), *call, context),
             ClientRequest::DeleteGroup(group) => self.delete_group(from, id, group, context),
             ClientRequest::Offsets {
                 group,

@@ -19,9 +19,6 @@ use crate::recorder::RecordPosition;
 
 /// Maximum number of batches per read.
 const BATCHES_AT_ONCE: usize = 4;
-/// Size of a log, in bytes, below which its coordinator does not trim it. Kept small, so that
-/// trimming happens often.
-const MIN_LOG_BYTES: usize = 6 * 1024;
 /// Maximum number of records per batch when the records of one coordinator command are appended in
 /// several batches.
 const RECORDS_AT_ONCE: u64 = 3;
@@ -50,7 +47,7 @@ pub(super) struct Shard<K: Kind> {
     /// Commands that arrived while an earlier command's remaining records were waiting for room in
     /// the log.
     queue: VecDeque<CommandOf<K>>,
-    events: K::Events,
+    pub(super) events: K::Events,
     is_planned: bool,
 }
 
@@ -84,10 +81,10 @@ impl<K: Kind> Default for Shards<K> {
 }
 
 impl<K: Kind> Load<K> {
-    fn new(leadership: &Leadership, not_before: Duration, view: Arc<K::View>, context: &Context) -> Self {
+    fn new(leadership: &Leadership, not_before: Duration, machine: K::Machine) -> Self {
         let loading = leadership.load();
         Self {
-            machine: K::machine(view, MIN_LOG_BYTES, &context.config),
+            machine,
             step: loading.first(),
             loading,
             next: Offset::ZERO,
@@ -105,7 +102,8 @@ impl<K: Kind> Shard<K> {
         view: Arc<K::View>,
         context: &Context,
     ) -> Self {
-        let load = Load::new(&leadership, Duration::ZERO, view, context);
+        let machine = K::machine((id.partition, epoch), view, &context.config);
+        let load = Load::new(&leadership, Duration::ZERO, machine);
         Self {
             id,
             epoch,
@@ -285,6 +283,11 @@ impl Process {
         self.submit_to_shard::<K>(partition, command(request), context);
     }
 
+    /// Returns the number that the next request will get.
+    pub(super) fn next_request<K: Kind>(&self) -> u64 {
+        self.shards::<K>().next_request + 1
+    }
+
     /// Responds to a request, unless it has timed out.
     pub(super) fn respond<K: Kind>(
         &mut self,
@@ -324,13 +327,14 @@ impl Process {
     }
 
     pub(super) fn run_shard<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
+        let knows_time = !K::NEEDS_CLUSTER_TIME || self.expiry_ms(context).is_some();
         let Some(shard) = self.shard_mut::<K>(partition) else {
             return;
         };
         shard.is_planned = false;
         match &shard.phase {
             Phase::Loading(load) => {
-                if load.not_before <= context.now {
+                if load.not_before <= context.now && knows_time {
                     self.load::<K>(partition, context);
                 }
             }
@@ -363,7 +367,7 @@ impl Process {
     fn load<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) {
         let checked = self.check_shard::<K>(partition, context);
         let view = Arc::clone(&self.shards::<K>().view);
-        let now = self.coordinator_now(context);
+        let now = self.coordinator_now::<K>(context);
         let Some(shard) = find_shards::<K>(&mut self.shards)
             .by_partition
             .get_mut(&partition)
@@ -375,7 +379,8 @@ impl Process {
             Err(error) => {
                 shard.phase = match shard.leadership.load_failed(&error) {
                     Some(pause) => {
-                        let load = Load::new(&shard.leadership, context.now + pause, view, context);
+                        let machine = K::machine((partition, shard.epoch), view, &context.config);
+                        let load = Load::new(&shard.leadership, context.now + pause, machine);
                         Phase::Loading(Box::new(load))
                     }
                     None => Phase::Ended,
@@ -473,7 +478,7 @@ impl Process {
             if let Err(error) = checked {
                 return self.shard_refused::<K>(partition, error, context);
             }
-            let now = self.coordinator_now(context);
+            let now = self.coordinator_now::<K>(context);
             if let Some(executor) = self.executor_mut::<K>(partition) {
                 executor.take(command, now);
             }
@@ -484,7 +489,7 @@ impl Process {
     /// waiting for room in the log, or if the coordinator is not serving.
     fn perform_steps<K: Kind>(&mut self, partition: PartitionIndex, context: &mut Context) -> bool {
         loop {
-            let now = self.coordinator_now(context);
+            let now = self.coordinator_now::<K>(context);
             let is_last = self
                 .shard::<K>(partition)
                 .is_none_or(|shard| shard.queue.is_empty());
@@ -682,10 +687,10 @@ impl Process {
         }
     }
 
-    fn coordinator_now(&self, context: &Context) -> Now {
+    fn coordinator_now<K: Kind>(&self, context: &Context) -> Now {
         Now {
             monotonic: self.local(context),
-            wall_ms: self.stamp_ms(context),
+            wall_ms: self.stamp_ms(context) + K::skew_ms(self.broker, &context.config),
         }
     }
 }

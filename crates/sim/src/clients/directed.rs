@@ -16,7 +16,7 @@ impl Clients {
             match &mut slot.client {
                 Client::Producer(producer) => producer.is_quiet = false,
                 Client::Standalone(consumer) => consumer.is_quiet = false,
-                Client::Reader(_) | Client::Prober(_) | Client::Member(_) => {}
+                _ => {}
             }
         }
     }

@@ -5,6 +5,7 @@ mod leaders;
 mod member;
 mod prober;
 mod producer;
+mod queues;
 mod reader;
 mod standalone;
 
@@ -16,12 +17,13 @@ use tidelog_history::event::{Incarnation, Sender};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use crate::context::{Context, SimEvent};
-use crate::message::{Address, Site};
+use crate::message::{Address, Message, Site};
 use crate::network::NetworkEvent;
 
 use member::Member;
 use prober::Prober;
 use producer::Producer;
+use queues::{Operator, Worker};
 use reader::Reader;
 use standalone::StandaloneConsumer;
 pub(crate) use standalone::{Task, TaskOutcome};
@@ -47,6 +49,8 @@ enum Client {
     Prober(Prober),
     Member(Member),
     Standalone(StandaloneConsumer),
+    Worker(Box<Worker>),
+    Operator(Box<Operator>),
 }
 
 impl Clients {
@@ -71,6 +75,14 @@ impl Clients {
         }
         let consumer = StandaloneConsumer::new(clients.next(), context);
         clients.add(Client::Standalone(consumer), context);
+        if let Some(queues) = &config.queues {
+            let operator = Operator::new(clients.next(), context);
+            clients.add(Client::Operator(Box::new(operator)), context);
+            for number in 0..queues.workers {
+                let worker = Worker::new(clients.next(), number % 2 == 0, context);
+                clients.add(Client::Worker(Box::new(worker)), context);
+            }
+        }
         clients
     }
 
@@ -113,6 +125,8 @@ impl Clients {
             Client::Prober(prober) => prober.tick(context),
             Client::Member(member) => member.tick(context),
             Client::Standalone(consumer) => consumer.tick(context),
+            Client::Worker(worker) => worker.tick(context),
+            Client::Operator(operator) => operator.tick(context),
         }
     }
 
@@ -143,14 +157,18 @@ impl Clients {
         }
     }
 
-    /// Ends client faults: paused clients resume, and members stop leaving or crashing.
+    /// Ends client faults: paused clients resume, members stop leaving or crashing, and workers
+    /// accept all records.
     pub(crate) fn calm(&mut self, context: &Context) {
         for slot in &mut self.slots {
             if slot.paused_until.is_some() {
                 slot.paused_until = Some(context.now);
             }
-            if let Client::Member(member) = &mut slot.client {
-                member.is_calm = true;
+            match &mut slot.client {
+                Client::Member(member) => member.is_calm = true,
+                Client::Worker(worker) => worker.calm(),
+                Client::Operator(operator) => operator.calm(),
+                _ => {}
             }
         }
     }
@@ -161,7 +179,7 @@ impl Clients {
             match &mut slot.client {
                 Client::Producer(producer) => producer.is_quiet = true,
                 Client::Prober(prober) => prober.is_stopping = true,
-                Client::Reader(_) | Client::Member(_) | Client::Standalone(_) => {}
+                _ => {}
             }
         }
     }
@@ -170,7 +188,7 @@ impl Clients {
     pub(crate) fn are_done_sending(&self) -> bool {
         self.slots.iter().all(|slot| match &slot.client {
             Client::Producer(producer) => producer.is_idle(),
-            Client::Reader(_) | Client::Prober(_) | Client::Member(_) | Client::Standalone(_) => true,
+            _ => true,
         })
     }
 
@@ -230,7 +248,7 @@ impl Clients {
     fn reader(&self, id: Option<u32>) -> Option<&Reader> {
         match &self.slots.get(id? as usize)?.client {
             Client::Reader(reader) => Some(reader),
-            Client::Producer(_) | Client::Prober(_) | Client::Member(_) | Client::Standalone(_) => None,
+            _ => None,
         }
     }
 
@@ -261,6 +279,16 @@ impl Client {
             Self::Prober(prober) => prober.receive(event, context),
             Self::Member(member) => member.receive(event, context),
             Self::Standalone(consumer) => consumer.receive(event, context),
+            Self::Worker(worker) => {
+                if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
+                    worker.receive(id, response, context);
+                }
+            }
+            Self::Operator(operator) => {
+                if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
+                    operator.receive(id, response, context);
+                }
+            }
         }
     }
 }

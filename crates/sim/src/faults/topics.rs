@@ -97,7 +97,7 @@ impl World {
     }
 
     /// Submits an operator's command to the metadata leader, if there is one.
-    fn submit_command(&mut self, command: Command) -> bool {
+    pub(super) fn submit_command(&mut self, command: Command) -> bool {
         let leader = self.metadata_leader();
         let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
         process

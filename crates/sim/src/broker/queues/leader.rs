@@ -1,0 +1,227 @@
+//! The leader's part in queues. It scans and reads, confirms records for a redrive, and stores dead
+//! letters.
+
+use std::iter;
+
+use tidelog_history::event::Place;
+use tidelog_replica::Replica;
+use tidelog_share::Span;
+use tidelog_share::dispatch::Coverage;
+use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
+use tidelog_types::{ErrorCode, LeaderEpoch, Refusal, TopicIdPartition};
+
+use super::calls::{CALL_TIMEOUT, ParkedCall, Wait};
+use crate::broker::Process;
+use crate::config::queues::dead_letter_partition;
+use crate::context::{Context, START_MS};
+use crate::message::{Address, QueueAnswer, QueueCall, QueueRead, QueueRecord};
+
+impl Process {
+    pub(super) fn serve_queue(
+        &mut self,
+        (caller, id): (Address, u64),
+        call: QueueCall,
+        context: &mut Context,
+    ) {
+        let parked = |wait, context: &Context| ParkedCall {
+            caller,
+            id,
+            deadline: context.now + CALL_TIMEOUT,
+            wait,
+        };
+        let answer = match call {
+            QueueCall::Decide(..) => unreachable!("the coordinator decides"),
+            QueueCall::Scan(scan) => return self.serve_or_park(parked(Wait::Scan(scan), context), context),
+            QueueCall::Read {
+                partition,
+                leader_epoch,
+                spans,
+            } => self
+                .read_spans(partition, leader_epoch, &spans, context)
+                .map(QueueAnswer::Read),
+            QueueCall::Confirm(leader_epoch, place) => self.confirm(leader_epoch, place, context),
+            QueueCall::Publish(leader_epoch, originals) => {
+                let count = originals.len() as u64;
+                match self.append_records(dead_letter_partition(), leader_epoch, originals, context) {
+                    Ok(end) => {
+                        let wait = Wait::Copies {
+                            leader_epoch,
+                            first: end - count,
+                            end,
+                        };
+                        return self.serve_or_park(parked(wait, context), context);
+                    }
+                    Err(error) => Err(error),
+                }
+            }
+        };
+        self.reply(caller, id, answer.into(), context);
+    }
+
+    /// Looks again at the calls that wait for one partition, or for any.
+    pub(in crate::broker) fn serve_parked(&mut self, only: Option<TopicIdPartition>, context: &mut Context) {
+        let is_meant = |call: &mut ParkedCall| match call.wait {
+            Wait::Scan(scan) => only.is_none_or(|only| only == scan.partition),
+            Wait::Copies { .. } => only.is_none_or(|only| only == dead_letter_partition()),
+        };
+        for call in self.queues.parked.extract_if(.., is_meant).collect::<Vec<_>>() {
+            self.serve_or_park(call, context);
+        }
+    }
+
+    fn serve_or_park(&mut self, call: ParkedCall, context: &mut Context) {
+        let answer = match call.wait {
+            Wait::Scan(scan) => self
+                .scan_for_queue(scan, context)
+                .map(|found| found.map(QueueAnswer::Scan)),
+            Wait::Copies {
+                leader_epoch,
+                first,
+                end,
+            } => self
+                .leading(dead_letter_partition(), leader_epoch, context)
+                .map(|replica| {
+                    (replica.log().high_watermark() >= end).then_some(QueueAnswer::Published(first))
+                }),
+        };
+        match answer.transpose() {
+            Some(answer) => self.reply(call.caller, call.id, answer.into(), context),
+            None if call.deadline > context.now => self.queues.parked.push(call),
+            None => {}
+        }
+    }
+
+    /// Returns the replica, if this broker serves as its leader in this epoch.
+    fn leading(
+        &self,
+        id: TopicIdPartition,
+        epoch: LeaderEpoch,
+        context: &Context,
+    ) -> Result<&Replica, Refusal> {
+        let replica = &self.target(id)?.replica;
+        self.check_serving(context)?;
+        replica.earliest_offset(Some(epoch))?;
+        Ok(replica)
+    }
+
+    /// Returns `None` if the scan must wait.
+    fn scan_for_queue(&self, scan: Scan, context: &mut Context) -> Result<Option<ScanResult>, Refusal> {
+        let image = self.manager.applied.image();
+        if image.is_none_or(|image| image.index < scan.metadata_index) {
+            return Ok(None);
+        }
+        let (replica, epoch) = (
+            self.leading(scan.partition, scan.leader_epoch, context)?,
+            Some(scan.leader_epoch),
+        );
+        let end_of_epoch = match scan.start {
+            ScanStart::Offset(_, Some(reported_in)) => {
+                let end = replica.end_of_epoch(epoch, reported_in)?;
+                end.ok_or_else(|| Refusal::new(ErrorCode::UnknownLeaderEpoch, "a later leader has reported"))?
+                    .1
+            }
+            _ => replica.log().log_end(),
+        };
+        let log = LeaderLog {
+            leader_epoch: scan.leader_epoch,
+            log_start: replica.log().log_start(),
+            high_watermark: replica.log().high_watermark(),
+            end_of_epoch,
+        };
+        let from = match scan.start {
+            ScanStart::Offset(from, _) => from,
+            ScanStart::Earliest => return Ok(Some(ScanResult::empty(log.log_start, log))),
+            ScanStart::Latest => return Ok(Some(ScanResult::empty(replica.latest_offset(epoch)?.0, log))),
+            ScanStart::Time(_) => unreachable!("no queue of a run starts at a time"),
+        };
+        Ok(match scan::plan(from, log) {
+            Plan::Wait => None,
+            Plan::Respond(result) => Some(result),
+            Plan::Read => {
+                let now_ms = self.stamp_ms(context) + context.config.queues().skew_ms(self.broker);
+                let (mut runs, mut until) = (Runs::new(scan, from, log, now_ms), from);
+                for batch in self
+                    .disk
+                    .read(scan.partition, from, log.high_watermark, draw_batches(context))
+                {
+                    for record in batch.entry.records() {
+                        runs.add(
+                            record.offset,
+                            START_MS + batch.info.max_timestamp_ms,
+                            iter::empty(),
+                        );
+                    }
+                    until = batch.info.end_offset();
+                }
+                Some(runs.finish(until))
+            }
+        })
+    }
+
+    /// Reads the records at these offsets, which are in order.
+    fn read_spans(
+        &self,
+        partition: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        spans: &[Span],
+        context: &mut Context,
+    ) -> Result<QueueRead, Refusal> {
+        let log = self.leading(partition, leader_epoch, context)?.log();
+        let (mut records, mut left) = (Vec::new(), draw_batches(context));
+        let mut coverage = Coverage {
+            log_start: log.log_start(),
+            until: log.high_watermark(),
+            is_full: false,
+        };
+        for span in spans {
+            let (from, end) = (
+                span.first.max(log.log_start()),
+                span.last.next().min(log.high_watermark()),
+            );
+            if from >= end {
+                continue;
+            }
+            let batches = self.disk.read(partition, from, end, left);
+            for batch in &batches {
+                let originals: &[Place] = batch.coordinator_records();
+                let wanted = batch
+                    .entry
+                    .records()
+                    .filter(|record| (from..end).contains(&record.offset));
+                records.extend(wanted.map(|record| {
+                    QueueRecord {
+                        offset: record.offset,
+                        value: record.value,
+                        original: originals
+                            .get(record.offset.distance_from(batch.info.base_offset) as usize)
+                            .copied(),
+                    }
+                }));
+            }
+            left -= batches.len();
+            let until = batches.last().map_or(from, |batch| batch.info.end_offset());
+            if until < end {
+                (coverage.until, coverage.is_full) = (until, true);
+                break;
+            }
+        }
+        Ok(QueueRead { records, coverage })
+    }
+
+    /// Confirms for a redrive that the log still has a record.
+    fn confirm(
+        &mut self,
+        epoch: LeaderEpoch,
+        place: Place,
+        context: &Context,
+    ) -> Result<QueueAnswer, Refusal> {
+        let log_start = self.leading(place.partition, epoch, context)?.log().log_start();
+        self.queues.holds.discard(place.partition);
+        Ok(QueueAnswer::HasRecord(place.offset >= log_start))
+    }
+}
+
+/// Draws the size limit of a read, in batches.
+fn draw_batches(context: &mut Context) -> usize {
+    context.random.pick(&[2, 8, 50, 50, 50]).unwrap_or(1)
+}

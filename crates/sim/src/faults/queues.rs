@@ -1,0 +1,42 @@
+//! Faults that are aimed at queues.
+
+use std::collections::BTreeMap;
+
+use tidelog_cluster::Command;
+use tidelog_cluster::command::{AlterQueue, DeleteTopic};
+use tidelog_cluster::queue::configs::MAX_LOCKS;
+use tidelog_types::BrokerId;
+
+use crate::config::queues::dead_letter_partition;
+use crate::world::World;
+
+impl World {
+    /// Returns the coordinator of the queue that reads the run's topics.
+    pub(super) fn queue_coordinator(&self) -> Option<BrokerId> {
+        let partition = self.context.config.queues().work.state_partition();
+        self.newest_image()?.partition(partition)?.leader
+    }
+
+    /// Changes a config of the queue, which makes its coordinator replace the running scans.
+    pub(super) fn alter_queue(&mut self) -> bool {
+        let max_locks = self.context.random.between(10, 200).to_string();
+        self.submit_command(Command::AlterQueue(AlterQueue {
+            queue_id: self.context.config.queues().work.id(),
+            set: BTreeMap::from([(MAX_LOCKS.to_owned(), max_locks)]),
+            remove: Vec::new(),
+            add_topics: Vec::new(),
+        }))
+    }
+
+    /// Deletes the dead-letter topic. The simulated operator restores it later.
+    pub(super) fn delete_dead_letter_topic(&mut self) -> bool {
+        let deletion = DeleteTopic {
+            topic_id: dead_letter_partition().topic_id,
+            now_ms: self.context.wall_ms(),
+            at_once: false,
+        };
+        self.context.config.queues().dead_letters.is_some()
+            && self.has_topics()
+            && self.submit_command(Command::DeleteTopic(deletion))
+    }
+}
