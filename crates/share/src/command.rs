@@ -85,6 +85,12 @@ pub enum Request {
         from: Option<(TopicIdPartition, Offset)>,
         limit: u32,
     },
+    /// Lists the offsets of a partition that are neither finished nor dead, in [`Reply::Records`].
+    /// Those that are not scanned yet fill up the list, whether or not the log has them.
+    ListOpen {
+        from: (TopicIdPartition, Offset),
+        limit: u32,
+    },
 }
 
 /// A request for records, now or as soon as there are some.

@@ -2,7 +2,7 @@
 //!
 //! A queue is a list of what is not finished. For each partition it keeps an offset `end`, up to
 //! which it has taken over the log, and the open records below `end`. A record below `end` that is
-//! not in the list is done. Three roles work on it. No broker drives them yet.
+//! not in the list is done. Three roles work on it.
 //!
 //! The *coordinator* decides. It knows offsets and times, and no payload.
 //!

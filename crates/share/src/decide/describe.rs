@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_cluster::queue::QueueSettings;
-use tidelog_types::{Offset, TopicIdPartition};
+use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
 use super::decision::Context;
 use crate::ids::{SessionId, Span};
 use crate::partition::{Partition, Source};
+use crate::refusals;
 use crate::report::{PartitionReport, Phase, QueueReport, RecordReport, WorkerReport};
 
 /// Maximum number of workers' names in a report.
@@ -134,4 +135,21 @@ pub(super) fn dead(
         offsets.map(|offset| record(context, *id, offset))
     });
     dead.take(limit as usize).collect()
+}
+
+pub(super) fn open(
+    context: &Context<'_>,
+    (id, from): (TopicIdPartition, Offset),
+    limit: u32,
+) -> Result<Vec<RecordReport>, Refusal> {
+    let partition = context.queue.partitions.get(&id);
+    let started = partition.and_then(|partition| Some((partition, partition.bounds?)));
+    let (partition, bounds) = started.ok_or_else(refusals::not_started)?;
+    let first = from.max(bounds.start);
+    let scanned = (first < bounds.end).then(|| Span::new(first, bounds.end - 1));
+    let entries = scanned.into_iter().flat_map(|span| partition.list.within(span));
+    let alive = entries.filter_map(|(span, state)| state.dead.is_none().then_some(span));
+    let spans = alive.chain([Span::new(first.max(bounds.end), Offset::MAX)]);
+    let offsets = spans.flat_map(Span::offsets).take(limit as usize);
+    Ok(offsets.map(|offset| record(context, id, offset)).collect())
 }

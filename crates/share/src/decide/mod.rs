@@ -87,6 +87,7 @@ fn respond<'a>(
             Reply::Records(vec![describe::record(builder.context, *partition, *offset)])
         }
         Request::ListDead { from, limit } => Reply::Records(describe::dead(builder.context, *from, *limit)),
+        Request::ListOpen { from, limit } => Reply::Records(describe::open(builder.context, *from, *limit)?),
     }))
 }
 
