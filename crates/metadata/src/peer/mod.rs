@@ -58,6 +58,8 @@ pub enum Lane {
     Control,
     /// Replication of records.
     Bulk,
+    /// The calls of queues.
+    Queues,
 }
 
 /// Error from creating a channel.
