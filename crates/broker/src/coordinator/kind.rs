@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_coordinator::Machine;
-use tidelog_types::{Refusal, TopicName};
+use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, TopicName};
+use tokio::sync::mpsc;
 
 /// A kind of coordinator. It defines the state machine, the state topic, the record encoding, and
 /// how effects are delivered.
@@ -20,6 +21,13 @@ pub trait Kind: Send + Sync + 'static {
     /// Tracks the pending requests of a state machine and delivers its effects.
     type Replies: Replies<Self::Machine>;
 
+    /// The word for what this kind coordinates, in the log: "group" for a group coordinator.
+    const NOUN: &'static str;
+
+    /// True if a machine must not start before this broker knows the cluster time, because a wrong
+    /// clock would end stored times early.
+    const NEEDS_CLUSTER_TIME: bool = false;
+
     /// Returns the name of the topic that stores the state.
     fn state_topic() -> TopicName;
 
@@ -28,7 +36,11 @@ pub trait Kind: Send + Sync + 'static {
 
     /// Creates an empty state machine. `view` comes from metadata at least as new as the metadata
     /// that made this broker the partition's leader.
-    fn machine(&self, view: Arc<Self::View>) -> Self::Machine;
+    fn machine(&self, leadership: (PartitionIndex, LeaderEpoch), view: Arc<Self::View>) -> Self::Machine;
+
+    /// Creates the tracker for a machine that begins to serve. Work that its effects start can send
+    /// commands to `results`. They reach only this machine, and no later one.
+    fn replies(&self, results: mpsc::Sender<<Self::Machine as Machine>::Command>) -> Self::Replies;
 
     /// Passes updated cluster metadata to a state machine.
     fn follow(machine: &mut Self::Machine, view: Arc<Self::View>);
@@ -53,7 +65,7 @@ pub(super) type Request<K> = <<K as Kind>::Replies as Replies<<K as Kind>::Machi
 
 /// Tracks the pending requests of one state machine and delivers its effects. If this value is
 /// dropped, the pending requests get no reply.
-pub trait Replies<M: Machine>: Default + Send + 'static {
+pub trait Replies<M: Machine>: Send + 'static {
     /// Type of the incoming requests.
     type Request: Send + 'static;
 

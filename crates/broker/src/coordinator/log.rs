@@ -20,6 +20,9 @@ pub trait StateLog: Send + Sync + 'static {
     /// Returns the timestamp for data that expires by age, in milliseconds since the Unix epoch.
     fn stamp_ms(&self) -> i64;
 
+    /// True once [`Self::stamp_ms`] is the cluster's time, and not only this machine's.
+    fn has_cluster_time(&self) -> bool;
+
     /// Appends a batch atomically and returns the new log end offset. Batches are stored in call
     /// order, so the caller must await one call before making the next. Waits only for buffer
     /// space, not for replication.

@@ -131,6 +131,10 @@ impl StateLog for MemoryLog {
         self.led(partition, epoch, |_| Ok(()))
     }
 
+    fn has_cluster_time(&self) -> bool {
+        true
+    }
+
     fn stamp_ms(&self) -> i64 {
         WallClock::default().stamp_ms()
     }

@@ -12,8 +12,8 @@
 //!    order.
 //! 3. [`Runtime::resign`] drops the shard with all its state, and fails all pending requests.
 //!
-//! - `kind`: the traits that each kind of coordinator implements; consumer groups (`crate::group`)
-//!   are the first kind
+//! - `kind`: the traits that each kind of coordinator implements; the kinds are consumer groups
+//!   (`crate::group`) and queues (`crate::share`)
 //! - `list`: all kinds on this broker, which get role changes and metadata
 //! - `runtime`: the shards of one kind, and the handles to them
 //! - `reply`: carries replies to waiting callers

@@ -63,6 +63,11 @@ impl StateLog for ReplicaLog {
         self.partition(partition)?.high_watermark(epoch).map(drop)
     }
 
+    fn has_cluster_time(&self) -> bool {
+        self.replicas()
+            .is_ok_and(|replicas| replicas.clock().expiry_ms().is_some())
+    }
+
     fn stamp_ms(&self) -> i64 {
         // If the replica manager has been dropped, nothing can be appended, so the fallback 0 is
         // never stored.

@@ -112,7 +112,7 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
     /// Fast and non-blocking.
     pub(super) fn follow_role(&self, image: &ClusterImage, change: RoleChange) {
         let state_topic = image.topic_by_name(&K::state_topic());
-        if state_topic.is_none_or(|topic| topic.id != change.partition.topic_id) {
+        if state_topic.is_none_or(|topic| !topic.is_internal || topic.id != change.partition.topic_id) {
             return;
         }
         let partition = change.partition.partition;

@@ -21,6 +21,10 @@ use super::log::StateLog;
 const MAX_REQUESTS_PER_ROUND: usize = 256;
 /// A load that takes at least this long is logged at info level.
 const LONG_LOAD: Duration = Duration::from_secs(1);
+/// Interval at which a shard checks whether the cluster time is known.
+const CLOCK_POLL: Duration = Duration::from_millis(50);
+/// A wait for the cluster time that takes this long is logged.
+const LONG_CLOCK_WAIT: Duration = Duration::from_secs(10);
 /// Maximum size of one record batch, in bytes.
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 
@@ -98,10 +102,10 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                 loaded = self.load() => match loaded {
                     Ok(loaded) => loaded,
                     Err(error) => {
-                        let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
+                        let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
                         tracing::error!(
                             %topic, %partition, %epoch, %error,
-                            "the group coordinator cannot load its partition; the groups stored there are \
+                            "the {noun} coordinator cannot load its partition; the {noun}s stored there are \
                              unavailable until you fix the error and restart this broker, or another \
                              broker leads the partition"
                         );
@@ -119,9 +123,12 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
     /// Loads all committed records into a new machine. Returns the machine and the number of bytes
     /// replayed. Retries until it succeeds or fails permanently.
     async fn load(&mut self) -> Result<(K::Machine, Option<usize>), Refusal> {
+        if K::NEEDS_CLUSTER_TIME {
+            await_cluster_time(&*self.log, K::NOUN).await;
+        }
         loop {
             let view = Arc::clone(&self.view.borrow_and_update());
-            let mut machine = self.kind.machine(view);
+            let mut machine = self.kind.machine((self.partition, self.epoch), view);
             let loader = self.leadership.load();
             let error = match load::<K, L>(&self.log, self.partition, self.epoch, loader, &mut machine).await
             {
@@ -131,18 +138,18 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             let Some(pause) = self.leadership.load_failed(&error) else {
                 return Err(error);
             };
-            let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
+            let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
             if pause < MAX_PAUSE {
-                tracing::debug!(%topic, %partition, %epoch, %error, "the group coordinator cannot load its partition yet; retrying");
+                tracing::debug!(%topic, %partition, %epoch, %error, "the {noun} coordinator cannot load its partition yet; retrying");
             } else {
-                tracing::warn!(%topic, %partition, %epoch, %error, "the group coordinator still cannot load its partition; retrying");
+                tracing::warn!(%topic, %partition, %epoch, %error, "the {noun} coordinator still cannot load its partition; retrying");
             }
             tokio::time::sleep(pause).await;
         }
     }
 
     async fn serve(&mut self, machine: K::Machine, replayed_bytes: Option<usize>, started: Instant) -> Next {
-        let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
+        let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
         let clock = Clock { started };
         self.leadership.loaded();
         let coordinated = K::coordinated_count(&machine);
@@ -152,12 +159,13 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         } else {
             tracing::info!(
                 %topic, %partition, %epoch, coordinated, elapsed_ms,
-                "the group coordinator took unusually long to load its partition, which has {coordinated} \
-                 groups"
+                "the {noun} coordinator took unusually long to load its partition, which has {coordinated} \
+                 {noun}s"
             );
         }
         self.phase.set(Phase::Serving);
 
+        let (sender, results) = mpsc::channel(MAX_REQUESTS_PER_ROUND);
         let mut worker = Worker::<K, L> {
             log: &self.log,
             partition,
@@ -169,7 +177,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                 clock.now(&*self.log),
             ),
             clock,
-            replies: K::Replies::default(),
+            replies: self.kind.replies(sender),
+            results,
         };
         let ended = worker
             .serve(&mut self.requests, &mut self.view, &self.cancel)
@@ -199,9 +208,9 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         });
         tracing::debug!(
             %topic, %partition, %epoch,
-            next = if reloads { "reload" } else { "stop serving its groups" },
+            next = if reloads { "reload" } else { "stop serving" },
             %why,
-            "the group coordinator unloaded {topic}-{partition}, because {cause}; waiting clients get the \
+            "the {noun} coordinator unloaded {topic}-{partition}, because {cause}; waiting clients get the \
              error shown"
         );
         while let Ok(request) = self.requests.try_recv() {
@@ -209,6 +218,19 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         }
         replies.end(&why);
         next
+    }
+}
+
+async fn await_cluster_time(log: &impl StateLog, noun: &str) {
+    let mut warn_at = Some(Instant::now() + LONG_CLOCK_WAIT);
+    while !log.has_cluster_time() {
+        if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+            tracing::warn!(
+                "this broker cannot coordinate {noun}s, because no majority of brokers agrees on the time; \
+                 check their time synchronization"
+            );
+        }
+        tokio::time::sleep(CLOCK_POLL).await;
     }
 }
 
@@ -241,6 +263,8 @@ struct Worker<'a, K: Kind, L> {
     executor: Executor<K::Machine>,
     clock: Clock,
     replies: K::Replies,
+    /// The results of the work that effects have started.
+    results: mpsc::Receiver<<K::Machine as Machine>::Command>,
 }
 
 impl<K: Kind, L: StateLog> Worker<'_, K, L> {
@@ -265,6 +289,7 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
                         Err(error) => return Shutdown::Refused(error),
                     }
                 }
+                Some(result) = self.results.recv() => self.executor.take(result, self.clock.now(self.log)),
                 request = requests.recv() => {
                     let mut next = request;
                     if next.is_none() {
@@ -365,16 +390,16 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     /// so debug level is enough. If a timer triggered it, nothing else reports the failure, so it
     /// is logged as a warning.
     fn log_refusal(&self, why: &dyn Display) {
-        let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
+        let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
         if self.executor.is_due() {
             tracing::warn!(
                 %topic, %partition, %epoch, %why,
-                "the group coordinator cannot write a background update to its partition; retrying"
+                "the {noun} coordinator cannot write a background update to its partition; retrying"
             );
         } else {
             tracing::debug!(
                 %topic, %partition, %epoch, %why,
-                "the group coordinator cannot write a request's changes to its partition"
+                "the {noun} coordinator cannot write a request's changes to its partition"
             );
         }
     }

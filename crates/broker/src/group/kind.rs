@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
-use tidelog_group::{Coordinator, GroupConfig, Record, Topics};
-use tidelog_types::TopicName;
+use tidelog_group::{Command, Coordinator, GroupConfig, Record, Topics};
+use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
+use tokio::sync::mpsc;
 
 use super::codec;
 use super::replies::GroupReplies;
@@ -23,6 +24,8 @@ impl Kind for GroupKind {
     type View = Topics;
     type Replies = GroupReplies;
 
+    const NOUN: &'static str = "group";
+
     fn state_topic() -> TopicName {
         TopicName::consumer_offsets()
     }
@@ -31,8 +34,12 @@ impl Kind for GroupKind {
         topics_of(image)
     }
 
-    fn machine(&self, topics: Arc<Topics>) -> Coordinator {
+    fn machine(&self, _: (PartitionIndex, LeaderEpoch), topics: Arc<Topics>) -> Coordinator {
         Coordinator::new(self.config.clone(), topics)
+    }
+
+    fn replies(&self, _: mpsc::Sender<Command>) -> GroupReplies {
+        GroupReplies::default()
     }
 
     fn follow(coordinator: &mut Coordinator, topics: Arc<Topics>) {
