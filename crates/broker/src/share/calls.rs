@@ -1,0 +1,130 @@
+//! The calls that the roles of a queue make to each other, and their answers.
+
+use bytes::Bytes;
+use tidelog_share::dispatch::Coverage;
+use tidelog_share::scan::{Scan, ScanResult};
+use tidelog_share::{Reply, Request, Span};
+use tidelog_types::{
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition,
+};
+
+/// Memory that a record or a header takes beside its bytes. It also covers their encoding.
+const ITEM_BYTES: usize = 64;
+/// Size of the receipt and the topic's name that come with a record, at most.
+const RECEIPT_BYTES: usize = 336;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Call {
+    /// A request to the coordinator on this partition of the state topic.
+    Decide(PartitionIndex, QueueId, Request),
+    Scan(Scan),
+    Read(Read),
+    /// Appends a batch, and waits until it is replicated.
+    Publish(TopicIdPartition, Bytes),
+    /// Asks a group coordinator whether a consumer group has this id.
+    HasGroup(GroupId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Answer {
+    Decision(Reply),
+    Scan(ScanResult),
+    Read(ReadResult),
+    /// The base offset of the batch.
+    Publish(Offset),
+    HasGroup(bool),
+}
+
+/// A request to a leader for records by their offsets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Read {
+    pub partition: TopicIdPartition,
+    /// Set by the caller's broker, from its metadata.
+    pub leader_epoch: LeaderEpoch,
+    /// In offset order, without overlaps.
+    pub spans: Vec<Span>,
+    /// Limit of the sum of [`QueueRecord::size_bytes`].
+    pub max_bytes: usize,
+    /// True if a first record is returned even if it is larger.
+    pub at_least_one: bool,
+    pub content: Content,
+    /// True if the leader first forgets which records its queues allowed it to delete (Q12).
+    pub discards_holds: bool,
+}
+
+impl Read {
+    /// Returns a read of whole records that returns at least one.
+    pub fn new(partition: TopicIdPartition, spans: Vec<Span>, max_bytes: usize) -> Self {
+        Self {
+            partition,
+            leader_epoch: LeaderEpoch(0),
+            spans,
+            max_bytes,
+            at_least_one: true,
+            content: Content::Whole,
+            discards_holds: false,
+        }
+    }
+}
+
+/// The parts of a record that a read returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Content {
+    /// All of it. A record that no response could carry comes as with `Nothing`, marked as cut.
+    Whole,
+    /// The beginning of key and value, and the last headers.
+    Preview,
+    /// Only offset and timestamp.
+    Nothing,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadResult {
+    pub records: Vec<QueueRecord>,
+    pub coverage: Coverage,
+}
+
+/// A record outside its batch.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct QueueRecord {
+    pub offset: Offset,
+    /// Milliseconds since 1970.
+    pub timestamp_ms: Option<i64>,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(String, Option<Bytes>)>,
+    /// True if a part that was asked for is missing, because it is too large.
+    pub is_cut: bool,
+}
+
+impl QueueRecord {
+    /// Returns the memory that the record takes, which is more than its size in any response.
+    pub fn size_bytes(&self) -> usize {
+        let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers = self.headers.iter();
+        let headers = headers.map(|(name, value)| Self::item_bytes(name.len() + len(value)));
+        Self::item_bytes(len(&self.key) + len(&self.value) + RECEIPT_BYTES) + headers.sum::<usize>()
+    }
+
+    /// Returns the size of key, value and headers, which counts against a quota.
+    pub fn content_bytes(&self) -> usize {
+        self.size_bytes() - Self::item_bytes(RECEIPT_BYTES) - self.headers.len() * ITEM_BYTES
+    }
+
+    pub(super) const fn item_bytes(content_bytes: usize) -> usize {
+        ITEM_BYTES + content_bytes
+    }
+
+    /// Returns the value of the last header with this name, if it is text.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.headers.iter().rfind(|(own, _)| own == name)?;
+        str::from_utf8(value.as_ref()?).ok()
+    }
+}
+
+/// Returns the error for an answer that does not belong to its call.
+pub(crate) fn unexpected() -> Refusal {
+    let text = "another broker sent an unexpected answer about a queue; check that all brokers run the same \
+                version";
+    Refusal::new(ErrorCode::UnknownServerError, text)
+}

@@ -1,0 +1,221 @@
+//! Encodes and decodes `__share_group_state` records as `storage/v1` protobuf.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use thiserror::Error;
+use tidelog_cluster::image::MetadataIndex;
+use tidelog_proto::storage::v1 as stored;
+use tidelog_proto::storage::v1::share_key::Kind as Key;
+use tidelog_proto::storage::v1::share_value::Kind as Value;
+use tidelog_share::record::{Bounds, Change, DeadCause, Entry, Fate, FinishedEntry, State, Visibility};
+use tidelog_share::{Grant, Place, Record, SessionId};
+use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
+
+#[cfg(test)]
+mod tests;
+
+/// Format version written into every value.
+const VERSION: u32 = 1;
+
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub(super) enum CodecError {
+    #[error("a record of __share_group_state is damaged: {0}")]
+    Damaged(String),
+    /// Such a record must not be skipped.
+    #[error(
+        "a newer Tidelog wrote a record of __share_group_state in format version {0}, but this broker \
+         supports only up to {VERSION}; upgrade the broker"
+    )]
+    Newer(u32),
+}
+
+fn damaged(why: &(impl ToString + ?Sized)) -> CodecError {
+    CodecError::Damaged(why.to_string())
+}
+
+/// Encodes a record as key and value.
+pub(super) fn encode(Record { place, change }: &Record) -> (Bytes, Option<Bytes>) {
+    let (kind, value) = match change {
+        Change::Bounds(bounds) => (Key::Bounds(stored::ShareBoundsKey {}), bounds.map(bounds_to)),
+        Change::Open(last, entry) => (Key::Open(last.0), entry.as_ref().map(|one| open_to(*last, one))),
+        Change::Finished(last, entry) => (
+            Key::Finished(last.0),
+            entry.as_ref().map(|one| finished_to(*last, one)),
+        ),
+    };
+    let key = stored::ShareKey {
+        queue_id: Bytes::copy_from_slice(place.queue.as_bytes()),
+        topic_id: Bytes::copy_from_slice(place.partition.topic_id.as_bytes()),
+        partition: place.partition.partition.0,
+        kind: Some(kind),
+    };
+    let value = value.map(|kind| stored::ShareValue {
+        version: VERSION,
+        kind: Some(kind),
+    });
+    (
+        key.encode_to_vec().into(),
+        value.map(|value| value.encode_to_vec().into()),
+    )
+}
+
+/// Decodes a record. Returns `None` for a kind that only newer Tidelog versions know.
+pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
+    let key = stored::ShareKey::decode(key).map_err(|error| damaged(&error))?;
+    let Some(kind) = key.kind else { return Ok(None) };
+    let ids = QueueId::from_slice(&key.queue_id).zip(TopicId::from_slice(&key.topic_id));
+    let (queue, topic_id) = ids.ok_or_else(|| damaged("its key has a malformed id"))?;
+    let value = value.map(|value| {
+        let value = stored::ShareValue::decode(value).map_err(|error| damaged(&error))?;
+        if value.version > VERSION {
+            return Err(CodecError::Newer(value.version));
+        }
+        value.kind.ok_or_else(|| damaged("its value has no type"))
+    });
+    let change = match (kind, value.transpose()?) {
+        (Key::Bounds(_), None) => Change::Bounds(None),
+        (Key::Open(last), None) => Change::Open(Offset(last), None),
+        (Key::Finished(last), None) => Change::Finished(Offset(last), None),
+        (Key::Bounds(_), Some(Value::Bounds(bounds))) => Change::Bounds(Some(Bounds {
+            start: Offset(bounds.start),
+            end: Offset(bounds.end),
+            leader_epoch: bounds.leader_epoch.map(LeaderEpoch),
+            known_at: MetadataIndex(bounds.known_at),
+        })),
+        (Key::Open(last), Some(Value::Open(open))) => {
+            Change::Open(Offset(last), Some(open_from(last, open)?))
+        }
+        (Key::Finished(last), Some(Value::Finished(finished))) => {
+            let entry = FinishedEntry {
+                first: first(last, finished.further)?,
+                ending: fate_from(finished.fate.unwrap_or_default()),
+                deliveries: finished.deliveries,
+                at_ms: finished.at_ms,
+                reason: finished.reason.map(Into::into),
+            };
+            Change::Finished(Offset(last), Some(entry))
+        }
+        _ => return Err(damaged("its key and its value are of different types")),
+    };
+    let partition = TopicIdPartition {
+        topic_id,
+        partition: PartitionIndex(key.partition),
+    };
+    let place = Place { queue, partition };
+    Ok(Some(Record { place, change }))
+}
+
+fn first(last: u64, further: u64) -> Result<Offset, CodecError> {
+    let first = last.checked_sub(further);
+    first
+        .map(Offset)
+        .ok_or_else(|| damaged("its range begins below offset 0"))
+}
+
+fn bounds_to(bounds: Bounds) -> Value {
+    Value::Bounds(stored::ShareBounds {
+        start: bounds.start.0,
+        end: bounds.end.0,
+        leader_epoch: bounds.leader_epoch.map(|epoch| epoch.0),
+        known_at: bounds.known_at.0,
+    })
+}
+
+fn open_to(last: Offset, Entry { first, state }: &Entry) -> Value {
+    Value::Open(stored::ShareOpen {
+        further: last.0 - first.0,
+        visible_at_ms: state.visible.at_ms,
+        wait_ms: state.visible.wait_ms,
+        expires_at_ms: state.expires_at_ms,
+        deliveries: state.deliveries,
+        first_delivery_ms: state.first_delivery_ms,
+        grant: state.grant.map(|grant| grant.0),
+        holder: state.holder.map(|session| session.0),
+        dead: cause_to(state.dead).into(),
+        reason: state.reason.as_deref().map(Into::into),
+    })
+}
+
+fn open_from(last: u64, open: stored::ShareOpen) -> Result<Entry, CodecError> {
+    let dead = stored::ShareDeadCause::try_from(open.dead).map_err(|error| damaged(&error))?;
+    let state = State {
+        visible: Visibility {
+            at_ms: open.visible_at_ms,
+            wait_ms: open.wait_ms,
+            monotonic: Duration::ZERO,
+        },
+        expires_at_ms: open.expires_at_ms,
+        deliveries: open.deliveries,
+        first_delivery_ms: open.first_delivery_ms,
+        grant: open.grant.map(Grant),
+        holder: open.holder.map(SessionId),
+        dead: cause_from(dead),
+        reason: open.reason.map(Into::into),
+    };
+    let first = first(last, open.further)?;
+    Ok(Entry { first, state })
+}
+
+fn finished_to(last: Offset, entry: &FinishedEntry) -> Value {
+    Value::Finished(stored::ShareFinished {
+        further: last.0 - entry.first.0,
+        fate: Some(fate_to(entry.ending)),
+        deliveries: entry.deliveries,
+        at_ms: entry.at_ms,
+        reason: entry.reason.as_deref().map(Into::into),
+    })
+}
+
+pub(super) const fn cause_to(cause: Option<DeadCause>) -> stored::ShareDeadCause {
+    match cause {
+        None => stored::ShareDeadCause::Unspecified,
+        Some(DeadCause::Rejected) => stored::ShareDeadCause::Rejected,
+        Some(DeadCause::DeliveryLimit) => stored::ShareDeadCause::DeliveryLimit,
+        Some(DeadCause::Expired) => stored::ShareDeadCause::Expired,
+    }
+}
+
+pub(super) const fn cause_from(cause: stored::ShareDeadCause) -> Option<DeadCause> {
+    match cause {
+        stored::ShareDeadCause::Unspecified => None,
+        stored::ShareDeadCause::Rejected => Some(DeadCause::Rejected),
+        stored::ShareDeadCause::DeliveryLimit => Some(DeadCause::DeliveryLimit),
+        stored::ShareDeadCause::Expired => Some(DeadCause::Expired),
+    }
+}
+
+pub(super) fn fate_to(fate: Fate) -> stored::ShareFate {
+    stored::ShareFate {
+        is_discarded: fate == Fate::Discarded,
+        dead_letter: match fate {
+            Fate::DeadLetter(partition, offset) => Some(stored::ShareCopy {
+                partition: partition.0,
+                offset: offset.0,
+            }),
+            Fate::Accepted | Fate::Discarded => None,
+        },
+    }
+}
+
+pub(super) const fn fate_from(fate: stored::ShareFate) -> Fate {
+    match fate.dead_letter {
+        Some(copy) => Fate::DeadLetter(PartitionIndex(copy.partition), Offset(copy.offset)),
+        None if fate.is_discarded => Fate::Discarded,
+        None => Fate::Accepted,
+    }
+}
+
+/// The fuzz target. Its input is the key's length, the key and the value.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn fuzz_target(data: &[u8]) {
+    let parts = data.split_first();
+    let Some((key, value)) = parts.and_then(|(length, rest)| rest.split_at_checked((*length).into())) else {
+        return;
+    };
+    if let Ok(Some(record)) = decode(key, (!value.is_empty()).then_some(value)) {
+        let (key, value) = encode(&record);
+        assert_eq!(decode(&key, value.as_deref()), Ok(Some(record)));
+    }
+}

@@ -1,0 +1,252 @@
+//! Converts calls and answers to and from the messages of `internal/v1/shares.proto`. Decoding
+//! returns `None` for a malformed message.
+//!
+//! - `requests`, `replies`: those of a coordinator
+//! - `parts`: the values that all of them use
+
+mod parts;
+mod replies;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+use tidelog_cluster::image::MetadataIndex;
+use tidelog_proto::internal::v1 as peer;
+use tidelog_proto::internal::v1::share_answer::Answer as WireAnswer;
+use tidelog_proto::internal::v1::share_call::Call as WireCall;
+use tidelog_proto::internal::v1::share_scan::Start;
+use tidelog_proto::v1;
+use tidelog_share::Span;
+use tidelog_share::dispatch::Coverage;
+use tidelog_share::scan::{Run, Scan, ScanResult, ScanStart};
+use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal};
+
+use self::parts::{duration, ms, partition_from, partition_to, span};
+use super::calls::{Answer, Call, Content, QueueRecord, Read, ReadResult, unexpected};
+
+pub(super) fn call_to(call: Call) -> WireCall {
+    match call {
+        Call::Decide(partition, queue, request) => WireCall::Decide(peer::ShareDecide {
+            partition: partition.0,
+            queue_id: queue.as_bytes().to_vec().into(),
+            request: Some(requests::to(request)),
+        }),
+        Call::Scan(scan) => WireCall::Scan(scan_to(scan)),
+        Call::Read(read) => WireCall::Read(read_to(&read)),
+        Call::Publish(partition, batch) => WireCall::Publish(peer::SharePublish {
+            partition: Some(partition_to(partition)),
+            batch,
+        }),
+        Call::HasGroup(group) => WireCall::HasGroup(group.to_string()),
+    }
+}
+
+pub(super) fn call_from(call: WireCall) -> Option<Call> {
+    Some(match call {
+        WireCall::Decide(decide) => Call::Decide(
+            PartitionIndex(decide.partition),
+            QueueId::from_slice(&decide.queue_id)?,
+            requests::from(decide.request?)?,
+        ),
+        WireCall::Scan(scan) => Call::Scan(scan_from(scan)?),
+        WireCall::Read(read) => Call::Read(read_from(read)?),
+        WireCall::Publish(publish) => Call::Publish(partition_from(&publish.partition?)?, publish.batch),
+        WireCall::HasGroup(group) => Call::HasGroup(group.parse().ok()?),
+    })
+}
+
+pub(super) fn answer_to(answer: Result<Answer, Refusal>) -> WireAnswer {
+    match answer {
+        Err(error) => WireAnswer::Error(error.into()),
+        Ok(Answer::Decision(reply)) => replies::to(reply),
+        Ok(Answer::Scan(found)) => WireAnswer::Scanned(scan_result_to(found)),
+        Ok(Answer::Read(found)) => WireAnswer::Read(peer::ShareReadResult {
+            records: found.records.into_iter().map(record_to).collect(),
+            log_start: found.coverage.log_start.0,
+            until: found.coverage.until.0,
+            is_full: found.coverage.is_full,
+        }),
+        Ok(Answer::Publish(offset)) => WireAnswer::Published(offset.0),
+        Ok(Answer::HasGroup(exists)) => WireAnswer::HasGroup(exists),
+    }
+}
+
+pub(super) fn answer_from(answer: Option<WireAnswer>) -> Result<Answer, Refusal> {
+    let answer = match answer.ok_or_else(unexpected)? {
+        WireAnswer::Error(error) => return Err(error.into()),
+        WireAnswer::Scanned(found) => scan_result_from(found).map(Answer::Scan),
+        WireAnswer::Read(found) => read_result_from(found).map(Answer::Read),
+        WireAnswer::Published(offset) => Some(Answer::Publish(Offset(offset))),
+        WireAnswer::HasGroup(exists) => Some(Answer::HasGroup(exists)),
+        reply => replies::from(reply).map(Answer::Decision),
+    };
+    answer.ok_or_else(unexpected)
+}
+
+fn scan_to(scan: Scan) -> peer::ShareScan {
+    let (start, offset_epoch) = match scan.start {
+        ScanStart::Offset(offset, epoch) => (Start::Offset(offset.0), epoch.map(|epoch| epoch.0)),
+        ScanStart::Earliest => (Start::Earliest(true), None),
+        ScanStart::Latest => (Start::Latest(true), None),
+        ScanStart::Time(at_ms) => (Start::TimeMs(at_ms), None),
+    };
+    peer::ShareScan {
+        partition: Some(partition_to(scan.partition)),
+        leader: scan.leader.get(),
+        leader_epoch: scan.leader_epoch.0,
+        metadata_index: scan.metadata_index.0,
+        start: Some(start),
+        offset_epoch,
+        max_records: scan.max_records,
+        delay_ms: ms(scan.delay),
+        time_to_live_ms: scan.time_to_live.map(ms),
+    }
+}
+
+fn scan_from(scan: peer::ShareScan) -> Option<Scan> {
+    Some(Scan {
+        partition: partition_from(&scan.partition?)?,
+        leader: BrokerId::new(scan.leader)?,
+        leader_epoch: LeaderEpoch(scan.leader_epoch),
+        metadata_index: MetadataIndex(scan.metadata_index),
+        start: match scan.start? {
+            Start::Offset(offset) => ScanStart::Offset(Offset(offset), scan.offset_epoch.map(LeaderEpoch)),
+            Start::Earliest(_) => ScanStart::Earliest,
+            Start::Latest(_) => ScanStart::Latest,
+            Start::TimeMs(at_ms) => ScanStart::Time(at_ms),
+        },
+        max_records: scan.max_records,
+        delay: duration(scan.delay_ms),
+        time_to_live: scan.time_to_live_ms.map(duration),
+    })
+}
+
+fn scan_result_to(found: ScanResult) -> peer::ShareScanResult {
+    let run = |run: Run| peer::ShareRun {
+        first: run.span.first.0,
+        last: run.span.last.0,
+        visible_at_ms: run.visible_at_ms,
+        expires_at_ms: run.expires_at_ms,
+    };
+    peer::ShareScanResult {
+        from: found.from.0,
+        next: found.next.0,
+        log_start: found.log_start.0,
+        leader_epoch: found.leader_epoch.0,
+        runs: found.runs.into_iter().map(run).collect(),
+    }
+}
+
+fn scan_result_from(found: peer::ShareScanResult) -> Option<ScanResult> {
+    let run = |run: peer::ShareRun| {
+        Some(Run {
+            span: span(run.first, run.last)?,
+            visible_at_ms: run.visible_at_ms,
+            expires_at_ms: run.expires_at_ms,
+        })
+    };
+    Some(ScanResult {
+        from: Offset(found.from),
+        next: Offset(found.next),
+        log_start: Offset(found.log_start),
+        leader_epoch: LeaderEpoch(found.leader_epoch),
+        runs: found.runs.into_iter().map(run).collect::<Option<_>>()?,
+    })
+}
+
+fn read_to(read: &Read) -> peer::ShareRead {
+    let offsets = |span: &Span| peer::ShareRange {
+        first: span.first.0,
+        last: span.last.0,
+        ..Default::default()
+    };
+    let content = match read.content {
+        Content::Whole => peer::ShareContent::Whole,
+        Content::Preview => peer::ShareContent::Preview,
+        Content::Nothing => peer::ShareContent::Nothing,
+    };
+    peer::ShareRead {
+        partition: Some(partition_to(read.partition)),
+        leader_epoch: read.leader_epoch.0,
+        spans: read.spans.iter().map(offsets).collect(),
+        max_bytes: read.max_bytes as u64,
+        at_least_one: read.at_least_one,
+        content: content.into(),
+        discards_holds: read.discards_holds,
+    }
+}
+
+fn read_from(read: peer::ShareRead) -> Option<Read> {
+    let spans = read.spans.iter().map(|range| span(range.first, range.last));
+    Some(Read {
+        content: match read.content() {
+            peer::ShareContent::Unspecified => return None,
+            peer::ShareContent::Whole => Content::Whole,
+            peer::ShareContent::Preview => Content::Preview,
+            peer::ShareContent::Nothing => Content::Nothing,
+        },
+        spans: spans.collect::<Option<_>>()?,
+        partition: partition_from(&read.partition?)?,
+        leader_epoch: LeaderEpoch(read.leader_epoch),
+        max_bytes: read.max_bytes.try_into().ok()?,
+        at_least_one: read.at_least_one,
+        discards_holds: read.discards_holds,
+    })
+}
+
+fn record_to(record: QueueRecord) -> peer::ShareRecord {
+    peer::ShareRecord {
+        is_cut: record.is_cut,
+        record: Some(record.into()),
+    }
+}
+
+impl From<QueueRecord> for v1::Record {
+    fn from(record: QueueRecord) -> Self {
+        let headers = record.headers.into_iter();
+        Self {
+            key: record.key,
+            value: record.value,
+            headers: headers.map(|(key, value)| v1::Header { key, value }).collect(),
+            timestamp_ms: record.timestamp_ms,
+            offset: record.offset.0,
+        }
+    }
+}
+
+fn read_result_from(found: peer::ShareReadResult) -> Option<ReadResult> {
+    let record = |peer::ShareRecord { record, is_cut }| {
+        let record: v1::Record = record?;
+        let headers = record.headers.into_iter();
+        Some(QueueRecord {
+            offset: Offset(record.offset),
+            timestamp_ms: record.timestamp_ms,
+            key: record.key,
+            value: record.value,
+            headers: headers.map(|header| (header.key, header.value)).collect(),
+            is_cut,
+        })
+    };
+    Some(ReadResult {
+        records: found.records.into_iter().map(record).collect::<Option<_>>()?,
+        coverage: Coverage {
+            log_start: Offset(found.log_start),
+            until: Offset(found.until),
+            is_full: found.is_full,
+        },
+    })
+}
+
+/// The fuzz target. It decodes its input as a call and as an answer.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn fuzz_target(data: &[u8]) {
+    use prost::Message as _;
+    let call = peer::ShareCall::decode(data).ok();
+    if let Some(call) = call.and_then(|message| call_from(message.call?)) {
+        assert_eq!(call_from(call_to(call.clone())), Some(call));
+    }
+    if let Ok(message) = peer::ShareAnswer::decode(data) {
+        let answer = answer_from(message.answer);
+        assert_eq!(answer_from(Some(answer_to(answer.clone()))), answer);
+    }
+}

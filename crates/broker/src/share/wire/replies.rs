@@ -1,0 +1,239 @@
+//! Converts the replies of a coordinator.
+
+use tidelog_proto::internal::v1::share_answer::Answer as Wire;
+use tidelog_proto::internal::v1::share_hindrance::Kind;
+use tidelog_proto::internal::v1::{self as peer, SharePhase};
+use tidelog_share::Reply;
+use tidelog_share::command::{AcquiredRange, Handout};
+use tidelog_share::report::{
+    Counts, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
+};
+use tidelog_types::{LeaderEpoch, Offset};
+
+use super::parts::{
+    duration, ms, partition_from, partition_to, position_from, position_to, range_from, range_to,
+};
+use crate::share::codec::{cause_from, cause_to, fate_from, fate_to};
+
+pub(super) fn to(reply: Reply) -> Wire {
+    match reply {
+        Reply::Handout(handout) => Wire::Handout(handout_to(handout)),
+        Reply::Acknowledged(failures) => Wire::Acknowledged(peer::ShareFailures {
+            by_index: failures
+                .into_iter()
+                .map(|(index, why)| (index, why.into()))
+                .collect(),
+        }),
+        Reply::Changed(records) => Wire::Changed(records),
+        Reply::Hold(offset) => Wire::Hold(offset.0),
+        Reply::Queue(report) => Wire::Queue(queue_to(*report)),
+        Reply::Records(records) => Wire::Records(peer::ShareRecordReports {
+            records: records.iter().map(record_to).collect(),
+        }),
+    }
+}
+
+pub(super) fn from(reply: Wire) -> Option<Reply> {
+    Some(match reply {
+        Wire::Handout(handout) => Reply::Handout(handout_from(handout)?),
+        Wire::Acknowledged(failures) => {
+            let failures = failures.by_index.into_iter();
+            Reply::Acknowledged(failures.map(|(index, why)| (index, why.into())).collect())
+        }
+        Wire::Changed(records) => Reply::Changed(records),
+        Wire::Hold(offset) => Reply::Hold(Offset(offset)),
+        Wire::Queue(report) => Reply::Queue(Box::new(queue_from(report)?)),
+        Wire::Records(list) => {
+            Reply::Records(list.records.into_iter().map(record_from).collect::<Option<_>>()?)
+        }
+        Wire::Error(_) | Wire::Scanned(_) | Wire::Read(_) | Wire::Published(_) | Wire::HasGroup(_) => {
+            return None;
+        }
+    })
+}
+
+fn handout_to(handout: Handout) -> peer::ShareHandout {
+    let range = |one: AcquiredRange| peer::ShareAcquired {
+        range: Some(range_to((one.partition, one.span))),
+        delivery: one.delivery,
+    };
+    let (hindered, hindrance) = handout.hindrance.unzip();
+    peer::ShareHandout {
+        epoch: handout.epoch.0,
+        lock_ms: ms(handout.lock),
+        ranges: handout.ranges.into_iter().map(range).collect(),
+        hindered: hindered.map(partition_to),
+        hindrance: hindrance.map(hindrance_to),
+    }
+}
+
+fn handout_from(handout: peer::ShareHandout) -> Option<Handout> {
+    let range = |one: peer::ShareAcquired| {
+        let (partition, span) = range_from(&one.range?)?;
+        let delivery = one.delivery;
+        Some(AcquiredRange {
+            partition,
+            span,
+            delivery,
+        })
+    };
+    let hindered = handout.hindered.as_ref().and_then(partition_from);
+    Some(Handout {
+        epoch: LeaderEpoch(handout.epoch),
+        lock: duration(handout.lock_ms),
+        ranges: handout.ranges.into_iter().map(range).collect::<Option<_>>()?,
+        hindrance: hindered.zip(handout.hindrance.and_then(hindrance_from)),
+    })
+}
+
+fn hindrance_to(hindrance: Hindrance) -> peer::ShareHindrance {
+    let kind = match hindrance {
+        Hindrance::TopicDeleted => Kind::TopicDeleted(true),
+        Hindrance::NoLeader => Kind::NoLeader(true),
+        Hindrance::Unreadable(why) => Kind::Unreadable(why.to_string()),
+        Hindrance::LockLimit(limit) => Kind::LockLimit(limit),
+        Hindrance::ListFull(counts) => Kind::ListFull(counts_to(counts)),
+        Hindrance::DeadLettersStuck(why) => Kind::DeadLettersStuck(why.to_string()),
+    };
+    peer::ShareHindrance { kind: Some(kind) }
+}
+
+fn hindrance_from(hindrance: peer::ShareHindrance) -> Option<Hindrance> {
+    Some(match hindrance.kind? {
+        Kind::TopicDeleted(_) => Hindrance::TopicDeleted,
+        Kind::NoLeader(_) => Hindrance::NoLeader,
+        Kind::Unreadable(why) => Hindrance::Unreadable(why.into()),
+        Kind::LockLimit(limit) => Hindrance::LockLimit(limit),
+        Kind::ListFull(counts) => Hindrance::ListFull(counts_from(counts)),
+        Kind::DeadLettersStuck(why) => Hindrance::DeadLettersStuck(why.into()),
+    })
+}
+
+const fn counts_to(counts: Counts) -> peer::ShareCounts {
+    peer::ShareCounts {
+        available: counts.available,
+        acquired: counts.acquired,
+        delayed: counts.delayed,
+        dead: counts.dead,
+    }
+}
+
+const fn counts_from(counts: peer::ShareCounts) -> Counts {
+    Counts {
+        available: counts.available,
+        acquired: counts.acquired,
+        delayed: counts.delayed,
+        dead: counts.dead,
+    }
+}
+
+fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
+    let partition = |one: PartitionReport| {
+        let (first, end) = one.offsets.unzip();
+        peer::SharePartitionReport {
+            partition: Some(position_to((one.partition, first.unwrap_or_default()))),
+            end: end.map(|end| end.0),
+            counts: Some(counts_to(one.counts)),
+            entries: one.entries,
+            hindrance: one.hindrance.map(hindrance_to),
+        }
+    };
+    let worker = |one: WorkerReport| peer::ShareWorkerReport {
+        name: one.name.to_string(),
+        sessions: one.sessions,
+        acquired: one.acquired,
+    };
+    peer::ShareQueueReport {
+        partitions: report.partitions.into_iter().map(partition).collect(),
+        worker_count: report.worker_count,
+        workers: report.workers.into_iter().map(worker).collect(),
+        deliveries: report.totals.deliveries,
+        accepted: report.totals.accepted,
+        released: report.totals.released,
+        rejected: report.totals.rejected,
+        lost_to_deletion: report.totals.lost_to_deletion,
+        lost_to_full_list: report.totals.lost_to_full_list,
+    }
+}
+
+fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
+    let partition = |one: peer::SharePartitionReport| {
+        let (partition, first) = position_from(&one.partition?)?;
+        Some(PartitionReport {
+            partition,
+            offsets: one.end.map(|end| (first, Offset(end))),
+            counts: counts_from(one.counts?),
+            entries: one.entries,
+            hindrance: one.hindrance.and_then(hindrance_from),
+        })
+    };
+    let worker = |one: peer::ShareWorkerReport| WorkerReport {
+        name: one.name.into(),
+        sessions: one.sessions,
+        acquired: one.acquired,
+    };
+    Some(QueueReport {
+        partitions: report
+            .partitions
+            .into_iter()
+            .map(partition)
+            .collect::<Option<_>>()?,
+        worker_count: report.worker_count,
+        workers: report.workers.into_iter().map(worker).collect(),
+        totals: Totals {
+            deliveries: report.deliveries,
+            accepted: report.accepted,
+            released: report.released,
+            rejected: report.rejected,
+            lost_to_deletion: report.lost_to_deletion,
+            lost_to_full_list: report.lost_to_full_list,
+        },
+    })
+}
+
+fn record_to(report: &RecordReport) -> peer::ShareRecordReport {
+    let (phase, dead, fate) = match report.phase {
+        Phase::BeforeStart => (SharePhase::BeforeStart, None, None),
+        Phase::NotScanned => (SharePhase::NotScanned, None, None),
+        Phase::Available => (SharePhase::Available, None, None),
+        Phase::Delayed => (SharePhase::Delayed, None, None),
+        Phase::Acquired => (SharePhase::Acquired, None, None),
+        Phase::Dead(cause) => (SharePhase::Dead, Some(cause), None),
+        Phase::Done(fate) => (SharePhase::Done, None, fate),
+    };
+    peer::ShareRecordReport {
+        position: Some(position_to((report.partition, report.offset))),
+        phase: phase.into(),
+        dead: cause_to(dead).into(),
+        fate: fate.map(fate_to),
+        deliveries: report.deliveries,
+        first_delivery_ms: report.first_delivery_ms,
+        time_ms: report.time_ms,
+        worker: report.worker.as_deref().map(Into::into),
+        reason: report.reason.as_deref().map(Into::into),
+    }
+}
+
+fn record_from(report: peer::ShareRecordReport) -> Option<RecordReport> {
+    let phase = match report.phase() {
+        SharePhase::Unspecified => return None,
+        SharePhase::BeforeStart => Phase::BeforeStart,
+        SharePhase::NotScanned => Phase::NotScanned,
+        SharePhase::Available => Phase::Available,
+        SharePhase::Delayed => Phase::Delayed,
+        SharePhase::Acquired => Phase::Acquired,
+        SharePhase::Dead => Phase::Dead(cause_from(report.dead())?),
+        SharePhase::Done => Phase::Done(report.fate.map(fate_from)),
+    };
+    let (partition, offset) = position_from(&report.position?)?;
+    Some(RecordReport {
+        partition,
+        offset,
+        phase,
+        deliveries: report.deliveries,
+        first_delivery_ms: report.first_delivery_ms,
+        time_ms: report.time_ms,
+        worker: report.worker.map(Into::into),
+        reason: report.reason.map(Into::into),
+    })
+}

@@ -1,0 +1,214 @@
+use std::time::Duration;
+
+use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, DeadAction, Handout, Outcome};
+use tidelog_share::record::{DeadCause, Fate};
+use tidelog_share::report::{
+    Counts, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
+};
+use tidelog_share::{Grant, Reply, Request, SessionId};
+use tidelog_types::{ErrorCode, TopicId, TopicIdPartition};
+
+use super::*;
+
+const SPAN: Span = Span::new(Offset(4), Offset(9));
+const SECOND: Duration = Duration::from_secs(1);
+
+fn partition() -> TopicIdPartition {
+    TopicIdPartition {
+        topic_id: TopicId::from_slice(&[2; 16]).unwrap(),
+        partition: PartitionIndex(3),
+    }
+}
+
+fn requests() -> Vec<Request> {
+    let (at, reason) = ((partition(), Offset(5)), Some("why".into()));
+    let acquire = |only| {
+        Request::Acquire(Acquire {
+            session: SessionId(1),
+            grant: Grant(2),
+            max_records: 3,
+            lock: Some(Duration::ZERO),
+            wait: SECOND,
+            worker: "billing".into(),
+            only,
+            catch_up: Some(vec![at]),
+        })
+    };
+    let outcomes = [
+        Outcome::Accept,
+        Outcome::Release {
+            delay: Some(SECOND),
+            reason: reason.clone(),
+        },
+        Outcome::Reject { reason },
+        Outcome::Renew { lock: None },
+        Outcome::Unused,
+        Outcome::Unread,
+        Outcome::Missing,
+    ];
+    let acknowledgement = |outcome| Acknowledgement {
+        partition: partition(),
+        span: SPAN,
+        grant: Grant(2),
+        epoch: LeaderEpoch(6),
+        outcome,
+    };
+    vec![
+        acquire(None),
+        acquire(Some(Vec::new())),
+        acquire(Some(vec![(partition(), Span::ALL)])),
+        Request::Acknowledge(outcomes.map(acknowledgement).into()),
+        Request::Resume {
+            old: SessionId(1),
+            new: Some(SessionId(0)),
+            held: vec![at],
+        },
+        Request::Trimmed(at.0, at.1),
+        Request::Purge(vec![at]),
+        Request::SetStart(vec![at]),
+        Request::Dead(DeadAction::Redrive, None),
+        Request::Dead(DeadAction::Discard, Some(vec![(partition(), SPAN)])),
+        Request::Reopen(vec![at]),
+        Request::Hold(partition()),
+        Request::Describe,
+        Request::Inspect(at.0, at.1),
+        Request::ListDead { from: None, limit: 7 },
+        Request::ListOpen { from: at, limit: 7 },
+    ]
+}
+
+#[test]
+fn calls_round_trip() {
+    let queue = QueueId::from_slice(&[1; 16]).unwrap();
+    let decide = |request| Call::Decide(PartitionIndex(15), queue, request);
+    let starts = [
+        ScanStart::Offset(Offset(1), Some(LeaderEpoch(0))),
+        ScanStart::Earliest,
+        ScanStart::Latest,
+        ScanStart::Time(5),
+    ];
+    let scans = starts.map(|start| {
+        Call::Scan(Scan {
+            partition: partition(),
+            leader: BrokerId::new(2).unwrap(),
+            leader_epoch: LeaderEpoch(3),
+            metadata_index: MetadataIndex(4),
+            start,
+            max_records: 5,
+            delay: SECOND,
+            time_to_live: Some(2 * SECOND),
+        })
+    });
+    let others = [
+        Call::Read(Read::new(partition(), vec![SPAN], 9)),
+        Call::Publish(partition(), "batch".into()),
+        Call::HasGroup("billing".parse().unwrap()),
+    ];
+    for call in requests().into_iter().map(decide).chain(scans).chain(others) {
+        assert_eq!(call_from(call_to(call.clone())), Some(call));
+    }
+}
+
+fn replies() -> Vec<Reply> {
+    let counts = Counts {
+        available: 1,
+        acquired: 2,
+        delayed: 3,
+        dead: 4,
+    };
+    let record = |phase| RecordReport {
+        partition: partition(),
+        offset: Offset(1),
+        phase,
+        deliveries: 2,
+        first_delivery_ms: 3,
+        time_ms: 4,
+        worker: Some("billing".into()),
+        reason: None,
+    };
+    let phases = [
+        Phase::Delayed,
+        Phase::Dead(DeadCause::Rejected),
+        Phase::Done(None),
+        Phase::Done(Some(Fate::Accepted)),
+    ];
+    let report = QueueReport {
+        partitions: vec![PartitionReport {
+            partition: partition(),
+            offsets: Some((Offset(1), Offset(2))),
+            counts,
+            entries: 5,
+            hindrance: Some(Hindrance::ListFull(counts)),
+        }],
+        worker_count: 6,
+        workers: vec![WorkerReport {
+            name: "billing".into(),
+            sessions: 7,
+            acquired: 8,
+        }],
+        totals: Totals {
+            deliveries: 1,
+            accepted: 2,
+            released: 3,
+            rejected: 4,
+            lost_to_deletion: 5,
+            lost_to_full_list: 6,
+        },
+    };
+    vec![
+        Reply::Handout(Handout {
+            epoch: LeaderEpoch(1),
+            lock: SECOND,
+            ranges: vec![AcquiredRange {
+                partition: partition(),
+                span: SPAN,
+                delivery: 2,
+            }],
+            hindrance: Some((partition(), Hindrance::NoLeader)),
+        }),
+        Reply::Acknowledged(vec![(0, Refusal::new(ErrorCode::InvalidRecordState, "stale"))]),
+        Reply::Changed(0),
+        Reply::Hold(Offset(1)),
+        Reply::Queue(Box::new(report)),
+        Reply::Records(phases.map(record).into()),
+    ]
+}
+
+#[test]
+fn answers_round_trip() {
+    let scan = ScanResult {
+        from: Offset(1),
+        next: Offset(10),
+        log_start: Offset(2),
+        leader_epoch: LeaderEpoch(3),
+        runs: vec![Run {
+            span: SPAN,
+            visible_at_ms: 5,
+            expires_at_ms: Some(0),
+        }],
+    };
+    let read = ReadResult {
+        records: vec![QueueRecord {
+            offset: Offset(4),
+            timestamp_ms: Some(5),
+            key: None,
+            value: Some("".into()),
+            headers: vec![("a".into(), None)],
+            is_cut: true,
+        }],
+        coverage: Coverage {
+            log_start: Offset(1),
+            until: Offset(5),
+            is_full: true,
+        },
+    };
+    let others = [
+        Answer::Scan(scan),
+        Answer::Read(read),
+        Answer::Publish(Offset(0)),
+        Answer::HasGroup(false),
+    ];
+    for answer in replies().into_iter().map(Answer::Decision).chain(others) {
+        assert_eq!(answer_from(Some(answer_to(Ok(answer.clone())))), Ok(answer));
+    }
+}
