@@ -1,5 +1,6 @@
 //! Consumer fetches: long polls that cost nothing while they wait.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -281,6 +282,23 @@ fn bounds(fetch: &Result<PartitionFetch<Target>, Refusal>) -> Result<ConsumerRea
 }
 
 impl Partition {
+    /// As the leader in `epoch`, reads about `max_bytes` of the committed batches that overlap
+    /// `offsets`. The caller must account for their memory.
+    pub(crate) async fn read_range(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<PartitionData, Refusal> {
+        let mut read = {
+            let state = self.state.lock();
+            self.check(&state)?;
+            state.replica().consumer_read(Some(epoch), offsets.start)?
+        };
+        read.until = read.until.min(offsets.end);
+        self.read(read, max_bytes).await
+    }
+
     async fn read(self: &Arc<Self>, read: ConsumerRead, max_bytes: usize) -> Result<PartitionData, Refusal> {
         let found = if max_bytes == 0 || read.until <= read.from {
             ReadBatches {

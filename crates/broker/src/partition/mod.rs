@@ -34,6 +34,7 @@
 //! - `timers`: one timer for all partitions
 //! - `retention`, `retention_schedule`: delete the oldest records of logs that exceed their
 //!   retention
+//! - `holds`: lets retention wait for queues
 //! - `compaction`: removes records that newer records have superseded
 
 mod compaction;
@@ -46,6 +47,7 @@ mod fetch;
 mod fetch_budget;
 mod followers;
 mod high_watermark;
+mod holds;
 mod image;
 mod manager;
 mod offsets;
@@ -73,6 +75,7 @@ pub use delete_records::DeletedRecords;
 pub use fetch::{FetchRequest, FetchResponse, PartitionData, PartitionFetch};
 pub use fetch_budget::FetchPermit;
 pub use followers::{CopiedBatches, FetchResponseError};
+pub use holds::HoldQuestion;
 pub use manager::ReplicaManager;
 pub use offsets::{OffsetQuery, QueriedOffset};
 pub use partition::Partition;

@@ -15,12 +15,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_replica::retention::{ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan};
-use tidelog_types::{ErrorCode, Refusal, TopicIdPartition};
+use tidelog_replica::retention::{
+    ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan_with_hold,
+};
+use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::context::DiskUse;
+use super::holds::HoldQuestion;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::retention_schedule::DeletedBytes;
@@ -109,6 +113,33 @@ impl ReplicaManager {
         deleted
     }
 
+    /// Makes `retention.ms` wait for the queues in these images. Returns the questions that checks
+    /// have for them.
+    pub(crate) fn hold_retention(
+        &self,
+        images: watch::Receiver<Arc<ClusterImage>>,
+    ) -> mpsc::Receiver<HoldQuestion> {
+        self.context.retention.holds.connect(images)
+    }
+
+    /// Notes the lowest offset that the queues need, or `None` if one did not answer.
+    pub(crate) fn answer_hold(&self, question: &HoldQuestion, lowest: Option<Offset>) {
+        let retention = &self.context.retention;
+        retention
+            .holds
+            .answers
+            .lock()
+            .answer(question.partition, question.number, lowest);
+        if lowest.is_some() {
+            retention.schedule.lock().soon(question.partition);
+        }
+    }
+
+    /// Makes the queues' earlier answers void, so that nothing is deleted by age without new ones.
+    pub(crate) fn discard_holds(&self, partition: TopicIdPartition) {
+        self.context.retention.holds.answers.lock().discard(partition);
+    }
+
     /// Returns the clock that determines the age of records.
     pub fn clock(&self) -> &WallClock {
         self.context.hooks.clock()
@@ -159,7 +190,10 @@ impl Partition {
         }
         let log = self.context.store.intervals(self.local, INTERVALS_PER_CHECK);
         let log = log.map_err(|error| Refusal::new(ErrorCode::StorageError, error.to_string()))?;
-        let plan = plan(&log, bounds.offsets, policy, moment);
+        let holds = &self.context.retention.holds;
+        let mut answers = holds.answers.lock();
+        let hold = || holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch);
+        let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
         if let Some(expired) = plan.expired {
             self.trim(bounds.leader_epoch, expired.log_start)?;
         }

@@ -6,10 +6,13 @@ use parking_lot::Mutex;
 use tidelog_replica::retention::{ExpiredRange, Moment, Reason, RetentionSchedule};
 use tidelog_types::TopicIdPartition;
 
+use super::holds::RetentionHolds;
+
 /// The partitions due for a retention check, and the bytes deleted since the broker started.
 #[derive(Default)]
 pub(crate) struct Retention {
     pub(crate) schedule: Mutex<RetentionSchedule>,
+    pub(crate) holds: RetentionHolds,
     by_time_bytes: AtomicU64,
     by_size_bytes: AtomicU64,
 }

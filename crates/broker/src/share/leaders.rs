@@ -1,0 +1,116 @@
+//! Makes calls at the leaders of partitions, at this broker or another.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_metadata::Metadata;
+use tidelog_record::Batch;
+use tidelog_share::Span;
+use tidelog_share::scan::{Scan, ScanResult};
+use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
+use tokio::time::timeout;
+
+use super::calls::{Answer, Call, QueueRecord, Read, ReadResult, unexpected};
+use super::leader::{Leader, MAX_SCAN_WAIT, PUBLISH_TIMEOUT};
+use super::link::Links;
+
+/// Time that a leader gets to answer, beyond what the call itself waits for.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The leaders of all partitions. Cheap to clone.
+#[derive(Clone)]
+pub struct PartitionLeaders {
+    pub(super) metadata: Metadata,
+    pub(super) local: Arc<Leader>,
+    pub(super) links: Arc<Links>,
+}
+
+impl PartitionLeaders {
+    pub(super) async fn scan(&self, scan: Scan) -> Result<ScanResult, Refusal> {
+        let scanning = async {
+            if scan.leader == self.metadata.broker() {
+                return self.local.scan(scan).await;
+            }
+            match self.links.call(scan.leader, Call::Scan(scan)).await? {
+                Answer::Scan(found) => Ok(found),
+                _ => Err(unexpected()),
+            }
+        };
+        within(MAX_SCAN_WAIT, scan.leader, scanning).await
+    }
+
+    /// Reads records at the partition's current leader.
+    pub async fn read(&self, mut read: Read) -> Result<ReadResult, Refusal> {
+        let leader;
+        (leader, read.leader_epoch) = self.leader_of(read.partition)?;
+        let reading = async {
+            if leader == self.metadata.broker() {
+                return self.local.read(read).await;
+            }
+            match self.links.call(leader, Call::Read(read)).await? {
+                Answer::Read(found) => Ok(found),
+                _ => Err(unexpected()),
+            }
+        };
+        within(Duration::ZERO, leader, reading).await
+    }
+
+    /// Reads until every offset of `read` is covered. An offset without a result has no record. The
+    /// caller must keep the sum of the records small.
+    pub async fn read_all(&self, mut read: Read) -> Result<Vec<QueueRecord>, Refusal> {
+        let mut records = Vec::new();
+        while !read.spans.is_empty() {
+            let found = self.read(read.clone()).await?;
+            records.extend(found.records);
+            let covered = found.coverage.until.max(found.coverage.log_start);
+            let rest = read.spans.iter();
+            read.spans = rest
+                .filter_map(|span| span.overlap(Span::new(covered, Offset::MAX)))
+                .collect();
+            if !found.coverage.is_full && !read.spans.is_empty() {
+                let text = "the partition's leader cannot return all records yet; retry";
+                return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text));
+            }
+        }
+        Ok(records)
+    }
+
+    /// Appends a batch, and returns its base offset once it is replicated. After a timeout the
+    /// batch may be stored.
+    pub async fn publish(&self, partition: TopicIdPartition, batch: Batch) -> Result<Offset, Refusal> {
+        let ((leader, _), batch) = (self.leader_of(partition)?, batch.into_bytes());
+        let publishing = async {
+            if leader == self.metadata.broker() {
+                return self.local.publish(partition, batch).await;
+            }
+            match self.links.call(leader, Call::Publish(partition, batch)).await? {
+                Answer::Publish(offset) => Ok(offset),
+                _ => Err(unexpected()),
+            }
+        };
+        within(PUBLISH_TIMEOUT, leader, publishing).await
+    }
+
+    fn leader_of(&self, partition: TopicIdPartition) -> Result<(BrokerId, LeaderEpoch), Refusal> {
+        let image = self.metadata.image();
+        let found = image.partition(partition);
+        found
+            .and_then(|found| Some((found.leader?, found.leader_epoch)))
+            .ok_or_else(|| {
+                let text = "the partition has no leader; check the cluster's health";
+                Refusal::new(ErrorCode::LeaderNotAvailable, text)
+            })
+    }
+}
+
+async fn within<T>(
+    wait: Duration,
+    leader: BrokerId,
+    call: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    timeout(wait + TIMEOUT, call).await.unwrap_or_else(|_| {
+        let text =
+            format!("broker {leader}, the partition's leader, did not answer in time; check its health");
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+    })
+}
