@@ -17,6 +17,8 @@ pub use crate::service::log::plain::fuzz::round_trip;
 pub fn target(data: &[u8]) {
     crate::group::codec::fuzz::target(data);
     crate::service::log::plain::fuzz::target(data);
+    crate::share::fuzz_records(data);
+    crate::share::fuzz_calls(data);
     replication(data);
     if let Ok(error) = v1::Error::decode(data) {
         let error = Refusal::from(error);

@@ -6,6 +6,7 @@
 //! - [`replication`]: copies records between brokers
 //! - [`controller`]: broker sessions and fencing
 //! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
+//! - [`share`]: queues, which are another
 //! - [`metrics`], [`health`]: the state that operators see
 //! - [`clock`], [`ticks`]: the cluster's time, and timers
 
@@ -20,4 +21,5 @@ pub mod metrics;
 pub mod partition;
 pub mod replication;
 pub mod service;
+pub mod share;
 pub mod ticks;

@@ -1,0 +1,247 @@
+//! Dead letters: copies of dead records, with headers that point to their originals.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::queue::QueueImage;
+use tidelog_record::{BatchBuilder, Compression, HeaderRef, NewRecord};
+use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
+use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
+use tidelog_share::{Command, Place, Span, dispatch};
+use tidelog_types::{ErrorCode, Offset, PartitionIndex, QueueId, Refusal, TopicId, TopicIdPartition};
+
+use super::calls::{Content, QueueRecord, Read};
+use super::leaders::PartitionLeaders;
+use crate::clock::machine_ms;
+
+/// Begins the name of every header that a copy gains.
+const PREFIX: &str = "__dlq.";
+// These six are Kafka's.
+const TOPIC: &str = "__dlq.errors.topic";
+const PARTITION: &str = "__dlq.errors.partition";
+const OFFSET: &str = "__dlq.errors.offset";
+const GROUP: &str = "__dlq.errors.group";
+const DELIVERIES: &str = "__dlq.errors.delivery.count";
+const MESSAGE: &str = "__dlq.errors.message";
+/// The ids of queue and topic, because names can be used again.
+const IDS: &str = "__dlq.errors.ids";
+/// Marks a copy that lacks its original's key, value and headers.
+const WITHOUT_CONTENT: &str = "__dlq.errors.content.omitted";
+
+/// Room that a dead-letter topic's `max.message.bytes` needs for these headers, in bytes.
+pub const HEADER_BYTES: u32 = 4096;
+/// Size of the records that a job copies at once, in bytes.
+const STEP_BYTES: usize = 1024 * 1024;
+
+/// The original that a dead letter's headers name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    pub place: Place,
+    pub offset: Offset,
+    pub deliveries: u32,
+    pub reason: String,
+    pub has_content: bool,
+}
+
+impl Origin {
+    /// Returns `None` if the record is no dead letter.
+    pub fn of(letter: &QueueRecord) -> Option<Self> {
+        let (queue, topic) = letter.header(IDS)?.split_once('/')?;
+        let partition = TopicIdPartition {
+            topic_id: TopicId(topic.parse().ok()?),
+            partition: PartitionIndex(letter.header(PARTITION)?.parse().ok()?),
+        };
+        let queue = QueueId(queue.parse().ok()?);
+        Some(Self {
+            place: Place { queue, partition },
+            offset: Some(Offset(letter.header(OFFSET)?.parse().ok()?)).filter(|at| *at < Offset::MAX)?,
+            deliveries: letter.header(DELIVERIES)?.parse().ok()?,
+            reason: letter.header(MESSAGE)?.to_owned(),
+            has_content: letter.header(WITHOUT_CONTENT).is_none(),
+        })
+    }
+}
+
+/// Removes the headers that a copy has gained.
+pub fn strip(letter: &mut QueueRecord) {
+    letter.headers.retain(|(name, _)| !name.starts_with(PREFIX));
+}
+
+/// Turns a dead record into its copy.
+fn copy_of(
+    mut record: QueueRecord,
+    letter: &DeadLetter,
+    (queue, topic): (&QueueImage, &TopicImage),
+    index: PartitionIndex,
+) -> QueueRecord {
+    strip(&mut record);
+    for (name, _) in &mut record.headers {
+        // The copy must neither wait nor expire by its original's times.
+        if [DELIVER_AT_HEADER, EXPIRES_AT_HEADER].contains(&name.as_str()) {
+            *name = format!("{PREFIX}original.{name}");
+        }
+    }
+    let own = [
+        (TOPIC, topic.name.to_string()),
+        (PARTITION, index.to_string()),
+        (OFFSET, letter.offset.to_string()),
+        (GROUP, queue.name.to_string()),
+        (DELIVERIES, letter.deliveries.to_string()),
+        (MESSAGE, letter.reason.to_string()),
+        (IDS, format!("{}/{}", queue.id.0, topic.id.0)),
+    ];
+    let is_empty = record.is_cut || !queue.settings.copies_content;
+    let own = own
+        .into_iter()
+        .chain(is_empty.then(|| (WITHOUT_CONTENT, "true".to_owned())));
+    record
+        .headers
+        .extend(own.map(|(name, value)| (name.to_owned(), Some(Bytes::from(value)))));
+    record
+}
+
+/// Adds a record to a batch for `topic`, with the present time. Returns false if the batch is full,
+/// and an error if the topic can never take the record.
+pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicImage) -> Result<bool, Refusal> {
+    let (name, max_bytes) = (&topic.name, topic.configs.max_message_bytes());
+    if record.key.is_none() && topic.is_compacted() {
+        let text = format!(
+            "topic {name} is compacted, and the record has no key; use a topic that is not compacted"
+        );
+        return Err(Refusal::new(ErrorCode::InvalidRecord, text));
+    }
+    let headers = record.headers.iter().map(|(key, value)| HeaderRef {
+        key,
+        value: value.as_deref(),
+    });
+    let new =
+        NewRecord::new(machine_ms(), record.key.as_deref(), record.value.as_deref()).with_headers(headers);
+    if !builder.would_fit(&new, max_bytes as usize) {
+        return Ok(false);
+    }
+    builder.append(new)?;
+    if builder.size_estimate() <= max_bytes as usize {
+        return Ok(true);
+    }
+    // Only a batch's first record can exceed the limit.
+    *builder = BatchBuilder::new(Compression::None);
+    let text =
+        format!("the record exceeds max.message.bytes of topic {name} ({max_bytes} bytes); raise that limit");
+    Err(Refusal::new(ErrorCode::MessageTooLarge, text))
+}
+
+/// Copies dead records, and returns the command that reports the result.
+pub(super) async fn copy(leaders: &PartitionLeaders, job: DeadLetters) -> Command {
+    let mut progress = Progress::default();
+    let image = leaders.metadata.image();
+    if let Err(error) = progress.copy_all(leaders, &image, &job).await {
+        let tried: BTreeSet<_> = progress.copies.iter().map(|(offset, _)| *offset).collect();
+        let rest = job.letters.iter().map(|letter| letter.offset);
+        progress.fail(rest.filter(|offset| !tried.contains(offset)), error);
+    }
+    progress.copies.sort_by_key(|(offset, _)| *offset);
+    Command::DeadLettersWritten {
+        place: job.place,
+        job: job.job,
+        copies: progress.copies,
+        error: progress.error,
+    }
+}
+
+#[derive(Default)]
+struct Progress {
+    copies: Vec<(Offset, CopyResult)>,
+    error: Option<Refusal>,
+}
+
+impl Progress {
+    fn fail(&mut self, offsets: impl Iterator<Item = Offset>, error: Refusal) {
+        let is_lasting = !error.code.is_retriable() || error.code == ErrorCode::DiskFull;
+        let result = dispatch::failed_copy(is_lasting);
+        self.copies
+            .extend(offsets.filter_map(|offset| Some((offset, result?))));
+        self.error = Some(error);
+    }
+
+    async fn copy_all(
+        &mut self,
+        leaders: &PartitionLeaders,
+        image: &ClusterImage,
+        job: &DeadLetters,
+    ) -> Result<(), Refusal> {
+        let from = job.place.partition;
+        let Some(source) = image.queues.get(&job.place.queue).zip(image.topic(from.topic_id)) else {
+            let text = "the queue or its topic has been deleted";
+            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+        };
+        let target = image.topic_by_name(&job.topic).ok_or_else(|| {
+            let text = format!("topic {} does not exist; create it, or choose another", job.topic);
+            Refusal::new(ErrorCode::InvalidConfig, text)
+        })?;
+        if source.0.has_topic(target.id) {
+            let text = format!("the queue itself reads topic {}; choose another", job.topic);
+            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+        }
+        let mut letters = &job.letters[..];
+        while !letters.is_empty() {
+            let spans = letters.iter().map(|letter| Span::of(letter.offset));
+            let mut read = Read::new(from, spans.collect(), STEP_BYTES);
+            if !source.0.settings.copies_content {
+                read.content = Content::Nothing;
+            }
+            let found = leaders.read(read).await?;
+            let mut records = found.records.into_iter().peekable();
+            let covered = letters
+                .iter()
+                .take_while(|one| found.coverage.proves_missing(one.offset));
+            let (now, later) = letters.split_at(covered.count());
+            if now.is_empty() {
+                let text = "the partition's leader cannot return the dead records yet; retrying";
+                return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text));
+            }
+            let mut copies = Vec::new();
+            for letter in now {
+                match records.next_if(|record| record.offset == letter.offset) {
+                    Some(record) => {
+                        copies.push(copy_of(record, letter, (source.0, source.1), from.partition));
+                    }
+                    None => self.copies.push((letter.offset, CopyResult::Missing)),
+                }
+            }
+            let index = PartitionIndex(from.partition.0 % target.partitions.len() as u32);
+            self.write(leaders, (target, index), &copies).await?;
+            letters = later;
+        }
+        Ok(())
+    }
+
+    /// Publishes copies in as few batches as the topic allows.
+    async fn write(
+        &mut self,
+        leaders: &PartitionLeaders,
+        (topic, partition): (&TopicImage, PartitionIndex),
+        mut copies: &[QueueRecord],
+    ) -> Result<(), Refusal> {
+        let topic_id = topic.id;
+        while !copies.is_empty() {
+            let (mut builder, mut offsets) = (BatchBuilder::new(Compression::None), Vec::new());
+            while let [copy, rest @ ..] = copies {
+                match append(&mut builder, copy, topic) {
+                    Ok(true) => offsets.push(copy.offset),
+                    Ok(false) => break,
+                    Err(error) => self.fail([copy.offset].into_iter(), error),
+                }
+                copies = rest;
+            }
+            if !offsets.is_empty() {
+                let base = leaders
+                    .publish(TopicIdPartition { topic_id, partition }, builder.build(None)?)
+                    .await?;
+                let results = (0..).map(|number| CopyResult::Written(partition, base + number));
+                self.copies.extend(offsets.into_iter().zip(results));
+            }
+        }
+        Ok(())
+    }
+}

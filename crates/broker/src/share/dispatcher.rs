@@ -1,0 +1,405 @@
+//! Acquires records for a worker, and reads them from their leaders.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidelog_share::command::{Acknowledgement, Acquire, Handout, Outcome};
+use tidelog_share::dispatch::{self, Coverage};
+use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, RESUME_WINDOW};
+use tidelog_share::{Grant, Receipt, Reply, Request, SessionId, Span};
+use tidelog_types::{Offset, QueueId, Refusal, TopicIdPartition};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::acknowledgements::Acknowledgements;
+pub use super::acknowledgements::Failures;
+use super::calls::{QueueRecord, Read, ReadResult, unexpected};
+use super::coordinators::QueueCoordinators;
+use super::leaders::PartitionLeaders;
+use crate::partition::{FetchPermit, ReplicaManager};
+
+/// Time for which a broker tries to give back records that no worker got.
+const CLEANUP_PATIENCE: Duration = Duration::from_secs(30);
+/// Time for which a hand-out waits until those are given back.
+const SETTLE_WAIT: Duration = Duration::from_secs(1);
+/// Size of the messages that a worker gets although the memory for responses is used up, in bytes.
+const SMALL_BYTES: usize = 32 * 1024;
+/// The coverage of a read that had no room for any record.
+const NO_ROOM: Coverage = Coverage {
+    log_start: Offset::ZERO,
+    until: Offset::ZERO,
+    is_full: true,
+};
+
+/// This broker's access to all queues. Cheap to clone.
+#[derive(Clone)]
+pub struct Dispatcher(Arc<Parts>);
+
+struct Parts {
+    coordinators: QueueCoordinators,
+    leaders: PartitionLeaders,
+    acknowledgements: Acknowledgements,
+    replicas: Arc<ReplicaManager>,
+    stop: CancellationToken,
+}
+
+impl Dispatcher {
+    pub(super) fn new(
+        coordinators: QueueCoordinators,
+        leaders: PartitionLeaders,
+        replicas: Arc<ReplicaManager>,
+        stop: CancellationToken,
+    ) -> Self {
+        Self(Arc::new(Parts {
+            acknowledgements: Acknowledgements::new(coordinators.clone()),
+            coordinators,
+            leaders,
+            replicas,
+            stop,
+        }))
+    }
+
+    pub fn coordinators(&self) -> &QueueCoordinators {
+        &self.0.coordinators
+    }
+
+    pub fn leaders(&self) -> &PartitionLeaders {
+        &self.0.leaders
+    }
+
+    /// Queues acknowledgements at once. The future waits until they are replicated.
+    pub fn acknowledge(
+        &self,
+        queue: QueueId,
+        all: Vec<Acknowledgement>,
+    ) -> impl Future<Output = Result<Failures, Refusal>> + use<> {
+        self.0.acknowledgements.send(queue, all)
+    }
+
+    /// Begins a session. `lock` is `None` for the queue's own duration.
+    pub fn session(&self, queue: QueueId, worker: Arc<str>, lock: Option<Duration>) -> Session {
+        Session {
+            dispatcher: self.clone(),
+            queue,
+            id: SessionId(rand::random::<u64>().max(1)),
+            worker,
+            lock,
+            open_grant: None,
+            record_bytes: 0,
+            is_stream: false,
+        }
+    }
+
+    /// Runs work that nobody waits for, until the broker stops.
+    fn detach(&self, work: impl Future<Output: Send> + Send + 'static) -> tokio::task::JoinHandle<()> {
+        let stop = self.0.stop.clone();
+        tokio::spawn(async move { drop(stop.run_until_cancelled(work).await) })
+    }
+
+    /// Ends the wait of an `Acquire`, and gives back what it has got (S5).
+    async fn cancel(&self, queue: QueueId, acquire: Acquire) {
+        let grant = acquire.grant;
+        let repeating = self
+            .0
+            .coordinators
+            .decide(queue, Request::Acquire(acquire), CLEANUP_PATIENCE);
+        if let Ok(Reply::Handout(handout)) = repeating.await {
+            let partitions = dispatch::reads(&handout).into_iter();
+            let requests =
+                partitions.flat_map(|(id, _)| dispatch::settle((grant, &handout), id, &[], Some(NO_ROOM)));
+            self.settle(queue, requests.collect()).await;
+        }
+    }
+
+    async fn settle(&self, queue: QueueId, requests: Vec<Request>) {
+        let all = requests.into_iter();
+        join_all(all.map(|request| self.0.coordinators.decide(queue, request, CLEANUP_PATIENCE))).await;
+    }
+}
+
+/// The options of one request for records.
+#[derive(Debug, Clone, Default)]
+pub struct Demand {
+    pub max_records: u32,
+    /// A first record is returned even if it is larger.
+    pub max_bytes: usize,
+    pub wait: Duration,
+    /// See [`Acquire::only`].
+    pub only: Option<Vec<(TopicIdPartition, Span)>>,
+    /// See [`Acquire::catch_up`].
+    pub catch_up: Option<Vec<(TopicIdPartition, Offset)>>,
+}
+
+/// One delivery of a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Message {
+    pub receipt: Receipt,
+    /// The number of this delivery, from 1.
+    pub delivery: u32,
+    pub record: QueueRecord,
+}
+
+/// The records of one hand-out.
+#[derive(Debug)]
+pub struct Messages {
+    /// Those of one partition are together, in offset order.
+    pub messages: Vec<Message>,
+    pub locked_until: Instant,
+    /// Counts their memory. It must be held until they are handed to the transport.
+    pub permit: FetchPermit,
+    /// True if records were given back, because other responses use up the memory.
+    pub is_out_of_memory: bool,
+}
+
+/// The owner of locks (S3). Dropping it gives back the records that were acquired and not read.
+pub struct Session {
+    dispatcher: Dispatcher,
+    queue: QueueId,
+    id: SessionId,
+    worker: Arc<str>,
+    lock: Option<Duration>,
+    /// The grant under which the session may hold records that its worker has not got.
+    open_grant: Option<Grant>,
+    /// Mean size of the last records, which tells how many fit into the next response.
+    record_bytes: usize,
+    /// True if all records are to be released a while after the session is dropped.
+    is_stream: bool,
+}
+
+impl Session {
+    pub const fn id(&self) -> SessionId {
+        self.id
+    }
+
+    /// Makes this a stream's session, and takes over the records that its worker holds from an
+    /// earlier one.
+    pub async fn begin_stream(
+        &mut self,
+        old: Option<(SessionId, Vec<(TopicIdPartition, Offset)>)>,
+        patience: Duration,
+    ) -> Result<(), Refusal> {
+        self.is_stream = true;
+        if let Some((old, held)) = old {
+            let new = Some(self.id);
+            let coordinators = self.dispatcher.coordinators();
+            coordinators
+                .decide(self.queue, Request::Resume { old, new, held }, patience)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a stream. The records in `held` keep their locks, and the others were never seen.
+    pub async fn close(
+        mut self,
+        held: Vec<(TopicIdPartition, Offset)>,
+        patience: Duration,
+    ) -> Result<(), Refusal> {
+        let (old, new) = (self.id, Some(SessionId(rand::random())));
+        let coordinators = self.dispatcher.coordinators();
+        coordinators
+            .decide(self.queue, Request::Resume { old, new, held }, patience)
+            .await?;
+        (self.is_stream, self.open_grant) = (false, None);
+        Ok(())
+    }
+
+    /// Asks for records. Until [`Self::read`] has returned them, each call gets the same ones (S9).
+    /// Cancel-safe.
+    pub async fn acquire(&mut self, demand: Demand, patience: Duration) -> Result<Handout, Refusal> {
+        let grant = *self.open_grant.get_or_insert_with(|| Grant(rand::random()));
+        let request = Request::Acquire(self.request(grant, demand));
+        let Reply::Handout(handout) = self
+            .dispatcher
+            .coordinators()
+            .decide(self.queue, request, patience)
+            .await?
+        else {
+            return Err(unexpected());
+        };
+        if handout.ranges.is_empty() {
+            self.open_grant = None;
+        }
+        Ok(handout)
+    }
+
+    fn request(&self, grant: Grant, demand: Demand) -> Acquire {
+        let fitting = demand.max_bytes / self.record_bytes.max(1);
+        Acquire {
+            session: self.id,
+            grant,
+            max_records: demand
+                .max_records
+                .min(fitting.clamp(1, MAX_ACQUIRED_RECORDS as usize) as u32),
+            lock: self.lock,
+            wait: demand.wait,
+            worker: Arc::clone(&self.worker),
+            only: demand.only,
+            catch_up: demand.catch_up,
+        }
+    }
+
+    /// Leaves the last hand-out to the caller, who must acknowledge it. Returns its grant.
+    pub const fn take_grant(&mut self) -> Option<Grant> {
+        self.open_grant.take()
+    }
+
+    /// Reads the records of the last hand-out, and gives back those that it cannot return.
+    pub async fn read(&mut self, handout: &Handout, max_bytes: usize) -> Messages {
+        let (dispatcher, locked_until) = (self.dispatcher.clone(), Instant::now() + handout.lock);
+        let budget = dispatcher.0.replicas.fetch_budget();
+        let mut result = Messages {
+            messages: Vec::new(),
+            locked_until,
+            permit: FetchPermit::default(),
+            is_out_of_memory: false,
+        };
+        let Some(grant) = self.open_grant else {
+            return result;
+        };
+        result.permit = budget.reserve(max_bytes).await;
+        let room_bytes = max_bytes.min(result.permit.granted_bytes.max(SMALL_BYTES));
+        let mut reads = dispatcher.read_all(handout, room_bytes).await;
+        let records = reads
+            .iter()
+            .flat_map(|(_, found)| found)
+            .flat_map(|found| &found.records);
+        let (count, size_bytes) =
+            records.fold((0, 0), |(count, sum), one| (count + 1, sum + one.size_bytes()));
+        self.record_bytes = size_bytes.checked_div(count).unwrap_or(self.record_bytes);
+        result.is_out_of_memory = !budget.resize(&mut result.permit, size_bytes) && size_bytes > SMALL_BYTES;
+        let mut requests = Vec::new();
+        for (partition, mut found) in reads.drain(..) {
+            if result.is_out_of_memory {
+                found = Some(nothing());
+            }
+            let (records, coverage) = found.map(|found| (found.records, found.coverage)).unzip();
+            let records = records.unwrap_or_default();
+            let offsets: Vec<_> = records.iter().map(|record| record.offset).collect();
+            requests.extend(dispatch::settle((grant, handout), partition, &offsets, coverage));
+            for message in self.messages((grant, handout), partition, records) {
+                if message.record.is_cut {
+                    let reason = Some("the record has too many headers to be sent to a worker".into());
+                    let rejection = message.receipt.acknowledgement(Outcome::Reject { reason });
+                    requests.push(Request::Acknowledge(vec![rejection]));
+                } else {
+                    result.messages.push(message);
+                }
+            }
+        }
+        self.open_grant = None;
+        if !requests.is_empty() {
+            let (queue, own) = (self.queue, dispatcher.clone());
+            let settling = dispatcher.detach(async move { own.settle(queue, requests).await });
+            if result.messages.is_empty() {
+                let _ = timeout(SETTLE_WAIT, settling).await;
+            }
+        }
+        result
+    }
+
+    fn messages(
+        &self,
+        (grant, handout): (Grant, &Handout),
+        partition: TopicIdPartition,
+        records: Vec<QueueRecord>,
+    ) -> impl Iterator<Item = Message> {
+        let ranges = handout.ranges.iter();
+        let mut ranges = ranges
+            .filter(move |range| range.partition == partition)
+            .peekable();
+        records.into_iter().filter_map(move |record| {
+            while ranges.next_if(|range| range.span.last < record.offset).is_some() {}
+            let receipt = Receipt {
+                queue: self.queue,
+                partition,
+                offset: record.offset,
+                epoch: handout.epoch,
+                grant,
+            };
+            let delivery = ranges.peek()?.delivery;
+            Some(Message {
+                receipt,
+                delivery,
+                record,
+            })
+        })
+    }
+}
+
+impl Dispatcher {
+    /// Reads all partitions of a hand-out at once. A failed read is `None`.
+    async fn read_all(
+        &self,
+        handout: &Handout,
+        max_bytes: usize,
+    ) -> Vec<(TopicIdPartition, Option<ReadResult>)> {
+        let wanted = dispatch::reads(handout);
+        let count = |spans: &[Span]| spans.iter().map(|span| span.count() as usize).sum::<usize>();
+        let total: usize = wanted.iter().map(|(_, spans)| count(spans)).sum();
+        // One partition may exceed its share with a first record. It is drawn at random, so that a
+        // large record cannot starve.
+        let favourite = rand::random_range(0..wanted.len().max(1));
+        let reads = wanted
+            .into_iter()
+            .enumerate()
+            .map(async |(index, (partition, spans))| {
+                let share_bytes = max_bytes * count(&spans) / total;
+                let read = Read {
+                    at_least_one: index == favourite,
+                    ..Read::new(partition, spans, share_bytes)
+                };
+                (partition, self.0.leaders.read(read).await.ok())
+            });
+        let mut results = join_all(reads).await;
+        let records = results
+            .iter()
+            .flat_map(|(_, found)| found)
+            .flat_map(|found| &found.records);
+        if records.map(QueueRecord::size_bytes).sum::<usize>() > max_bytes {
+            let others = results
+                .iter_mut()
+                .enumerate()
+                .filter(|(index, _)| *index != favourite);
+            others.for_each(|(_, (_, found))| *found = Some(nothing()));
+        }
+        results
+    }
+}
+
+const fn nothing() -> ReadResult {
+    ReadResult {
+        records: Vec::new(),
+        coverage: NO_ROOM,
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let nothing = || Demand {
+            only: Some(Vec::new()),
+            ..Demand::default()
+        };
+        let repetition = self.open_grant.map(|grant| self.request(grant, nothing()));
+        let (dispatcher, queue, old, is_stream) =
+            (self.dispatcher.clone(), self.queue, self.id, self.is_stream);
+        if (repetition.is_none() && !is_stream) || tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+        self.dispatcher.detach(async move {
+            if let Some(acquire) = repetition {
+                dispatcher.cancel(queue, acquire).await;
+            }
+            if is_stream {
+                sleep(RESUME_WINDOW).await;
+                let release = Request::Resume {
+                    old,
+                    new: None,
+                    held: Vec::new(),
+                };
+                dispatcher.settle(queue, vec![release]).await;
+            }
+        });
+    }
+}

@@ -1,0 +1,110 @@
+//! Performs a queue coordinator's effects: it delivers replies, and runs scans and copies.
+
+use std::collections::HashMap;
+
+use tidelog_share::{Command, Coordinator, Effect, Place, Reply, Request, RequestId};
+use tidelog_types::{QueueId, Refusal};
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::dead_letters;
+use super::leaders::PartitionLeaders;
+use crate::coordinator::{Replies, ReplySender};
+
+/// A request to a coordinator, and the way back to its caller.
+pub(super) struct QueueRequest(
+    pub(super) QueueId,
+    pub(super) Request,
+    pub(super) ReplySender<Reply>,
+);
+
+/// The waiting callers and running jobs of one coordinator. Dropping it cancels the jobs.
+pub(super) struct Jobs {
+    leaders: PartitionLeaders,
+    results: mpsc::Sender<Command>,
+    waiters: HashMap<RequestId, ReplySender<Reply>>,
+    next_id: u64,
+    tasks: JoinSet<()>,
+    /// The last scan of each partition of each queue.
+    scans: HashMap<Place, AbortHandle>,
+}
+
+impl Jobs {
+    pub(super) fn new(leaders: PartitionLeaders, results: mpsc::Sender<Command>) -> Self {
+        Self {
+            leaders,
+            results,
+            waiters: HashMap::new(),
+            next_id: 0,
+            tasks: JoinSet::new(),
+            scans: HashMap::new(),
+        }
+    }
+
+    fn spawn(&mut self, job: impl Future<Output = Command> + Send + 'static) -> AbortHandle {
+        while self.tasks.try_join_next().is_some() {}
+        let results = self.results.clone();
+        self.tasks
+            .spawn(async move { drop(results.send(job.await).await) })
+    }
+
+    fn log_loss(&self, place: Place, records: u64) {
+        let image = self.leaders.metadata.image();
+        let queue = image.queues.get(&place.queue);
+        let Some((queue, topic)) = queue.zip(image.topic(place.partition.topic_id)) else {
+            return;
+        };
+        let (queue, topic, partition) = (queue.name.as_str(), &topic.name, place.partition.partition);
+        tracing::warn!(
+            queue, %topic, %partition, records,
+            "retention or a trim deleted records of {topic}-{partition} that the queue had not finished; to \
+             prevent that, add workers, set share.retention.hold, or raise retention.bytes"
+        );
+    }
+}
+
+impl Replies<Coordinator> for Jobs {
+    type Request = QueueRequest;
+
+    fn admit(&mut self, QueueRequest(queue, request, reply): QueueRequest) -> Command {
+        self.next_id += 1;
+        let id = RequestId(self.next_id);
+        self.waiters.insert(id, reply);
+        Command::Request { id, queue, request }
+    }
+
+    fn send(&mut self, effect: Effect) -> Result<(), Effect> {
+        match effect {
+            Effect::Reply(id, reply) => {
+                if let Some(waiter) = self.waiters.remove(&id) {
+                    let _ = waiter.send(reply);
+                }
+            }
+            Effect::Scan { place, job, scan } => {
+                let leaders = self.leaders.clone();
+                let task = self.spawn(async move {
+                    let result = leaders.scan(scan).await;
+                    Command::TakeOver { place, job, result }
+                });
+                self.scans.insert(place, task).inspect(AbortHandle::abort);
+            }
+            Effect::Forget(place) => drop(self.scans.remove(&place).inspect(AbortHandle::abort)),
+            Effect::CopyDeadLetters(letters) => {
+                let leaders = self.leaders.clone();
+                self.spawn(async move { dead_letters::copy(&leaders, letters).await });
+            }
+            Effect::Lost { place, records } => self.log_loss(place, records),
+        }
+        Ok(())
+    }
+
+    fn refuse(&mut self, QueueRequest(_, _, reply): QueueRequest, why: &Refusal) {
+        let _ = reply.send(Err(why.clone()));
+    }
+
+    fn end(self, why: &Refusal) {
+        for waiter in self.waiters.into_values() {
+            let _ = waiter.send(Err(why.clone()));
+        }
+    }
+}

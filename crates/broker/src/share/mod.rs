@@ -1,0 +1,45 @@
+//! The drivers of queues. [`tidelog_share`] has the rules, and explains the three roles.
+//!
+//! The coordinator:
+//! - `kind`, `codec`: run the state machine on `__share_group_state`
+//! - `jobs`: delivers its replies, and runs its scans and copies
+//! - [`dead_letters`]: the format of a dead letter, and the job that writes it
+//!
+//! The leader of a partition:
+//! - `leader`: serves scans, reads and publishes
+//! - `batches`: opens batches, and keeps those that are only partly read
+//! - `selection`: picks a read's records from them
+//! - `holds`: asks coordinators which records retention must keep
+//!
+//! The dispatcher:
+//! - [`dispatcher`]: acquires records for a worker, and reads them
+//! - `acknowledgements`: sends many workers' acknowledgements in one request
+//!
+//! Between them:
+//! - [`calls`]: the calls and their answers
+//! - [`coordinators`], [`leaders`]: make a call at this broker or another
+//! - `link`, `peer`, `wire`: the stream between two brokers, its service, and its messages
+//! - `start`: puts all together
+
+mod acknowledgements;
+mod batches;
+pub mod calls;
+mod codec;
+pub mod coordinators;
+pub mod dead_letters;
+pub mod dispatcher;
+mod holds;
+mod jobs;
+mod kind;
+mod leader;
+pub mod leaders;
+mod link;
+mod peer;
+mod selection;
+mod start;
+mod wire;
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::{codec::fuzz_target as fuzz_records, wire::fuzz_target as fuzz_calls};
+pub use peer::ShareService;
+pub use start::start;

@@ -1,0 +1,134 @@
+//! Serves the calls of queues that other brokers make.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tidelog_metadata::peer::IdentityCheck;
+use tidelog_proto::internal::v1::shares_server::{Shares, SharesServer};
+use tidelog_proto::internal::v1::{ShareAnswer, ShareCall};
+use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
+use tidelog_types::{ErrorCode, Refusal};
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::calls::{Answer, Call};
+use super::coordinators::QueueCoordinators;
+use super::leader::Leader;
+use super::wire;
+
+/// Maximum number of unsent answers of one stream.
+const MAX_UNSENT_ANSWERS: usize = 256;
+/// Maximum number of running calls of one stream. Each partition of each queue has a scan.
+const MAX_RUNNING_CALLS: usize = 200_000;
+
+type Answers = mpsc::Sender<Result<ShareAnswer, Status>>;
+
+/// The service of the peer listener. Cheap to clone.
+#[derive(Clone)]
+pub struct ShareService {
+    pub(super) coordinators: QueueCoordinators,
+    pub(super) leader: Arc<Leader>,
+    /// Ends every stream.
+    pub(super) stop: CancellationToken,
+}
+
+impl ShareService {
+    /// Adds the service to the peer listener's routes, for the callers that pass `check`.
+    pub fn add_to(self, routes: Routes, check: IdentityCheck) -> Routes {
+        let server = SharesServer::new(self).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES);
+        routes.add_service(InterceptedService::new(server, check))
+    }
+
+    /// Serves a stream until it ends, and then cancels its calls.
+    async fn serve(&self, mut calls: Streaming<ShareCall>, answers: Answers) {
+        let mut tasks = JoinSet::new();
+        let mut running: HashMap<u64, AbortHandle> = HashMap::new();
+        loop {
+            let message = tokio::select! {
+                biased;
+                Some(ended) = tasks.join_next() => {
+                    if let Ok(id) = ended {
+                        running.remove(&id);
+                    }
+                    continue;
+                }
+                message = calls.message() => message,
+            };
+            let Ok(Some(ShareCall { id, call })) = message else {
+                return;
+            };
+            let Some(call) = call else {
+                running.remove(&id).inspect(AbortHandle::abort);
+                continue;
+            };
+            let work = match wire::call_from(call) {
+                Some(call) if running.len() < MAX_RUNNING_CALLS => self.begin(call).await,
+                Some(_) => refuse(
+                    ErrorCode::CoordinatorNotAvailable,
+                    "has too many running calls; retry",
+                ),
+                None => refuse(
+                    ErrorCode::InvalidRequest,
+                    "got a malformed call; check all brokers' versions",
+                ),
+            };
+            let answers = answers.clone();
+            let task = tasks.spawn(async move {
+                let answer = Some(wire::answer_to(work.await));
+                let _ = answers.send(Ok(ShareAnswer { id, answer })).await;
+                id
+            });
+            running.insert(id, task);
+        }
+    }
+
+    /// Does the part of a call that must keep the stream's order, and returns the rest.
+    async fn begin(&self, call: Call) -> BoxFuture<'static, Result<Answer, Refusal>> {
+        let leader = Arc::clone(&self.leader);
+        match call {
+            Call::Decide(partition, queue, request) => {
+                let reply = self.coordinators.enqueue_here(partition, queue, request).await;
+                async move { reply?.wait().await.map(Answer::Decision) }.boxed()
+            }
+            Call::Scan(scan) => async move { leader.scan(scan).await.map(Answer::Scan) }.boxed(),
+            Call::Read(read) => async move { leader.read(read).await.map(Answer::Read) }.boxed(),
+            Call::Publish(to, batch) => {
+                async move { leader.publish(to, batch).await.map(Answer::Publish) }.boxed()
+            }
+            Call::HasGroup(group) => {
+                let coordinators = self.coordinators.clone();
+                async move { coordinators.has_group_here(&group).await.map(Answer::HasGroup) }.boxed()
+            }
+        }
+    }
+}
+
+fn refuse(code: ErrorCode, what: &str) -> BoxFuture<'static, Result<Answer, Refusal>> {
+    let text = format!("another broker that serves the queue {what}");
+    std::future::ready(Err(Refusal::new(code, text))).boxed()
+}
+
+#[tonic::async_trait]
+impl Shares for ShareService {
+    type LinkStream = ReceiverStream<Result<ShareAnswer, Status>>;
+
+    async fn link(
+        &self,
+        request: Request<Streaming<ShareCall>>,
+    ) -> Result<Response<Self::LinkStream>, Status> {
+        let (answers, unsent) = mpsc::channel(MAX_UNSENT_ANSWERS);
+        let service = self.clone();
+        tokio::spawn(async move {
+            let serving = service.serve(request.into_inner(), answers);
+            service.stop.run_until_cancelled(serving).await
+        });
+        Ok(Response::new(ReceiverStream::new(unsent)))
+    }
+}

@@ -1,0 +1,63 @@
+//! Starts this broker's part in all queues.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::coordinators::QueueCoordinators;
+use super::dispatcher::Dispatcher;
+use super::holds;
+use super::kind::QueueKind;
+use super::leader::Leader;
+use super::leaders::PartitionLeaders;
+use super::link::Links;
+use super::peer::ShareService;
+use crate::coordinator::{Coordinators, Host, ReplicaLog};
+use crate::group::Groups;
+use crate::ticks;
+
+/// Interval at which batches that stayed open are closed.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns the dispatcher for this broker's clients, and the service for other brokers.
+pub fn start(list: &Coordinators, host: &Host<'_>, groups: Groups<ReplicaLog>) -> (Dispatcher, ShareService) {
+    let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
+    let links = Arc::new(Links::new(metadata.peers().clone(), stop.clone()));
+    let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone()));
+    let leaders = PartitionLeaders {
+        metadata: metadata.clone(),
+        local: Arc::clone(&leader),
+        links: Arc::clone(&links),
+    };
+    let kind = QueueKind {
+        leaders: leaders.clone(),
+    };
+    let coordinators = QueueCoordinators {
+        metadata: metadata.clone(),
+        local: list.start(kind, host),
+        groups,
+        links,
+    };
+    let questions = replicas.hold_retention(metadata.subscribe());
+    let answering = holds::answer(questions, coordinators.clone(), Arc::clone(replicas));
+    host.tasks
+        .spawn(stop.clone().run_until_cancelled_owned(answering));
+    host.tasks.spawn(
+        stop.clone()
+            .run_until_cancelled_owned(close_batches(Arc::clone(&leader))),
+    );
+    let service = ShareService {
+        coordinators: coordinators.clone(),
+        leader,
+        stop: stop.clone(),
+    };
+    let dispatcher = Dispatcher::new(coordinators, leaders, Arc::clone(replicas), stop.clone());
+    (dispatcher, service)
+}
+
+async fn close_batches(leader: Arc<Leader>) {
+    let mut ticks = ticks::every(EXPIRY_INTERVAL);
+    loop {
+        ticks.tick().await;
+        leader.expire_batches();
+    }
+}
