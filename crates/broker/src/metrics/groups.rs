@@ -21,8 +21,8 @@ use super::Detail;
 /// `tidelog_consumergroup_partitions_left_out`.
 const MAX_PARTITIONS: usize = 10_000;
 
-type Labels = Vec<(&'static str, String)>;
-type Series = Family<Labels, Gauge<u64, AtomicU64>>;
+pub(super) type Labels = Vec<(&'static str, String)>;
+pub(super) type Series = Family<Labels, Gauge<u64, AtomicU64>>;
 
 /// One group's members and offsets, from its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -212,13 +212,13 @@ impl GroupStats {
     }
 }
 
-fn series(registry: &mut Registry, name: &str, help: &str) -> Series {
+pub(super) fn series(registry: &mut Registry, name: &str, help: &str) -> Series {
     let series = Series::default();
     registry.register(name, help, series.clone());
     series
 }
 
-fn set(series: &Series, labels: Labels, value: u64) {
+pub(super) fn set(series: &Series, labels: Labels, value: u64) {
     series.get_or_create(&labels).set(value);
 }
 

@@ -5,6 +5,7 @@ mod groups;
 pub mod history;
 mod logins;
 mod logs;
+mod queues;
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use connections::Connections;
 pub use groups::{GroupLag, GroupProgress, GroupStats};
 pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};
+pub use queues::{QueueStat, QueueStats};
 
 const NEVER: &str = "writing to a String cannot fail";
 

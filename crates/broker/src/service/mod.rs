@@ -15,6 +15,7 @@
 //! - [`topics`]: creates, changes and describes topics
 //! - [`cluster`]: describes and changes the cluster as a whole
 //! - [`groups`]: consumer groups
+//! - [`queues`]: queues and their workers
 //! - [`security`]: lists and changes users, tokens, rules and quotas
 //! - [`load`]: sizes, rates and lag, with their history
 //! - `change`: proposes a caller's change of the metadata
@@ -26,6 +27,7 @@ pub mod groups;
 pub mod load;
 pub mod log;
 pub mod login;
+pub mod queues;
 pub mod security;
 pub mod topics;
 
@@ -49,6 +51,7 @@ pub struct Services {
     pub topics: topics::TopicService,
     pub cluster: cluster::ClusterService,
     pub groups: groups::GroupService,
+    pub queues: queues::QueueService,
     pub security: security::SecurityService,
     pub load: Arc<load::LoadService>,
     pub logins: Arc<login::Logins>,

@@ -71,15 +71,10 @@ impl Meter<'_> {
     /// fetch of an idle partition does. If the debt outlasts the wait, the request reads no
     /// records.
     pub(in crate::service) async fn admit_fetch<P>(&self, request: &mut FetchRequest<P>) {
-        let debt = self.debt();
-        let delay = debt.min(request.max_wait.clamp(MIN_FETCH_DELAY, MAX_DELAY));
-        if !delay.is_zero() {
-            sleep(delay).await;
-        }
-        request.max_wait = request.max_wait.saturating_sub(delay);
-        let burst_bytes = (BURST.as_secs_f64() * self.rate as f64) as usize;
-        request.max_bytes = request.max_bytes.min(burst_bytes.max(1));
-        if debt > delay {
+        if !self
+            .admit_delivery(&mut request.max_wait, &mut request.max_bytes)
+            .await
+        {
             request.max_wait = Duration::ZERO;
             for fetch in request.partitions.iter_mut().flatten() {
                 fetch.max_bytes = 0;
@@ -100,6 +95,28 @@ impl Meter<'_> {
             sleep(debt).await;
         }
         true
+    }
+
+    /// Waits, as part of `wait`, until the user's earlier fetches are paid for, and limits the
+    /// next read to a burst. Returns false if the debt outlasts the wait.
+    pub(in crate::service) async fn admit_delivery(
+        &self,
+        wait: &mut Duration,
+        max_bytes: &mut usize,
+    ) -> bool {
+        let debt = self.debt();
+        let delay = debt.min((*wait).clamp(MIN_FETCH_DELAY, MAX_DELAY));
+        if !delay.is_zero() {
+            sleep(delay).await;
+        }
+        *wait = wait.saturating_sub(delay);
+        *max_bytes = (*max_bytes).min(((BURST.as_secs_f64() * self.rate as f64) as usize).max(1));
+        debt <= delay
+    }
+
+    /// Charges the records of a queue's hand-out. It does not wait, because their locks run.
+    pub(in crate::service) fn pay_delivery(&self, bytes: usize) {
+        self.charge(bytes, Duration::MAX);
     }
 
     /// Charges `bytes` if the debt is at most `max_debt`, and returns the debt from before.

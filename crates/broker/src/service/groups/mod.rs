@@ -276,9 +276,20 @@ impl<L: StateLog> GroupService<L> {
         .await
     }
 
+    /// Refuses an id that a new group cannot have. A queue's name gets `code`, as in Kafka.
+    fn check_name(&self, group: &GroupId, code: ErrorCode) -> Result<(), Refusal> {
+        if self.image().queue_by_name(group).is_some() {
+            let text = format!(
+                "{group} is a queue, not a consumer group; choose another group id, or use a queue's client"
+            );
+            return Err(Refusal::new(code, text));
+        }
+        check_printable("group", group.as_str())
+    }
+
     fn checked(&self, caller: &Caller, request: JoinRequest) -> Result<Join, Refusal> {
         caller.authorize_member(&request.group, &request.subscription)?;
-        check_printable("group", request.group.as_str())?;
+        self.check_name(&request.group, ErrorCode::GroupIdNotFound)?;
         if let Some(member) = &request.member {
             check_printable("member", member.as_str())?;
         }
@@ -309,7 +320,7 @@ impl<L: StateLog> GroupService<L> {
     ) -> Result<ClassicResponse, Refusal> {
         tracing::trace!(%caller, %group, "classic group request");
         caller.authorize_group(Operation::Read, group)?;
-        check_printable("group", group.as_str())?;
+        self.check_name(group, ErrorCode::InconsistentGroupProtocol)?;
         if let ClassicRequest::Join(join) = &classic {
             let instance = join.instance_id.as_ref().map_or("", InstanceId::as_str);
             check_printable("instance", instance)?;
@@ -342,7 +353,7 @@ impl<L: StateLog> GroupService<L> {
     ) -> Result<PendingCommit, Refusal> {
         tracing::trace!(%caller, %group, offsets = offsets.len(), "commits");
         caller.authorize_group(Operation::Read, group)?;
-        check_printable("group", group.as_str())?;
+        self.check_name(group, ErrorCode::GroupIdNotFound)?;
         if offsets.len() > limits::MAX_OFFSETS_PER_COMMIT {
             return Err(too_many(
                 "offsets in one commit",

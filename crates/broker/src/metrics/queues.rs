@@ -1,0 +1,110 @@
+//! The metrics of queues. Each coordinator reports only its own, so every queue appears once
+//! across all brokers.
+
+use prometheus_client::encoding::text::encode_registry;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
+use tidelog_share::report::{Counts, Totals};
+use tidelog_types::GroupId;
+
+use super::groups::{Labels, series, set};
+
+/// The state of one queue.
+#[derive(Debug, Clone)]
+pub struct QueueStat {
+    pub name: GroupId,
+    pub counts: Counts,
+    pub oldest_seconds: u64,
+    pub workers: u32,
+    pub totals: Totals,
+    pub is_list_full: bool,
+}
+
+/// The queues that a broker coordinates.
+#[derive(Debug, Clone, Default)]
+pub struct QueueStats(pub Vec<QueueStat>);
+
+type Value = fn(&QueueStat) -> u64;
+
+const GAUGES: [(&str, &str, Value); 7] = [
+    ("available", "Records of a queue that wait for a worker", |it| {
+        it.counts.available
+    }),
+    ("acquired", "Records of a queue that workers hold", |it| {
+        it.counts.acquired
+    }),
+    ("delayed", "Records of a queue that wait for their time", |it| {
+        it.counts.delayed
+    }),
+    ("dead", "Dead records that are still in their queue", |it| {
+        it.counts.dead
+    }),
+    (
+        "oldest_seconds",
+        "Age of a queue's oldest record that is neither finished nor dead",
+        |it| it.oldest_seconds,
+    ),
+    (
+        "workers",
+        "Polls and streams that wait at a queue or hold a lock",
+        |it| it.workers.into(),
+    ),
+    (
+        "list_full",
+        "1 if a queue tracks too many unfinished records to take new ones",
+        |it| it.is_list_full.into(),
+    ),
+];
+
+impl QueueStats {
+    /// Renders the metrics as text, without the EOF marker.
+    pub fn expose(&self) -> String {
+        let mut registry = Registry::with_prefix("tidelog_sharegroup");
+        let labels = |queue: &QueueStat| vec![("sharegroup", queue.name.to_string())];
+        for (name, help, value) in GAUGES {
+            let gauge = series(&mut registry, name, help);
+            for queue in &self.0 {
+                set(&gauge, labels(queue), value(queue));
+            }
+        }
+        let mut counter = |name: &str, help: &str, parts: &[(Option<(&'static str, &str)>, Value)]| {
+            let family = Family::<Labels, Counter>::default();
+            registry.register(name, help, family.clone());
+            for (queue, (label, value)) in self
+                .0
+                .iter()
+                .flat_map(|queue| parts.iter().map(move |part| (queue, part)))
+            {
+                let mut labels = labels(queue);
+                labels.extend(label.map(|(name, value)| (name, value.to_owned())));
+                family.get_or_create(&labels).inc_by(value(queue));
+            }
+        };
+        counter(
+            "deliveries",
+            "Records that a queue has handed to workers",
+            &[(None, |it| it.totals.deliveries)],
+        );
+        counter(
+            "acknowledged",
+            "Records that workers have acknowledged",
+            &[
+                (Some(("outcome", "accept")), |it| it.totals.accepted),
+                (Some(("outcome", "release")), |it| it.totals.released),
+                (Some(("outcome", "reject")), |it| it.totals.rejected),
+            ],
+        );
+        counter(
+            "lost",
+            "Records that a queue lost before they were finished",
+            &[
+                (Some(("reason", "deleted")), |it| it.totals.lost_to_deletion),
+                (Some(("reason", "list_full")), |it| it.totals.lost_to_full_list),
+            ],
+        );
+        let mut text = String::new();
+        encode_registry(&mut text, &registry).expect("writing to a String cannot fail");
+        text
+    }
+}

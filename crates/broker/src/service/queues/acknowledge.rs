@@ -1,0 +1,147 @@
+//! Checks workers' verdicts, and passes them to the coordinators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidelog_cluster::image::ClusterImage;
+use tidelog_share::command::{Acknowledgement, Outcome};
+use tidelog_share::limits::{MAX_ACKNOWLEDGEMENTS, MAX_DELAY, MAX_REASON_BYTES};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal};
+use tokio::time::timeout;
+
+use super::work::check_lock;
+use super::{Failures, QueueService, invalid, kept_topic};
+use crate::service::access::Operation;
+use crate::service::{Caller, DecodeResult};
+use crate::share::coordinators::QueueCoordinators;
+
+/// Time that this broker's metadata gets to reach the state that a receipt claims.
+const METADATA_WAIT: Duration = Duration::from_secs(1);
+
+type Entry = DecodeResult<(QueueId, Acknowledgement)>;
+
+impl QueueService {
+    /// Acknowledges records of any queues, or only of `queue`. Returns the entries that failed, by
+    /// index, once the others are replicated.
+    pub async fn acknowledge(
+        &self,
+        caller: &Caller,
+        queue: Option<&GroupId>,
+        entries: Vec<Entry>,
+    ) -> Result<Failures, Refusal> {
+        caller.authorize_any_user()?;
+        if let Some(name) = queue {
+            self.find(caller, Operation::Read, name)?;
+        }
+        if entries.len() > MAX_ACKNOWLEDGEMENTS {
+            let text = format!("the request has more than {MAX_ACKNOWLEDGEMENTS} acknowledgements; split it");
+            return Err(invalid(text));
+        }
+        let image = self.image_for(&entries).await;
+        let mut failures = Vec::new();
+        let mut by_queue: BTreeMap<QueueId, (Vec<u32>, Vec<Acknowledgement>)> = BTreeMap::new();
+        for (index, entry) in (0..).zip(entries) {
+            match entry.and_then(|(id, one)| Ok((id, self.checked(caller, &image, (id, queue), one)?))) {
+                Ok((id, one)) => {
+                    let (indexes, all) = by_queue.entry(id).or_default();
+                    indexes.push(index);
+                    all.push(one);
+                }
+                Err(error) => failures.push((index, error)),
+            }
+        }
+        let requests = by_queue.into_iter().map(async |(id, (indexes, all))| {
+            let failed: Failures = match self.shared.dispatcher.acknowledge(id, all).await {
+                Ok(failed) => failed
+                    .into_iter()
+                    .map(|(at, why)| (indexes[at as usize], why))
+                    .collect(),
+                Err(error) => indexes.iter().map(|index| (*index, error.clone())).collect(),
+            };
+            failed
+        });
+        failures.extend(join_all(requests).await.into_iter().flatten());
+        failures.sort_by_key(|(index, _)| *index);
+        Ok(failures)
+    }
+
+    /// Returns metadata that knows the receipts' coordinators, unless it takes too long to arrive.
+    async fn image_for(&self, entries: &[Entry]) -> Arc<ClusterImage> {
+        let knows_all = |image: &Arc<ClusterImage>| {
+            entries
+                .iter()
+                .flatten()
+                .all(|(id, one)| is_known(image, *id, one))
+        };
+        let image = self.image();
+        if knows_all(&image) {
+            return image;
+        }
+        let _ = timeout(
+            METADATA_WAIT,
+            self.shared.metadata.subscribe().wait_for(knows_all),
+        )
+        .await;
+        self.image()
+    }
+
+    fn checked(
+        &self,
+        caller: &Caller,
+        image: &ClusterImage,
+        (id, expected): (QueueId, Option<&GroupId>),
+        mut one: Acknowledgement,
+    ) -> Result<Acknowledgement, Refusal> {
+        let foreign = |why: &str| {
+            Refusal::new(
+                ErrorCode::InvalidRecordState,
+                format!("the receipt is not valid: {why}"),
+            )
+        };
+        let Some(queue) = image.queues.get(&id) else {
+            self.check_current()?;
+            return Err(foreign("its queue has been deleted, or is in another cluster"));
+        };
+        if let Some(name) = expected.filter(|name| **name != queue.name) {
+            return Err(foreign(&format!("it belongs to another queue than {name}")));
+        }
+        caller.authorize_group(Operation::Read, &queue.name)?;
+        let topic = kept_topic(image, one.partition.topic_id).filter(|topic| queue.has_topic(topic.id));
+        let Some(topic) = topic.filter(|_| is_known(image, id, &one)) else {
+            self.check_current()?;
+            return Err(foreign("the queue did not issue it, or its topic is gone"));
+        };
+        caller.authorize_by_id(Operation::Read, topic)?;
+        match &mut one.outcome {
+            Outcome::Release {
+                delay: Some(delay), ..
+            } if *delay > MAX_DELAY => {
+                let text = format!(
+                    "a delay of {} s is longer than the limit of 14 days; choose a shorter one",
+                    delay.as_secs()
+                );
+                return Err(invalid(text));
+            }
+            Outcome::Release { reason, .. } | Outcome::Reject { reason } => {
+                let long = reason.as_ref().filter(|text| text.len() > MAX_REASON_BYTES);
+                if let Some(text) = long {
+                    *reason = Some(text[..text.floor_char_boundary(MAX_REASON_BYTES)].into());
+                }
+            }
+            Outcome::Renew { lock } => check_lock(*lock)?,
+            Outcome::Accept | Outcome::Unused | Outcome::Unread | Outcome::Missing => {}
+        }
+        Ok(one)
+    }
+}
+
+/// True if the metadata has the receipt's queue, and a coordinator at least as new as its own.
+fn is_known(image: &ClusterImage, queue: QueueId, one: &Acknowledgement) -> bool {
+    let epoch = image
+        .queues
+        .get(&queue)
+        .and_then(|queue| QueueCoordinators::epoch(image, &queue.name));
+    epoch.is_some_and(|epoch| epoch >= one.epoch)
+}

@@ -1,0 +1,267 @@
+//! Finds a queue's dead records, page by page: first those that stay in it, then the dead letters
+//! that wait in its dead-letter queue.
+
+use std::fmt;
+use std::str::FromStr;
+
+use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::queue::QueueImage;
+use tidelog_share::report::RecordReport;
+use tidelog_share::{Reply, Request, Span};
+use tidelog_types::{ErrorCode, Offset, PartitionIndex, QueueId, Refusal, TopicId, TopicIdPartition};
+
+use super::{QueueRecord, QueueService, dead_letter_queue, invalid};
+use crate::share::calls::{Content, Read, unexpected};
+use crate::share::dead_letters::Origin;
+
+/// Size of one read of previews, in bytes.
+const READ_BYTES: usize = 4 * 1024 * 1024;
+
+/// The position of the next page. Its text is a page token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cursor {
+    InQueue(Option<(TopicIdPartition, Offset)>),
+    /// In the dead-letter topic. `end` is the partition's high watermark when its first page was
+    /// read, so that a record that dies again during a redrive does not come twice.
+    Letters {
+        partition: PartitionIndex,
+        from: Offset,
+        end: Option<Offset>,
+    },
+}
+
+impl Cursor {
+    pub const START: Self = Self::InQueue(None);
+
+    const fn letters(partition: u32) -> Self {
+        Self::Letters {
+            partition: PartitionIndex(partition),
+            from: Offset::ZERO,
+            end: None,
+        }
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InQueue(None) => Ok(()),
+            Self::InQueue(Some((at, offset))) => write!(f, "q.{}.{}.{offset}", at.topic_id.0, at.partition),
+            Self::Letters {
+                partition, end: None, ..
+            } => write!(f, "l.{partition}"),
+            Self::Letters {
+                partition,
+                from,
+                end: Some(end),
+            } => write!(f, "l.{partition}.{from}.{end}"),
+        }
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Refusal;
+
+    fn from_str(text: &str) -> Result<Self, Refusal> {
+        let offset = |text: &str| text.parse().ok().map(Offset).filter(|at| *at < Offset::MAX);
+        let parse = || {
+            Some(match text.splitn(5, '.').collect::<Vec<_>>()[..] {
+                [""] => Self::START,
+                ["q", topic, partition, from] => {
+                    let (topic_id, partition) = (
+                        TopicId(topic.parse().ok()?),
+                        PartitionIndex(partition.parse().ok()?),
+                    );
+                    Self::InQueue(Some((TopicIdPartition { topic_id, partition }, offset(from)?)))
+                }
+                ["l", partition] => Self::letters(partition.parse().ok()?),
+                ["l", partition, from, end] => Self::Letters {
+                    partition: PartitionIndex(partition.parse().ok()?),
+                    from: offset(from)?,
+                    end: Some(offset(end)?),
+                },
+                _ => return None,
+            })
+        };
+        parse().ok_or_else(|| {
+            invalid("the token is malformed; pass the next_token of the last response unchanged")
+        })
+    }
+}
+
+/// A dead letter that waits in the dead-letter queue.
+pub(super) struct Letter {
+    /// Its state in the dead-letter queue.
+    pub(super) report: RecordReport,
+    pub(super) preview: QueueRecord,
+    pub(super) origin: Origin,
+}
+
+pub(super) enum Page {
+    InQueue(Vec<RecordReport>),
+    /// The dead-letter queue, and dead letters of one of its partitions.
+    Letters(QueueId, Vec<Letter>),
+}
+
+impl QueueService {
+    /// Returns up to `limit` dead records, and the position after them if there may be more.
+    pub(super) async fn dead_page(
+        &self,
+        (image, queue): (&ClusterImage, &QueueImage),
+        cursor: Cursor,
+        limit: u32,
+    ) -> Result<(Page, Option<Cursor>), Refusal> {
+        let letters = dead_letter_queue(image, queue);
+        let (partition, from, end) = match cursor {
+            Cursor::InQueue(from) => {
+                let dead = self.records(queue.id, Request::ListDead { from, limit }).await?;
+                let next = match dead.last().filter(|_| dead.len() >= limit as usize) {
+                    Some(last) => Some(Cursor::InQueue(Some((last.partition, last.offset.next())))),
+                    None => letters.map(|_| Cursor::letters(0)),
+                };
+                if !dead.is_empty() || next.is_none() {
+                    return Ok((Page::InQueue(dead), next));
+                }
+                (PartitionIndex(0), Offset::ZERO, None)
+            }
+            Cursor::Letters { partition, from, end } => (partition, from, end),
+        };
+        let Some((letters, topic)) = letters.filter(|(_, topic)| topic.partition(partition).is_some()) else {
+            return Ok((Page::InQueue(Vec::new()), None));
+        };
+        let end = match end {
+            Some(end) => end,
+            None => self.log_of(image, topic, partition).await?.end,
+        };
+        let at = TopicIdPartition {
+            topic_id: topic.id,
+            partition,
+        };
+        let mut open = self
+            .records(
+                letters.id,
+                Request::ListOpen {
+                    from: (at, from),
+                    limit,
+                },
+            )
+            .await?;
+        open.retain(|report| report.offset < end);
+        let next = match open
+            .last()
+            .filter(|last| open.len() >= limit as usize && last.offset.next() < end)
+        {
+            Some(last) => Some(Cursor::Letters {
+                partition,
+                from: last.offset.next(),
+                end: Some(end),
+            }),
+            None => Some(partition.0 + 1)
+                .filter(|next| (*next as usize) < topic.partitions.len())
+                .map(Cursor::letters),
+        };
+        let previews = self.previews(at, open.iter().map(|report| report.offset)).await?;
+        let own = previews.into_iter().filter_map(|preview| {
+            let origin = Origin::of(&preview).filter(|origin| origin.place.queue == queue.id)?;
+            let report = open
+                .iter()
+                .find(|report| report.offset == preview.offset)?
+                .clone();
+            queue
+                .has_topic(origin.place.partition.topic_id)
+                .then_some(Letter {
+                    report,
+                    preview,
+                    origin,
+                })
+        });
+        Ok((Page::Letters(letters.id, own.collect()), next))
+    }
+
+    pub(super) async fn records(
+        &self,
+        queue: QueueId,
+        request: Request,
+    ) -> Result<Vec<RecordReport>, Refusal> {
+        match self.decide(queue, request).await? {
+            Reply::Records(records) => Ok(records),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Reads the previews of records, whose offsets must ascend.
+    pub(super) async fn previews(
+        &self,
+        partition: TopicIdPartition,
+        offsets: impl Iterator<Item = Offset>,
+    ) -> Result<Vec<QueueRecord>, Refusal> {
+        let read = Read {
+            content: Content::Preview,
+            ..Read::new(partition, spans(offsets), READ_BYTES)
+        };
+        self.shared.dispatcher.leaders().read_all(read).await
+    }
+
+    /// Returns the offsets that a partition's leader can return.
+    pub(super) async fn log_of(
+        &self,
+        image: &ClusterImage,
+        topic: &TopicImage,
+        partition: PartitionIndex,
+    ) -> Result<std::ops::Range<Offset>, Refusal> {
+        let index = partition.0 as usize;
+        let bounds = match image.topic(topic.id) {
+            Some(topic) => self.shared.leaders.bounds_of(topic, index..index + 1).await,
+            None => Vec::new(),
+        };
+        let found = bounds.get(index).copied().flatten().ok_or_else(|| {
+            let text = format!(
+                "the leader of {}-{partition} did not answer; retry, and check the cluster's health",
+                topic.name
+            );
+            Refusal::new(ErrorCode::LeaderNotAvailable, text)
+        })?;
+        Ok(found.log_start..found.high_watermark)
+    }
+}
+
+/// Joins ascending offsets into ranges.
+pub(super) fn spans(offsets: impl Iterator<Item = Offset>) -> Vec<Span> {
+    let mut spans: Vec<Span> = Vec::new();
+    for offset in offsets {
+        match spans.last_mut() {
+            Some(last) if offset <= last.last.next() => last.last = offset,
+            _ => spans.push(Span::of(offset)),
+        }
+    }
+    spans
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursor_survives_as_a_token_and_nonsense_is_refused() {
+        let at = TopicIdPartition {
+            topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
+            partition: PartitionIndex(2),
+        };
+        let within = Cursor::Letters {
+            partition: at.partition,
+            from: Offset(3),
+            end: Some(Offset(9)),
+        };
+        for cursor in [
+            Cursor::START,
+            Cursor::InQueue(Some((at, Offset(7)))),
+            Cursor::letters(4),
+            within,
+        ] {
+            assert_eq!(cursor.to_string().parse(), Ok(cursor));
+        }
+        for bad in ["q", "l.-1", "l.1.2", "l.0.0.18446744073709551615", "q.x.0.0"] {
+            assert!(bad.parse::<Cursor>().is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,315 @@
+//! Counts the records of queues.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream;
+use tidelog_cluster::configs::EffectiveConfig;
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::{QueueImage, configs};
+use tidelog_share::report::{Counts, Hindrance, PartitionReport, QueueReport, Totals, WorkerReport};
+use tidelog_share::{Place, Reply, Request, Span};
+use tidelog_types::{GroupId, Offset, Refusal, TopicIdPartition, TopicName};
+use tokio::time::{Instant, timeout};
+
+use super::{Obstacle, QueueService, dead_letter_queue, kept_topic, topics_of};
+use crate::metrics::{QueueStat, QueueStats};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::share::calls::{Content, Read, unexpected};
+use crate::share::coordinators::QueueCoordinators;
+
+/// Maximum number of queues in a page of the list.
+pub const MAX_LISTED: usize = 200;
+/// Time that coordinators and leaders get for each step of a description.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a list uses the timestamp of an oldest record again.
+const OLDEST_TTL: Duration = Duration::from_secs(10);
+/// Number of calls that a description makes at once.
+const CONCURRENCY: usize = 200;
+
+/// The offsets that each partition's leader can return.
+pub(super) type Readable = BTreeMap<TopicIdPartition, Range<Offset>>;
+
+/// A queue's state, as far as its caller may know it.
+#[derive(Debug, Clone)]
+pub struct QueueDescription {
+    pub queue: Arc<QueueImage>,
+    pub topics: Vec<TopicName>,
+    /// `None` if the coordinator did not answer. `obstacle` then says why.
+    pub counts: Option<Counts>,
+    /// The timestamp of the oldest record that is neither finished nor dead.
+    pub oldest_ms: Option<i64>,
+    pub obstacle: Option<Obstacle>,
+    /// Number of unfinished records of the dead-letter queue.
+    pub dead_letters: Option<u64>,
+    pub totals: Totals,
+    pub worker_count: u32,
+    pub workers: Vec<WorkerReport>,
+    pub partitions: Vec<PartitionDescription>,
+    /// Empty in a list, and without the right to see them.
+    pub configs: Vec<EffectiveConfig>,
+}
+
+#[derive(Debug, Clone)]
+pub struct PartitionDescription {
+    pub id: TopicIdPartition,
+    pub topic: TopicName,
+    /// The lowest offset that is neither finished nor dead. `None` until the start is stored.
+    pub start: Option<Offset>,
+    /// `None` if the leader did not answer.
+    pub high_watermark: Option<Offset>,
+    pub counts: Counts,
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Returns a partition's counts, with the records that are not scanned yet as available.
+fn counts_of(report: &PartitionReport, readable: &Readable) -> Counts {
+    let known = report.offsets.zip(readable.get(&report.partition));
+    let unscanned = known.map_or(0, |((_, end), log)| {
+        log.end.0.saturating_sub(end.max(log.start).0)
+    });
+    Counts {
+        available: report.counts.available + unscanned,
+        ..report.counts
+    }
+}
+
+impl QueueService {
+    pub async fn describe(&self, caller: &Caller, name: &GroupId) -> Result<QueueDescription, Refusal> {
+        let (image, queue) = self.find(caller, Operation::Describe, name)?;
+        let mut all = self
+            .describe_all(Some(caller), &image, &[&queue], Duration::ZERO)
+            .await;
+        let mut description = all.pop().ok_or_else(unexpected)?;
+        if caller.may_on_group(Operation::DescribeConfigs, name) {
+            description.configs = configs::effective(&queue.configs);
+        }
+        Ok(description)
+    }
+
+    /// Lists the queues that the caller may describe, by name, and reports whether there are more.
+    pub async fn list(
+        &self,
+        caller: &Caller,
+        topic: Option<&str>,
+        after: Option<&GroupId>,
+        size: usize,
+    ) -> Result<(Vec<QueueDescription>, bool), Refusal> {
+        caller.authorize_any_user()?;
+        self.check_current()?;
+        let (caller, image) = (caller.by_cluster_right(Operation::Describe), self.image());
+        let has_topic = |queue: &QueueImage, name: &str| {
+            topics_of(&image, queue).any(|own| own.name.as_str() == name && caller.may_know(&own.name))
+        };
+        let mut shown = image.queues_by_name(after).filter(|queue| {
+            caller.may_on_group(Operation::Describe, &queue.name)
+                && topic.is_none_or(|name| has_topic(queue, name))
+        });
+        let queues: Vec<_> = shown.by_ref().take(size.min(MAX_LISTED)).collect();
+        let has_more = shown.next().is_some();
+        Ok((
+            self.describe_all(Some(&caller), &image, &queues, OLDEST_TTL)
+                .await,
+            has_more,
+        ))
+    }
+
+    /// Returns the metrics of the queues that this broker coordinates.
+    pub async fn stats(&self) -> QueueStats {
+        let (image, local) = (self.image(), self.shared.metadata.broker());
+        let is_own = |queue: &&Arc<QueueImage>| {
+            QueueCoordinators::of(&image, &queue.name).is_some_and(|(broker, _)| broker == local)
+        };
+        let queues: Vec<_> = image.queues.values().filter(is_own).collect();
+        let now_ms = self.shared.replicas.clock().stamp_ms();
+        let stat = |one: QueueDescription| {
+            let is_full = |partition: &PartitionDescription| {
+                let full = Hindrance::ListFull(Counts::default());
+                partition
+                    .obstacle
+                    .as_ref()
+                    .is_some_and(|it| it.kind == full.name())
+            };
+            Some(QueueStat {
+                counts: one.counts?,
+                name: one.queue.name.clone(),
+                oldest_seconds: one
+                    .oldest_ms
+                    .map_or(0, |at_ms| (now_ms - at_ms).max(0) as u64 / 1000),
+                workers: one.worker_count,
+                totals: one.totals,
+                is_list_full: one.partitions.iter().any(is_full),
+            })
+        };
+        let all = self.describe_all(None, &image, &queues, OLDEST_TTL).await;
+        QueueStats(all.into_iter().filter_map(stat).collect())
+    }
+
+    /// Without a caller, nothing is left out.
+    async fn describe_all(
+        &self,
+        caller: Option<&Caller>,
+        image: &ClusterImage,
+        queues: &[&Arc<QueueImage>],
+        oldest_ttl: Duration,
+    ) -> Vec<QueueDescription> {
+        self.shared
+            .oldest
+            .lock()
+            .retain(|_, (at, _)| at.elapsed() < OLDEST_TTL);
+        let letters = queues
+            .iter()
+            .filter_map(|queue| Some(dead_letter_queue(image, queue)?.0));
+        let all: Vec<_> = queues.iter().copied().chain(letters).collect();
+        let readable = self.readable(image, &all, TIMEOUT).await;
+        let describe = |queue| self.describe_one(caller, (image, &readable), queue, oldest_ttl);
+        let descriptions: Vec<_> = queues.iter().copied().map(describe).collect();
+        stream::iter(descriptions).buffered(CONCURRENCY).collect().await
+    }
+
+    async fn describe_one(
+        &self,
+        caller: Option<&Caller>,
+        (image, readable): (&ClusterImage, &Readable),
+        queue: &Arc<QueueImage>,
+        oldest_ttl: Duration,
+    ) -> QueueDescription {
+        let may_know = |topic: &TopicName| caller.is_none_or(|caller| caller.may_know(topic));
+        let letters = async {
+            let (letters, topic) = dead_letter_queue(image, queue)?;
+            (caller?.may_on_group(Operation::Describe, &letters.name) && may_know(&topic.name))
+                .then_some(())?;
+            let counts = self.counts(letters, readable, TIMEOUT).await.ok()?;
+            Some(counts.available + counts.acquired + counts.delayed)
+        };
+        let (report, dead_letters) = tokio::join!(self.report(queue, TIMEOUT), letters);
+        let error = report.as_ref().err().cloned();
+        let report = report.unwrap_or_default();
+        let partition = |one: &PartitionReport| {
+            let topic = kept_topic(image, one.partition.topic_id).filter(|topic| may_know(&topic.name))?;
+            let high_watermark = readable.get(&one.partition).map(|log| log.end);
+            let silent =
+                || Hindrance::Unreadable("its leader did not answer, so the counts may be too low".into());
+            let hindrance = one
+                .hindrance
+                .clone()
+                .or_else(|| high_watermark.is_none().then(silent));
+            Some(PartitionDescription {
+                id: one.partition,
+                topic: topic.name.clone(),
+                start: one.offsets.map(|(first, _)| first),
+                high_watermark,
+                counts: counts_of(one, readable),
+                obstacle: hindrance.map(|why| Obstacle::of(image, one.partition, &why)),
+            })
+        };
+        let mut partitions: Vec<_> = report.partitions.iter().filter_map(partition).collect();
+        partitions.sort_by(|one, other| (&one.topic, one.id).cmp(&(&other.topic, other.id)));
+        let ages: Vec<_> = partitions
+            .iter()
+            .map(|one| self.oldest_ms(queue, one, oldest_ttl))
+            .collect();
+        let ages: Vec<_> = stream::iter(ages).buffer_unordered(CONCURRENCY).collect().await;
+        let mut counts = Counts::default();
+        for one in &partitions {
+            counts += one.counts;
+        }
+        QueueDescription {
+            queue: Arc::clone(queue),
+            topics: topics_of(image, queue)
+                .map(|topic| topic.name.clone())
+                .filter(may_know)
+                .collect(),
+            counts: error.is_none().then_some(counts),
+            oldest_ms: ages.into_iter().flatten().min(),
+            obstacle: error
+                .map(Obstacle::unavailable)
+                .or_else(|| partitions.iter().find_map(|one| one.obstacle.clone())),
+            dead_letters,
+            totals: report.totals,
+            worker_count: report.worker_count,
+            workers: report.workers,
+            partitions,
+            configs: Vec::new(),
+        }
+    }
+
+    async fn oldest_ms(
+        &self,
+        queue: &QueueImage,
+        partition: &PartitionDescription,
+        ttl: Duration,
+    ) -> Option<i64> {
+        let (first, end) = partition
+            .start
+            .zip(partition.high_watermark)
+            .filter(|(first, end)| first < end)?;
+        let place = Place {
+            queue: queue.id,
+            partition: partition.id,
+        };
+        let known = self.shared.oldest.lock().get(&place).copied();
+        if let Some((_, at_ms)) = known.filter(|(at, _)| at.elapsed() < ttl) {
+            return at_ms;
+        }
+        let read = Read {
+            content: Content::Nothing,
+            ..Read::new(partition.id, vec![Span::new(first, end - 1)], 0)
+        };
+        let found = timeout(TIMEOUT, self.shared.dispatcher.leaders().read(read)).await;
+        let at_ms = found.ok()?.ok()?.records.first()?.timestamp_ms;
+        self.shared.oldest.lock().insert(place, (Instant::now(), at_ms));
+        at_ms
+    }
+
+    async fn report(&self, queue: &QueueImage, patience: Duration) -> Result<QueueReport, Refusal> {
+        match self
+            .shared
+            .dispatcher
+            .coordinators()
+            .decide(queue.id, Request::Describe, patience)
+            .await?
+        {
+            Reply::Queue(report) => Ok(*report),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Counts the records of all partitions.
+    pub(super) async fn counts(
+        &self,
+        queue: &QueueImage,
+        readable: &Readable,
+        patience: Duration,
+    ) -> Result<Counts, Refusal> {
+        let mut counts = Counts::default();
+        for partition in &self.report(queue, patience).await?.partitions {
+            counts += counts_of(partition, readable);
+        }
+        Ok(counts)
+    }
+
+    /// Asks the leaders of these queues' partitions. Those that do not answer are left out.
+    pub(super) async fn readable(
+        &self,
+        image: &ClusterImage,
+        queues: &[&Arc<QueueImage>],
+        within: Duration,
+    ) -> Readable {
+        let topics = queues.iter().flat_map(|queue| &queue.topics);
+        let topics: BTreeMap<_, _> = topics
+            .filter_map(|own| Some((own.id, Arc::clone(image.topic(own.id)?))))
+            .collect();
+        let topics: Vec<_> = topics.into_values().collect();
+        let found = self.shared.leaders.readable(&topics, within).await.into_iter();
+        let by_id = found.filter_map(|(named, offsets)| {
+            let (topic_id, partition) = (image.topic_by_name(&named.topic)?.id, named.partition);
+            Some((TopicIdPartition { topic_id, partition }, offsets))
+        });
+        by_id.collect()
+    }
+}

@@ -1,0 +1,363 @@
+//! Creates, alters, purges and deletes queues.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidelog_cluster::command::{AlterQueue, CreateQueue};
+use tidelog_cluster::configs::MAX_MESSAGE_BYTES;
+use tidelog_cluster::decide::queue_exists;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::level;
+use tidelog_cluster::proposal::{self, Proposal};
+use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, RETENTION_HOLD, START};
+use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueImage, QueueSettings};
+use tidelog_share::{Reply, Request};
+use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
+use tidelog_types::printable::is_printable;
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicName};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::describe::Readable;
+use super::{PATIENCE, QueueService, authorize_topics, invalid, topics_of};
+use crate::service::access::Operation;
+use crate::service::change::change;
+use crate::service::topics::{ConfigChanges, NewTopic};
+use crate::service::{Caller, TopicRef};
+use crate::share::calls::unexpected;
+use crate::share::dead_letters::HEADER_BYTES;
+
+/// Time that the other brokers get to learn of a change, so that the next call can go to any.
+const SPREAD_WAIT: Duration = Duration::from_secs(1);
+/// Interval at which a new queue is asked whether it has stored its start.
+const START_POLL: Duration = Duration::from_millis(20);
+
+/// A queue to create.
+#[derive(Debug, Clone)]
+pub struct NewQueue {
+    pub name: GroupId,
+    /// A repeated request has the same id. `None` means a random one.
+    pub id: Option<QueueId>,
+    pub topics: Vec<TopicRef>,
+    pub configs: BTreeMap<String, String>,
+    /// True if a missing dead-letter topic and its queue are created.
+    pub creates_dead_letters: bool,
+}
+
+/// Refuses the settings that make brokers act on topics, unless the caller may do that itself.
+/// `configs` are those that the caller sets.
+fn authorize_settings(
+    caller: &Caller,
+    name: &GroupId,
+    topics: &[Arc<TopicImage>],
+    configs: &QueueSettings,
+) -> Result<(), Refusal> {
+    caller.authorize_group(Operation::AlterConfigs, name)?;
+    for topic in topics {
+        caller.authorize_by_id(Operation::Read, topic)?;
+        if configs.holds_retention {
+            caller
+                .authorize_by_id(Operation::AlterConfigs, topic)
+                .map_err(|mut refusal| {
+                    refusal.message = format!(
+                        "a queue with {RETENTION_HOLD}=true extends the topic's retention: {}",
+                        refusal.message
+                    );
+                    refusal
+                })?;
+        }
+    }
+    let letters = configs.dead_letter_topic.as_ref();
+    letters.map_or(Ok(()), |topic| caller.authorize(Operation::Write, topic))
+}
+
+impl QueueService {
+    /// Creates a queue, and waits until it has stored where it begins in each partition. After
+    /// REQUEST_TIMED_OUT it may exist.
+    pub async fn create(
+        &self,
+        caller: &Caller,
+        mut new: NewQueue,
+        within: Duration,
+    ) -> Result<QueueId, Refusal> {
+        let (name, deadline) = (new.name.clone(), Instant::now() + within);
+        caller.authorize_group(Operation::AlterConfigs, &name)?;
+        self.check_current()?;
+        let image = self.image();
+        level::check_queues(&image)?;
+        if new.topics.len() > MAX_QUEUE_TOPICS {
+            return Err(invalid(format!(
+                "a queue cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues"
+            )));
+        }
+        let find = |topic: &TopicRef| topic.find_authorized(&image, caller, Operation::Read);
+        let topics = new.topics.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+        new.configs
+            .entry(RETENTION_HOLD.to_owned())
+            .or_insert_with(|| "true".to_owned());
+        let settings = QueueSettings::validated(&new.configs)?;
+        let authorize = || authorize_settings(caller, &name, &topics, &settings);
+        authorize()?;
+        let id = new.id.unwrap_or_else(|| QueueId(Uuid::new_v4()));
+        if image.queue_by_name(&name).is_some_and(|known| known.id != id) {
+            return Err(queue_exists(&name));
+        }
+        self.check_new_name(&name).await?;
+        if new.creates_dead_letters {
+            self.create_dead_letters(caller, (&name, &topics), &settings, deadline)
+                .await?;
+        }
+        let command = CreateQueue {
+            queue_id: id,
+            name: name.clone(),
+            topics: topics.iter().map(|topic| topic.id).collect(),
+            configs: new.configs,
+            follows_members: false,
+        };
+        self.propose(caller, authorize, proposal::create_queue(command), deadline)
+            .await?;
+        tracing::info!(%caller, queue = name.as_str(), %id, "queue created");
+        self.await_start(id, &name, deadline).await?;
+        Ok(id)
+    }
+
+    /// Refuses a name that a new queue cannot have.
+    async fn check_new_name(&self, name: &GroupId) -> Result<(), Refusal> {
+        if !name.as_str().chars().all(is_printable) {
+            return Err(invalid(format!(
+                "queue name {:?} is not allowed: it contains control characters",
+                name.as_str()
+            )));
+        }
+        if self.shared.dispatcher.coordinators().has_group(name).await {
+            let text = format!(
+                "a consumer group is named {name}, so a queue cannot be; choose another name, or delete the group"
+            );
+            return Err(Refusal::new(ErrorCode::DuplicateResource, text));
+        }
+        Ok(())
+    }
+
+    /// Commits a change, and lets the active brokers learn of it.
+    async fn propose(
+        &self,
+        caller: &Caller,
+        authorize: impl Fn() -> Result<(), Refusal> + Sync,
+        proposal: Proposal<()>,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let (metadata, within) = (
+            &self.shared.metadata,
+            deadline.saturating_duration_since(Instant::now()),
+        );
+        let outcome = change(metadata, caller, authorize, proposal, within).await?;
+        outcome.result?;
+        let image = self.image();
+        let brokers = image.brokers.values().filter(|broker| broker.is_active());
+        join_all(brokers.map(|broker| metadata.wait_for_index_at(broker.id, outcome.index, SPREAD_WAIT)))
+            .await;
+        Ok(())
+    }
+
+    async fn await_start(&self, id: QueueId, name: &GroupId, deadline: Instant) -> Result<(), Refusal> {
+        let coordinators = self.shared.dispatcher.coordinators();
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let why = match coordinators
+                .decide(id, Request::Describe, left.max(START_POLL))
+                .await
+            {
+                Ok(Reply::Queue(report)) => {
+                    match report.partitions.iter().find(|one| one.offsets.is_none()) {
+                        None => return Ok(()),
+                        Some(one) => one
+                            .hindrance
+                            .as_ref()
+                            .map_or("a partition's leader is slow".to_owned(), ToString::to_string),
+                    }
+                }
+                Ok(_) => return Err(unexpected()),
+                Err(error) => error.message,
+            };
+            if left <= START_POLL {
+                let text = format!(
+                    "queue {name} was created, but has not stored its start offsets yet, so it may miss records that \
+                     are produced now: {why}"
+                );
+                return Err(Refusal::new(ErrorCode::RequestTimedOut, text));
+            }
+            sleep(START_POLL).await;
+        }
+    }
+
+    /// Creates the dead-letter topic and a queue of its name, where they are missing.
+    async fn create_dead_letters(
+        &self,
+        caller: &Caller,
+        (source, topics): (&GroupId, &[Arc<TopicImage>]),
+        settings: &QueueSettings,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let Some(name) = &settings.dead_letter_topic else {
+            return Ok(());
+        };
+        if name.as_str() == source.as_str() || topics.iter().any(|topic| topic.name == *name) {
+            let text = format!(
+                "the dead-letter topic cannot be named {name}, like the queue or its topic; choose another name"
+            );
+            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+        }
+        let left = || deadline.saturating_duration_since(Instant::now());
+        if self.image().topic_by_name(name).is_none() {
+            let made = self
+                .shared
+                .topics
+                .create(caller, dead_letter_topic(name, topics), left())
+                .await;
+            tolerate(made, ErrorCode::TopicAlreadyExists)?;
+        }
+        let queue: GroupId = name.as_str().parse().map_err(|_| unexpected())?;
+        if self.image().queue_by_name(&queue).is_some() {
+            return Ok(());
+        }
+        // A dead letter must wait for its redrive, however often someone looks at it.
+        let configs = [
+            (START, "earliest"),
+            (DELIVERY_LIMIT, "-1"),
+            (
+                RETENTION_HOLD,
+                if settings.holds_retention { "true" } else { "false" },
+            ),
+        ];
+        let new = NewQueue {
+            name: queue.clone(),
+            id: None,
+            topics: vec![TopicRef::named(name.as_str())],
+            configs: configs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+            creates_dead_letters: false,
+        };
+        match Box::pin(self.create(caller, new, left())).await {
+            Err(error)
+                if error.code == ErrorCode::DuplicateResource
+                    && self.image().queue_by_name(&queue).is_some() =>
+            {
+                Ok(())
+            }
+            other => other.map(drop),
+        }
+    }
+
+    /// Changes a queue's configs.
+    pub async fn alter(
+        &self,
+        caller: &Caller,
+        name: &GroupId,
+        (changes, creates_dead_letters): (ConfigChanges, bool),
+        within: Duration,
+    ) -> Result<(), Refusal> {
+        let deadline = Instant::now() + within;
+        let (image, queue) = self.find(caller, Operation::AlterConfigs, name)?;
+        let topics: Vec<_> = topics_of(&image, &queue).cloned().collect();
+        let set = QueueSettings::validated(&changes.set)?;
+        let authorize = || authorize_settings(caller, name, &topics, &set);
+        authorize()?;
+        if creates_dead_letters {
+            let mut all = queue.configs.clone();
+            all.retain(|name, _| !changes.remove.contains(name));
+            all.extend(changes.set.clone());
+            self.create_dead_letters(caller, (name, &topics), &QueueSettings::trusted(&all), deadline)
+                .await?;
+        }
+        let command = AlterQueue {
+            queue_id: queue.id,
+            set: changes.set,
+            remove: changes.remove,
+            add_topics: Vec::new(),
+        };
+        self.propose(caller, authorize, proposal::alter_queue(command), deadline)
+            .await?;
+        tracing::info!(%caller, queue = name.as_str(), "queue configs altered");
+        Ok(())
+    }
+
+    /// Deletes a queue and its state. Its topics do not change.
+    pub async fn delete(&self, caller: &Caller, name: &GroupId, within: Duration) -> Result<(), Refusal> {
+        let (_, queue) = self.find(caller, Operation::Delete, name)?;
+        let authorize = || caller.authorize_group(Operation::Delete, name);
+        self.propose(
+            caller,
+            authorize,
+            proposal::delete_queue(queue.id),
+            Instant::now() + within,
+        )
+        .await?;
+        tracing::info!(%caller, queue = name.as_str(), "queue deleted");
+        Ok(())
+    }
+
+    /// Finishes every record that the queue's topics have now, or with `is_preview` only counts the
+    /// unfinished ones. Returns their number.
+    pub async fn purge(&self, caller: &Caller, name: &GroupId, is_preview: bool) -> Result<u64, Refusal> {
+        let (image, queue) = self.find(caller, Operation::Delete, name)?;
+        authorize_topics(caller, Operation::Describe, &image, &queue)?;
+        let readable = self.readable(&image, &[&queue], PATIENCE).await;
+        if let Some(partition) = unanswered(&image, &queue, &readable) {
+            let text = format!(
+                "queue {name} was not purged, because the leader of {partition} did not answer; retry, and check \
+                 the cluster's health"
+            );
+            return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
+        }
+        if is_preview {
+            let counts = self.counts(&queue, &readable, PATIENCE).await?;
+            return Ok(counts.available + counts.acquired + counts.delayed + counts.dead);
+        }
+        let ends = readable
+            .into_iter()
+            .map(|(partition, offsets)| (partition, offsets.end));
+        let Reply::Changed(records) = self.decide(queue.id, Request::Purge(ends.collect())).await? else {
+            return Err(unexpected());
+        };
+        tracing::info!(%caller, queue = name.as_str(), records, "queue purged");
+        Ok(records)
+    }
+}
+
+/// Returns the name of a partition of the queue whose leader did not answer.
+fn unanswered(image: &ClusterImage, queue: &QueueImage, readable: &Readable) -> Option<String> {
+    let topics = queue.topics.iter().filter_map(|topic| image.topic(topic.id));
+    let mut partitions = topics.flat_map(|topic| topic.iter().map(move |(id, _)| (&topic.name, id)));
+    let (topic, id) = partitions.find(|(_, id)| !readable.contains_key(id))?;
+    Some(format!("{topic}-{}", id.partition))
+}
+
+/// Returns a topic with one partition that can take a copy of every record of `sources`.
+fn dead_letter_topic(name: &TopicName, sources: &[Arc<TopicImage>]) -> NewTopic {
+    let largest = sources
+        .iter()
+        .map(|topic| topic.configs.max_message_bytes())
+        .max();
+    let max_bytes = largest.map(|bytes| (bytes + HEADER_BYTES).min(MAX_MAX_MESSAGE_BYTES));
+    let replicas = sources.iter().filter_map(|topic| topic.partitions.first());
+    NewTopic {
+        name: name.to_string(),
+        partitions: Some(1),
+        replication_factor: replicas.map(|partition| partition.replicas.len() as u32).max(),
+        configs: max_bytes
+            .map(|bytes| (MAX_MESSAGE_BYTES.to_owned(), bytes.to_string()))
+            .into_iter()
+            .collect(),
+        wait: None,
+    }
+}
+
+fn tolerate<T>(result: Result<T, Refusal>, code: ErrorCode) -> Result<(), Refusal> {
+    match result {
+        Err(error) if error.code != code => Err(error),
+        _ => Ok(()),
+    }
+}

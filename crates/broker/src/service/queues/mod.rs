@@ -1,0 +1,197 @@
+//! Queues, for workers and operators. Any broker serves every call.
+//!
+//! A queue is the resource `group:NAME`. That right is checked before anything is looked up.
+//!
+//! - [`work`]: polls and streams of workers
+//! - `acknowledge`: their verdicts
+//! - [`manage`]: creates, alters, purges and deletes queues
+//! - [`describe`]: counts, for people and for metrics
+//! - [`inspect`]: the state of single records, and the list of dead ones
+//! - [`redrive`]: gives dead records new attempts
+//! - `dead`: finds dead records, page by page
+
+mod acknowledge;
+mod dead;
+pub mod describe;
+pub mod inspect;
+pub mod manage;
+pub mod redrive;
+pub mod work;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::level;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_metadata::Metadata;
+use tidelog_share::report::Hindrance;
+use tidelog_share::{Place, Reply, Request};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId, TopicIdPartition};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::partition::ReplicaManager;
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::service::log::leaders::Leaders;
+use crate::service::topics::TopicService;
+pub use crate::share::calls::QueueRecord;
+use crate::share::dispatcher::Dispatcher;
+pub use crate::share::dispatcher::{Demand, Failures, Message};
+
+/// Maximum number of polls and streams at one broker.
+pub const MAX_SESSIONS: usize = 10_000;
+/// Time for which an operator's request is repeated. It covers the election of a new coordinator.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// Serves all queues. Cheap to clone.
+#[derive(Clone)]
+pub struct QueueService {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    metadata: Metadata,
+    replicas: Arc<ReplicaManager>,
+    dispatcher: Dispatcher,
+    leaders: Leaders,
+    topics: TopicService,
+    sessions: Arc<Semaphore>,
+    /// The timestamps of partitions' oldest open records, and when they were read.
+    oldest: Mutex<HashMap<Place, (Instant, Option<i64>)>>,
+}
+
+/// The reason why a queue is held up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The name by which programs know it.
+    pub kind: &'static str,
+    pub message: String,
+}
+
+impl Obstacle {
+    fn of(image: &ClusterImage, partition: TopicIdPartition, hindrance: &Hindrance) -> Self {
+        let name = kept_topic(image, partition.topic_id).map(|topic| topic.name.as_str());
+        Self {
+            kind: hindrance.name(),
+            message: format!("{}-{}: {hindrance}", name.unwrap_or("?"), partition.partition),
+        }
+    }
+
+    /// Returns the obstacle that an error is, if the call is repeated.
+    pub fn unavailable(error: Refusal) -> Self {
+        Self {
+            kind: "unavailable",
+            message: error.message,
+        }
+    }
+}
+
+impl QueueService {
+    /// Creates the service of one broker.
+    pub fn new(
+        metadata: Metadata,
+        replicas: Arc<ReplicaManager>,
+        dispatcher: Dispatcher,
+        (topics, leaders): (TopicService, Leaders),
+    ) -> Self {
+        let shared = Shared {
+            metadata,
+            replicas,
+            dispatcher,
+            leaders,
+            topics,
+            sessions: Arc::new(Semaphore::new(MAX_SESSIONS)),
+            oldest: Mutex::default(),
+        };
+        Self {
+            shared: Arc::new(shared),
+        }
+    }
+
+    /// Returns this broker's current metadata.
+    pub fn image(&self) -> Arc<ClusterImage> {
+        self.shared.metadata.image()
+    }
+
+    /// Refuses a call while this broker's metadata may be old, so that its caller tries another.
+    pub fn check_current(&self) -> Result<(), Refusal> {
+        if !self.shared.replicas.is_fenced() {
+            return Ok(());
+        }
+        let text = format!(
+            "broker {} is starting, or has lost contact with the cluster; retry at another broker",
+            self.shared.metadata.broker()
+        );
+        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
+    }
+
+    /// Authorizes an operation on a queue, and finds it.
+    fn find(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        name: &GroupId,
+    ) -> Result<(Arc<ClusterImage>, Arc<QueueImage>), Refusal> {
+        caller.authorize_group(operation, name)?;
+        let image = self.image();
+        if let Some(queue) = image.queue_by_name(name).cloned() {
+            return Ok((image, queue));
+        }
+        self.check_current()?;
+        level::check_queues(&image)?;
+        let text = format!("queue {name} does not exist; check the name, or create the queue");
+        Err(Refusal::new(ErrorCode::GroupIdNotFound, text))
+    }
+
+    async fn decide(&self, queue: QueueId, request: Request) -> Result<Reply, Refusal> {
+        self.shared
+            .dispatcher
+            .coordinators()
+            .decide(queue, request, PATIENCE)
+            .await
+    }
+}
+
+/// Returns a topic, even if it is deleted and can be restored.
+pub fn kept_topic(image: &ClusterImage, id: TopicId) -> Option<&Arc<TopicImage>> {
+    image.topic(id).or_else(|| image.deleted_topic(id))
+}
+
+/// Returns a queue's topics, including those that can be restored.
+fn topics_of<'a>(
+    image: &'a ClusterImage,
+    queue: &'a QueueImage,
+) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+    queue
+        .topics
+        .iter()
+        .filter_map(|topic| kept_topic(image, topic.id))
+}
+
+/// Refuses a caller that lacks a right on any of a queue's topics.
+fn authorize_topics(
+    caller: &Caller,
+    operation: Operation,
+    image: &ClusterImage,
+    queue: &QueueImage,
+) -> Result<(), Refusal> {
+    topics_of(image, queue).try_for_each(|topic| caller.authorize_by_id(operation, topic))
+}
+
+/// Returns the queue that has the name of this queue's dead-letter topic, and that topic.
+fn dead_letter_queue<'a>(
+    image: &'a ClusterImage,
+    queue: &QueueImage,
+) -> Option<(&'a Arc<QueueImage>, &'a Arc<TopicImage>)> {
+    let topic = image.topic_by_name(queue.settings.dead_letter_topic.as_ref()?)?;
+    let letters = image.queue_by_name(&topic.name.as_str().parse().ok()?)?;
+    letters.has_topic(topic.id).then_some((letters, topic))
+}
+
+fn invalid(text: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, text)
+}

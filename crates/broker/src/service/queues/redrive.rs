@@ -1,0 +1,339 @@
+//! Gives dead records new attempts, or discards them, one step at a time.
+//!
+//! A record that is dead in its queue is changed there. For a dead letter, the redrive is a worker
+//! of the dead-letter queue:
+//!
+//! 1. The original's leader confirms that it has the record.
+//! 2. The coordinator opens its offset again.
+//! 3. The leader confirms once more, and forgets what it was allowed to delete before (Q12).
+//! 4. The dead letter is accepted. A failure before this step leaves it for the next redrive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_record::{BatchBuilder, Compression};
+use tidelog_share::command::{Acknowledgement, DeadAction, Outcome};
+use tidelog_share::limits::MAX_ACQUIRED_RECORDS;
+use tidelog_share::report::Phase;
+use tidelog_share::{Reply, Request, Span};
+use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicIdPartition};
+
+use super::dead::{Cursor, Letter, Page, spans};
+use super::inspect::Position;
+use super::{Demand, PATIENCE, QueueService, authorize_topics, dead_letter_queue, invalid};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::service::access::authorizer::Direction;
+use crate::share::calls::{Content, Read, unexpected};
+use crate::share::dead_letters;
+
+/// Maximum number of records that a request names.
+pub const MAX_NAMED: usize = 1000;
+/// Number of dead records that one step looks at.
+const STEP_RECORDS: u32 = 200;
+/// Time for which a step locks its dead letters.
+const LOCK: Duration = Duration::from_mins(1);
+/// Time that the dead-letter queue gets to scan the step's records.
+const SCAN_WAIT: Duration = Duration::from_secs(2);
+
+type Original = (TopicIdPartition, Offset);
+
+#[derive(Debug, Clone)]
+pub struct Redrive {
+    pub action: DeadAction,
+    /// The originals. Empty means all.
+    pub only: Vec<Position>,
+    /// True if a dead letter whose original is gone is produced to the original's partition.
+    pub republishes: bool,
+    pub is_preview: bool,
+    pub cursor: Cursor,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RedriveStep {
+    /// Number of records that were redriven or discarded, or would be.
+    pub changed: u64,
+    /// Number of dead letters that stay, because their originals are gone.
+    pub gone: u64,
+    /// `None` after the last step.
+    pub next: Option<Cursor>,
+}
+
+const fn original(letter: &Letter) -> Original {
+    (letter.origin.place.partition, letter.origin.offset)
+}
+
+impl QueueService {
+    pub async fn redrive(
+        &self,
+        caller: &Caller,
+        name: &GroupId,
+        request: Redrive,
+    ) -> Result<RedriveStep, Refusal> {
+        let (image, queue) = self.find(caller, Operation::Read, name)?;
+        authorize_topics(caller, Operation::Read, &image, &queue)?;
+        if let Some((letters, topic)) = dead_letter_queue(&image, &queue) {
+            caller.authorize_group(Operation::Read, &letters.name)?;
+            caller.authorize_by_id(Operation::Read, topic)?;
+        }
+        if request.republishes {
+            authorize_topics(caller, Operation::Write, &image, &queue)?;
+        }
+        if request.only.len() > MAX_NAMED {
+            return Err(invalid(format!(
+                "one redrive cannot name {} records; name at most {MAX_NAMED}",
+                request.only.len()
+            )));
+        }
+        let resolve = |one: &Position| Ok((one.resolve(caller, (&image, &queue))?.1, one.offset));
+        let only = request
+            .only
+            .iter()
+            .map(resolve)
+            .collect::<Result<BTreeSet<_>, Refusal>>()?;
+        let is_chosen = |one: Original| only.is_empty() || only.contains(&one);
+        let (page, next) = self
+            .dead_page((&image, &queue), request.cursor, STEP_RECORDS)
+            .await?;
+        let mut step = RedriveStep {
+            changed: 0,
+            gone: 0,
+            next,
+        };
+        match page {
+            Page::InQueue(dead) => {
+                let dead = dead.iter().map(|report| (report.partition, report.offset));
+                let chosen: Vec<_> = dead
+                    .filter(|one| is_chosen(*one))
+                    .map(|(at, offset)| (at, Span::of(offset)))
+                    .collect();
+                step.changed = chosen.len() as u64;
+                if !request.is_preview && !chosen.is_empty() {
+                    let Reply::Changed(records) = self
+                        .decide(queue.id, Request::Dead(request.action, Some(chosen)))
+                        .await?
+                    else {
+                        return Err(unexpected());
+                    };
+                    step.changed = records;
+                }
+            }
+            Page::Letters(letter_queue, mut letters) => {
+                letters.retain(|letter| is_chosen(original(letter)));
+                let run = Run {
+                    service: self,
+                    caller,
+                    image: &image,
+                    queue: &queue,
+                    request: &request,
+                };
+                if request.is_preview {
+                    step.changed = run.preview(&letters).await?;
+                    step.gone = letters.len() as u64 - step.changed;
+                } else {
+                    (step.changed, step.gone) = run.work(letter_queue, letters).await?;
+                }
+            }
+        }
+        if step.changed > 0 && !request.is_preview {
+            let what = match request.action {
+                DeadAction::Redrive => "dead records redriven",
+                DeadAction::Discard => "dead records discarded",
+            };
+            tracing::info!(%caller, queue = name.as_str(), records = step.changed, "{what}");
+        }
+        Ok(step)
+    }
+}
+
+/// One step over dead letters.
+struct Run<'a> {
+    service: &'a QueueService,
+    caller: &'a Caller,
+    image: &'a ClusterImage,
+    queue: &'a QueueImage,
+    request: &'a Redrive,
+}
+
+impl Run<'_> {
+    /// Returns the number of dead letters that would be changed.
+    async fn preview(&self, letters: &[Letter]) -> Result<u64, Refusal> {
+        if self.request.action == DeadAction::Discard {
+            return Ok(letters.len() as u64);
+        }
+        let present = self.confirm(letters.iter().map(original).collect()).await?;
+        let can_return = |letter: &&Letter| present.contains(&original(letter)) || self.may_republish(letter);
+        Ok(letters.iter().filter(can_return).count() as u64)
+    }
+
+    /// Returns the numbers of dead letters that were changed, and whose originals are gone. Those
+    /// that another worker holds are passed over.
+    async fn work(&self, letter_queue: QueueId, mut letters: Vec<Letter>) -> Result<(u64, u64), Refusal> {
+        let dispatcher = &self.service.shared.dispatcher;
+        let (mut changed, mut gone) = (0, 0);
+        while let (Some(first), Some(last)) = (letters.first(), letters.last()) {
+            let (partition, span) = (
+                first.report.partition,
+                Span::new(first.report.offset, last.report.offset),
+            );
+            let demand = Demand {
+                max_records: MAX_ACQUIRED_RECORDS,
+                max_bytes: usize::MAX,
+                wait: SCAN_WAIT,
+                only: Some(vec![(partition, span)]),
+                catch_up: Some(vec![(partition, span.last.next())]),
+            };
+            // If the step fails, dropping the session gives the dead letters back.
+            let mut session = dispatcher.session(letter_queue, "redrive".into(), Some(LOCK));
+            let handout = session.acquire(demand, PATIENCE).await?;
+            let Some(reached) = handout.ranges.last().map(|range| range.span.last) else {
+                if last.report.phase == Phase::NotScanned && self.is_unscanned(letter_queue, last).await? {
+                    return Err(crowded());
+                }
+                break;
+            };
+            let is_granted = |letter: &Letter| {
+                handout
+                    .ranges
+                    .iter()
+                    .any(|range| range.span.contains(letter.report.offset))
+            };
+            let rest = letters.split_off(letters.partition_point(|letter| letter.report.offset <= reached));
+            letters.retain(is_granted);
+            let done = self.finish(&letters).await?;
+            (changed, gone) = (
+                changed + done.len() as u64,
+                gone + (letters.len() - done.len()) as u64,
+            );
+            let grant = session.take_grant().ok_or_else(unexpected)?;
+            let granted = handout.ranges.iter().flat_map(|range| range.span.offsets());
+            let verdicts = granted.map(|offset| Acknowledgement {
+                partition,
+                span: Span::of(offset),
+                grant,
+                epoch: handout.epoch,
+                outcome: if done.contains(&offset) {
+                    Outcome::Accept
+                } else {
+                    Outcome::Unused
+                },
+            });
+            dispatcher.acknowledge(letter_queue, verdicts.collect()).await?;
+            letters = rest;
+        }
+        Ok((changed, gone))
+    }
+
+    async fn is_unscanned(&self, letter_queue: QueueId, letter: &Letter) -> Result<bool, Refusal> {
+        let request = Request::Inspect(letter.report.partition, letter.report.offset);
+        let reports = self.service.records(letter_queue, request).await?;
+        Ok(reports.iter().any(|report| report.phase == Phase::NotScanned))
+    }
+
+    /// Acts on dead letters that the step holds, and returns the offsets of those to accept.
+    async fn finish(&self, letters: &[Letter]) -> Result<BTreeSet<Offset>, Refusal> {
+        let mut done = BTreeSet::new();
+        let back = match self.request.action {
+            DeadAction::Discard => letters.iter().map(original).collect(),
+            DeadAction::Redrive => self.reopen(letters).await?,
+        };
+        for letter in letters {
+            if back.contains(&original(letter))
+                || (self.may_republish(letter) && self.republish(letter).await?)
+            {
+                done.insert(letter.report.offset);
+            }
+        }
+        Ok(done)
+    }
+
+    /// Returns the originals that are open again.
+    async fn reopen(&self, letters: &[Letter]) -> Result<BTreeSet<Original>, Refusal> {
+        let present: Vec<_> = self
+            .confirm(letters.iter().map(original).collect())
+            .await?
+            .into_iter()
+            .collect();
+        let Reply::Acknowledged(failures) = self
+            .service
+            .decide(self.queue.id, Request::Reopen(present.clone()))
+            .await?
+        else {
+            return Err(unexpected());
+        };
+        let is_open = |index: &u32| failures.iter().all(|(failed, _)| failed != index);
+        let open = (0..).zip(present).filter(|(index, _)| is_open(index));
+        self.confirm(open.map(|(_, one)| one).collect()).await
+    }
+
+    /// Returns the originals that their leaders have.
+    async fn confirm(&self, originals: BTreeSet<Original>) -> Result<BTreeSet<Original>, Refusal> {
+        let mut by_partition: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (partition, offset) in originals {
+            by_partition.entry(partition).or_default().push(offset);
+        }
+        let mut present = BTreeSet::new();
+        for (partition, mut offsets) in by_partition {
+            // Whoever may write to the dead-letter topic can name any partition and offset.
+            let Some(topic) = self
+                .image
+                .topic(partition.topic_id)
+                .filter(|_| self.image.partition(partition).is_some())
+            else {
+                continue;
+            };
+            let log = self
+                .service
+                .log_of(self.image, topic, partition.partition)
+                .await?;
+            offsets.retain(|offset| log.contains(offset));
+            let read = Read {
+                content: Content::Nothing,
+                discards_holds: !self.request.is_preview,
+                ..Read::new(partition, spans(offsets.into_iter()), usize::MAX)
+            };
+            let records = self.service.shared.dispatcher.leaders().read_all(read).await?;
+            present.extend(records.iter().map(|record| (partition, record.offset)));
+        }
+        Ok(present)
+    }
+
+    fn may_republish(&self, letter: &Letter) -> bool {
+        self.request.republishes
+            && letter.origin.has_content
+            && self.image.partition(original(letter).0).is_some()
+    }
+
+    /// Produces a dead letter to its original's partition. Returns false if it is deleted too.
+    async fn republish(&self, letter: &Letter) -> Result<bool, Refusal> {
+        let (leaders, to) = (self.service.shared.dispatcher.leaders(), original(letter).0);
+        let read = Read::new(letter.report.partition, vec![Span::of(letter.report.offset)], 0);
+        let record = leaders
+            .read_all(read)
+            .await?
+            .pop()
+            .filter(|record| !record.is_cut);
+        let Some((mut record, topic)) = record.zip(self.image.topic(to.topic_id)) else {
+            return Ok(false);
+        };
+        dead_letters::strip(&mut record);
+        if let Some(meter) = self.caller.meter(Direction::Produce) {
+            meter.admit_produce(record.content_bytes(), false).await;
+        }
+        let mut builder = BatchBuilder::new(Compression::None);
+        // A record that the topic cannot take stays a dead letter, and holds up no other.
+        if dead_letters::append(&mut builder, &record, topic).is_err() {
+            return Ok(false);
+        }
+        leaders.publish(to, builder.build(None)?).await?;
+        Ok(true)
+    }
+}
+
+fn crowded() -> Refusal {
+    let text = "the remaining dead letters cannot be reached, because thousands of others wait before them in the \
+                dead-letter queue; redrive or discard those first";
+    Refusal::new(ErrorCode::InvalidRequest, text)
+}

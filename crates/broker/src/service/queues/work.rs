@@ -1,0 +1,316 @@
+//! Hands out records to polls and streams.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, MAX_HELD_RECEIPTS, MAX_LOCK};
+use tidelog_share::{Receipt, SessionId};
+use tidelog_types::printable::is_printable;
+use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep};
+
+use super::{Demand, Message, Obstacle, PATIENCE, QueueService, authorize_topics, invalid, kept_topic};
+use crate::partition::FetchPermit;
+use crate::service::access::Operation;
+use crate::service::access::authorizer::Direction;
+use crate::service::{Caller, client_id};
+use crate::share::dispatcher::Session;
+
+/// Longest wait of a poll.
+pub const MAX_WAIT: Duration = Duration::from_secs(30);
+/// Time that the queue gets to catch up with its leaders for a short poll (S11). A poll that waits
+/// this long by itself needs no such step.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// Time for which a worker's request is repeated before the worker is told.
+const WORKER_PATIENCE: Duration = Duration::from_secs(1);
+/// Pause of a worker that found no memory for its records.
+const MEMORY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Who works on which queue.
+#[derive(Debug, Clone)]
+pub struct WorkerOptions {
+    pub queue: GroupId,
+    /// `None` means the queue's lock duration.
+    pub lock: Option<Duration>,
+    /// The name for operators. Empty means the caller's client id and address.
+    pub name: String,
+}
+
+/// The result of one request for records.
+#[derive(Debug)]
+pub struct Delivery {
+    /// Those of one partition are together, in offset order.
+    pub messages: Vec<Message>,
+    /// Metadata that has the messages' topics.
+    pub image: Arc<ClusterImage>,
+    pub locked_until: Instant,
+    /// Counts the messages' memory. It must be held until they are handed to the transport.
+    pub permit: FetchPermit,
+    /// Set if there are no messages although the queue may have some.
+    pub obstacle: Option<Obstacle>,
+}
+
+/// A poll or a stream. If a stream is dropped without [`Self::close`], its records are released
+/// after a while.
+pub struct Worker {
+    service: QueueService,
+    caller: Caller,
+    queue: (QueueId, GroupId),
+    session: Session,
+    _slot: OwnedSemaphorePermit,
+}
+
+/// Refuses a lock that is too long.
+pub(super) fn check_lock(lock: Option<Duration>) -> Result<(), Refusal> {
+    match lock {
+        Some(lock) if lock > MAX_LOCK => Err(invalid(format!(
+            "a lock of {} s is longer than the limit of 12 hours; choose a shorter one, and renew it",
+            lock.as_secs()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+impl QueueService {
+    /// Polls once. After a short wait, an empty result without an obstacle means that the queue had
+    /// no available record when the call began.
+    pub async fn receive(
+        &self,
+        caller: &Caller,
+        options: WorkerOptions,
+        demand: Demand,
+    ) -> Result<Delivery, Refusal> {
+        let mut worker = self.worker(caller, options)?;
+        if demand.max_records > MAX_ACQUIRED_RECORDS {
+            return Err(invalid(format!(
+                "one poll cannot return {} messages; ask for at most {MAX_ACQUIRED_RECORDS}",
+                demand.max_records
+            )));
+        }
+        if demand.wait > MAX_WAIT {
+            let text = format!(
+                "a poll cannot wait {} s; wait at most 30 s, and poll again",
+                demand.wait.as_secs()
+            );
+            return Err(invalid(text));
+        }
+        let deadline = Instant::now() + demand.wait;
+        let mut catches_up = demand.wait < CATCH_UP;
+        let mut demand = demand;
+        loop {
+            let (delivery, was_granted) = worker.attempt(demand.clone()).await?;
+            demand.wait = deadline.saturating_duration_since(Instant::now());
+            if !delivery.messages.is_empty() {
+                return Ok(delivery);
+            }
+            // The granted offsets had no records, or could not be read. The next attempt has others.
+            if was_granted && delivery.obstacle.is_none() && Instant::now() < deadline + CATCH_UP {
+                continue;
+            }
+            if !std::mem::take(&mut catches_up)
+                || delivery
+                    .obstacle
+                    .as_ref()
+                    .is_some_and(|it| it.kind == "throttled")
+            {
+                return Ok(delivery);
+            }
+            let queue = worker.current(&delivery.image)?;
+            let ends = self
+                .readable(&delivery.image, &[queue], CATCH_UP)
+                .await
+                .into_iter();
+            demand.catch_up = Some(
+                ends.map(|(partition, offsets)| (partition, offsets.end))
+                    .collect(),
+            );
+            demand.wait = CATCH_UP;
+        }
+    }
+
+    /// Begins a stream. `old` is the session of a broken stream, with the receipts that the worker
+    /// still holds.
+    pub async fn open_stream(
+        &self,
+        caller: &Caller,
+        options: WorkerOptions,
+        old: Option<(SessionId, Vec<Receipt>)>,
+    ) -> Result<Worker, Refusal> {
+        let mut worker = self.worker(caller, options)?;
+        self.check_current()?;
+        let image = self.image();
+        authorize_topics(caller, Operation::Read, &image, worker.current(&image)?)?;
+        let old = match old {
+            Some((session, held)) => Some((session, worker.positions(&held)?)),
+            None => None,
+        };
+        worker.session.begin_stream(old, PATIENCE).await?;
+        Ok(worker)
+    }
+
+    /// Returns a worker whose locks outlast it.
+    pub fn worker(&self, caller: &Caller, options: WorkerOptions) -> Result<Worker, Refusal> {
+        let (_, queue) = self.find(caller, Operation::Read, &options.queue)?;
+        check_lock(options.lock)?;
+        let slot = Arc::clone(&self.shared.sessions)
+            .try_acquire_owned()
+            .map_err(|_| {
+                let text = format!(
+                    "this broker already serves {} polls and streams of queues, which is the limit; retry at \
+                 another broker, or use fewer workers",
+                    super::MAX_SESSIONS
+                );
+                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+            })?;
+        let name = match (options.name.as_str(), caller.host()) {
+            ("", host) if caller.client_id.is_empty() => host,
+            ("", host) => format!("{}@{host}", caller.client_id),
+            _ => options.name,
+        };
+        let name = client_id(&client_id(&name).replace(|c| !is_printable(c), "?"));
+        Ok(Worker {
+            session: self.shared.dispatcher.session(queue.id, name, options.lock),
+            service: self.clone(),
+            caller: caller.clone(),
+            queue: (queue.id, options.queue),
+            _slot: slot,
+        })
+    }
+}
+
+impl Worker {
+    pub const fn session(&self) -> SessionId {
+        self.session.id()
+    }
+
+    /// Waits for records. The result may be empty before the wait is over. After a retriable error
+    /// the call can be repeated, and loses nothing. Cancel-safe.
+    pub async fn next(&mut self, demand: Demand) -> Result<Delivery, Refusal> {
+        Ok(self.attempt(demand).await?.0)
+    }
+
+    /// Ends a stream. The records in `held` keep their locks, and the others were never seen.
+    pub async fn close(self, held: &[Receipt]) -> Result<(), Refusal> {
+        let held = self.positions(held)?;
+        self.session.close(held, PATIENCE).await
+    }
+
+    /// Also returns whether the coordinator granted any offset.
+    async fn attempt(&mut self, mut demand: Demand) -> Result<(Delivery, bool), Refusal> {
+        let only = demand.only.as_ref();
+        let only: Option<Vec<_>> = only.map(|all| all.iter().map(|(one, _)| one.topic_id).collect());
+        let image = self.authorize(only.as_deref())?;
+        self.service.check_current()?;
+        let nothing = |image, obstacle| Delivery {
+            messages: Vec::new(),
+            image,
+            locked_until: Instant::now(),
+            permit: FetchPermit::default(),
+            obstacle,
+        };
+        // The quota's wait comes first, so that no lock runs meanwhile.
+        if let Some(meter) = self.caller.meter(Direction::Fetch)
+            && !meter
+                .admit_delivery(&mut demand.wait, &mut demand.max_bytes)
+                .await
+        {
+            let message = "the user is over its fetch quota; wait, or raise the quota".to_owned();
+            return Ok((
+                nothing(
+                    image,
+                    Some(Obstacle {
+                        kind: "throttled",
+                        message,
+                    }),
+                ),
+                false,
+            ));
+        }
+        let max_bytes = demand.max_bytes;
+        let handout = self.session.acquire(demand, WORKER_PATIENCE).await?;
+        // A right may have been taken away during the wait.
+        let ranges = handout.ranges.iter().map(|range| range.partition);
+        let hindered = handout.hindrance.iter().map(|(partition, _)| *partition);
+        let mut topics: Vec<_> = ranges
+            .chain(hindered)
+            .map(|partition| partition.topic_id)
+            .collect();
+        topics.dedup();
+        let image = self.authorize(Some(&topics))?;
+        if handout.ranges.is_empty() {
+            let obstacle = handout
+                .hindrance
+                .map(|(partition, why)| Obstacle::of(&image, partition, &why));
+            return Ok((nothing(image, obstacle), false));
+        }
+        let read = self.session.read(&handout, max_bytes).await;
+        let size_bytes = read
+            .messages
+            .iter()
+            .map(|message| message.record.content_bytes())
+            .sum();
+        if let Some(meter) = self.caller.meter(Direction::Fetch) {
+            meter.pay_delivery(size_bytes);
+        }
+        let mut delivery = Delivery {
+            messages: read.messages,
+            locked_until: read.locked_until,
+            permit: read.permit,
+            ..nothing(image, None)
+        };
+        if read.is_out_of_memory {
+            sleep(MEMORY_PAUSE).await;
+            let text =
+                "the broker has no memory for the messages, because slow consumers are holding it; retry";
+            delivery.obstacle = Some(Obstacle::unavailable(Refusal::new(
+                ErrorCode::RequestTimedOut,
+                text,
+            )));
+        }
+        Ok((delivery, true))
+    }
+
+    fn current<'a>(&self, image: &'a ClusterImage) -> Result<&'a Arc<QueueImage>, Refusal> {
+        let (id, name) = &self.queue;
+        let deleted = || {
+            Refusal::new(
+                ErrorCode::GroupIdNotFound,
+                format!("queue {name} has been deleted"),
+            )
+        };
+        image.queues.get(id).ok_or_else(deleted)
+    }
+
+    /// Checks the rights on the queue and these topics, or all of its topics.
+    fn authorize(&self, topics: Option<&[TopicId]>) -> Result<Arc<ClusterImage>, Refusal> {
+        let (caller, image) = (&self.caller, self.service.image());
+        caller.authorize_group(Operation::Read, &self.queue.1)?;
+        let queue = self.current(&image)?;
+        let Some(topics) = topics else {
+            authorize_topics(caller, Operation::Read, &image, queue)?;
+            return Ok(image);
+        };
+        for id in topics {
+            let topic = kept_topic(&image, *id).ok_or_else(|| {
+                let text = "this broker does not know one of the queue's topics yet; retry";
+                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+            })?;
+            caller.authorize_by_id(Operation::Read, topic)?;
+        }
+        Ok(image)
+    }
+
+    fn positions(&self, held: &[Receipt]) -> Result<Vec<(TopicIdPartition, Offset)>, Refusal> {
+        if held.len() > MAX_HELD_RECEIPTS {
+            return Err(invalid(format!(
+                "a stream cannot keep {} messages; acknowledge some, so that at most {MAX_HELD_RECEIPTS} remain",
+                held.len()
+            )));
+        }
+        let own = held.iter().filter(|receipt| receipt.queue == self.queue.0);
+        Ok(own.map(|receipt| (receipt.partition, receipt.offset)).collect())
+    }
+}
