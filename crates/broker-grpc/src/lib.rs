@@ -5,7 +5,7 @@
 //! of the response.
 //!
 //! - `routes`: assembles the services of a listener
-//! - [`log`], [`admin`], [`groups`], [`security`]: the services
+//! - [`log`], [`admin`], [`groups`], `queues`, [`security`]: the services
 //! - [`callers`]: identifies the caller
 //! - `refusals`: encodes errors
 //! - [`other_brokers`]: requests that this broker sends to other brokers on behalf of clients
@@ -30,6 +30,7 @@ mod log;
 mod login;
 mod other_brokers;
 mod page;
+mod queues;
 mod reflection;
 mod refusals;
 mod routes;

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use tidelog_proto::FILE_DESCRIPTOR_SET;
-use tidelog_proto::v1::{admin_server, groups_server, log_server, security_server};
+use tidelog_proto::v1::{admin_server, groups_server, log_server, queues_server, security_server};
 use tonic::codegen::http::Request;
 use tonic::codegen::{Body, Service};
 use tonic::server::NamedService;
@@ -17,10 +17,11 @@ use tonic_reflection::pb::{v1, v1alpha};
 use tonic_reflection::server::Builder;
 
 /// The services of a client listener. The descriptors also hold those of the peer listener.
-const SERVICES: [&str; 7] = [
+const SERVICES: [&str; 8] = [
     admin_server::SERVICE_NAME,
     groups_server::SERVICE_NAME,
     log_server::SERVICE_NAME,
+    queues_server::SERVICE_NAME,
     security_server::SERVICE_NAME,
     tonic_health::pb::health_server::SERVICE_NAME,
     v1::server_reflection_server::SERVICE_NAME,

@@ -36,8 +36,11 @@ pub(super) trait Refusable: Default {
 macro_rules! refusable {
     ($($answer:ident)*) => {
         $(impl Refusable for v1::$answer {
+            #[allow(clippy::field_reassign_with_default, reason = "some responses have no other field")]
             fn refused(error: v1::Error) -> Self {
-                Self { error: Some(error), ..Self::default() }
+                let mut response = Self::default();
+                response.error = Some(error);
+                response
             }
         })*
     };
@@ -49,6 +52,9 @@ refusable! {
     DeleteTopicResponse RestoreTopicResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse
+    ReceiveResponse AcknowledgeResponse CreateQueueResponse AlterQueueResponse DescribeQueueResponse
+    ListQueuesResponse InspectResponse ListDeadLettersResponse RedriveResponse PurgeQueueResponse
+    DeleteQueueResponse
 }
 
 /// Builds the gRPC response from a request's result or refusal.

@@ -14,6 +14,7 @@ use tidelog_metadata::peer::{IdentityCheck, PeerPool, is_from_broker};
 use tidelog_proto::v1::admin_server::AdminServer;
 use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::log_server::{Log, LogServer};
+use tidelog_proto::v1::queues_server::QueuesServer;
 use tidelog_proto::v1::security_server::SecurityServer;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,7 @@ use super::cluster_check::ClusterIdCheck;
 use super::for_brokers::OffsetsForBrokers;
 use super::groups::GroupsApi;
 use super::log::LogApi;
+use super::queues::QueuesApi;
 use super::reflection::with_reflection;
 use super::security::SecurityApi;
 use super::{deadline, encoded, login};
@@ -46,6 +48,7 @@ pub fn client_routes(
     let log = LogApi::new(services.log.clone(), callers.clone(), services.stop.clone());
     let admin = AdminApi::new(services, callers.clone());
     let security = SecurityApi::new(services.security.clone(), callers.clone());
+    let queues = QueuesApi::new(services.queues.clone(), callers.clone(), services.stop.clone());
     let groups = GroupsApi::new(services.groups.clone(), callers, services.tasks.clone());
     let (reporter, health) = tonic_health::server::health_reporter();
     let reporting = report_health(reporter, services.cluster.clone(), services.stop.clone());
@@ -53,6 +56,7 @@ pub fn client_routes(
     let routes = Routes::new(log_server(log))
         .add_service(AdminServer::new(admin))
         .add_service(GroupsServer::new(groups))
+        .add_service(QueuesServer::new(queues))
         .add_service(SecurityServer::new(security))
         .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
     let check = ClusterIdCheck::new(peers, services.cluster.local(), address);

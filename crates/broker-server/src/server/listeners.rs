@@ -6,6 +6,7 @@ use tidelog_broker::controller::Controller;
 use tidelog_broker::partition::ReplicaManager;
 use tidelog_broker::replication::ReplicationService;
 use tidelog_broker::service::Services;
+use tidelog_broker::share::ShareService;
 use tidelog_broker_grpc::{client_routes, peer_routes};
 use tidelog_broker_kafka::{Kafka, KafkaSettings};
 use tidelog_broker_net::sniff::ListenerHint;
@@ -21,6 +22,7 @@ use super::stall::StallReceiver;
 /// The components that the listeners serve.
 pub(super) struct Listeners<'a> {
     pub(super) services: &'a Services,
+    pub(super) shares: &'a ShareService,
     pub(super) kafka: KafkaSettings,
     pub(super) metadata: &'a Metadata,
     pub(super) controller: &'a Controller,
@@ -52,6 +54,7 @@ impl Listeners<'_> {
         let replication =
             ReplicationService::new(Arc::clone(self.replicas), self.hanging.clone(), self.stop.clone());
         let internal = replication.add_to(internal, check.clone());
+        let internal = self.shares.clone().add_to(internal, check.clone());
         let routes = peer_routes(self.services, internal, hint, check);
         let listener = self.factory.for_peers(socket, Arc::clone(hint), routes);
         listener.start(self.stop.clone());

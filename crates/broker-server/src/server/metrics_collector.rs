@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use tidelog_broker::metrics::{Detail, LogStat, LogStats, Snapshot};
 use tidelog_broker::partition::{Partition, ReplicaManager};
 use tidelog_broker::service::load::LoadService;
+use tidelog_broker::service::queues::QueueService;
 use tidelog_cluster::PartitionCounts;
 use tidelog_metadata::Metadata;
 use tidelog_types::TopicPartition;
@@ -21,11 +22,18 @@ pub(super) struct MetricsCollector {
     pub(super) disk: DiskHandle,
     pub(super) hanging: StallReceiver,
     pub(super) load: Arc<LoadService>,
+    pub(super) queues: QueueService,
 }
 
 impl MetricsSource for MetricsCollector {
     fn expose(&self, detail: Detail) -> BoxFuture<'_, String> {
-        Box::pin(async move { self.load.expose(&self.snapshot(), &self.logs(), detail).await })
+        Box::pin(async move {
+            let (snapshot, logs) = (self.snapshot(), self.logs());
+            let (queues, rest) =
+                tokio::join!(self.queues.stats(), self.load.expose(&snapshot, &logs, detail));
+            // The rest ends with the EOF marker.
+            queues.expose() + &rest
+        })
     }
 }
 

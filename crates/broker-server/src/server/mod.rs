@@ -248,7 +248,7 @@ impl Server {
             hanging.clone(),
             disk.handle(),
         ));
-        let services = Components {
+        let (services, shares) = Components {
             config: &config,
             metadata: &metadata,
             replicas: &replicas,
@@ -274,6 +274,7 @@ impl Server {
         };
         let listeners = Listeners {
             services: &services,
+            shares: &shares,
             kafka: config.kafka,
             metadata: &metadata,
             controller: &controller,
@@ -289,6 +290,7 @@ impl Server {
             disk: disk.handle(),
             hanging: hanging.clone(),
             load: Arc::clone(&services.load),
+            queues: services.queues.clone(),
         };
         progress.access.set_services(services);
         progress.set_running(Arc::clone(&health), Arc::new(collector));

@@ -18,8 +18,10 @@ use tidelog_broker::service::load::LoadService;
 use tidelog_broker::service::log::LogService;
 use tidelog_broker::service::log::leaders::Leaders;
 use tidelog_broker::service::login::Logins;
+use tidelog_broker::service::queues::QueueService;
 use tidelog_broker::service::security::SecurityService;
 use tidelog_broker::service::topics::{TopicService, TopicSettings};
+use tidelog_broker::share::{self, ShareService};
 use tidelog_broker_grpc::Peers;
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
@@ -49,8 +51,8 @@ pub(super) struct Components<'a> {
 }
 
 impl Components<'_> {
-    /// Starts the coordinators and the services.
-    pub(super) fn start_services(self) -> Services {
+    /// Starts the coordinators, the services for clients, and the one for other brokers' queues.
+    pub(super) fn start_services(self) -> (Services, ShareService) {
         let Self {
             config,
             metadata,
@@ -69,6 +71,7 @@ impl Components<'_> {
             config: group_config(config),
         };
         let groups = Groups::new(self.coordinators.start(groups, &host));
+        let (dispatcher, shares) = share::start(self.coordinators, &host, groups.clone());
         let log = LogService::new(Arc::clone(replicas), metadata.clone(), Arc::clone(metrics));
         let others = Arc::new(Peers(metadata.peers().clone()));
         let leaders = Leaders::new(metadata.broker(), log.clone(), others);
@@ -88,9 +91,16 @@ impl Components<'_> {
         };
         let is_caught_up = self.watch_catching_up();
         let images = metadata.clone();
-        Services {
+        let topics = TopicService::new(metadata.clone(), leaders.clone(), settings.clone());
+        let services = Services {
             log,
-            topics: TopicService::new(metadata.clone(), leaders, settings.clone()),
+            queues: QueueService::new(
+                metadata.clone(),
+                Arc::clone(replicas),
+                dispatcher,
+                (topics.clone(), leaders),
+            ),
+            topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
             groups: GroupService::new(groups, Arc::new(move || images.image())),
             security: SecurityService::new(metadata.clone(), Arc::clone(&authorizer), clock.clone()),
@@ -106,7 +116,8 @@ impl Components<'_> {
             is_caught_up,
             tasks: self.tasks.clone(),
             stop: self.stop.clone(),
-        }
+        };
+        (services, shares)
     }
 
     fn watch_catching_up(&self) -> watch::Receiver<bool> {

@@ -10,6 +10,8 @@ use tidelog_cluster::security::Operation::{
 };
 use tidelog_proto::v1;
 use tidelog_proto::v1::security_change::Change;
+use tidelog_share::{Grant, Receipt};
+use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, TopicIdPartition};
 use tonic::{Code, Response, Status, Streaming};
 
 use super::rig::{commit, fetch, join, produce, to_topic};
@@ -44,9 +46,10 @@ macro_rules! unary {
 
 /// Builds a message from some of its fields.
 macro_rules! message {
-    ($type:ident { $($field:ident: $value:expr),* }) => {
+    ($type:ident { $($field:ident: $value:expr),* }) => {{
+        #[allow(clippy::needless_update, reason = "a few calls set every field")]
         v1::$type { $($field: $value.into(),)* ..Default::default() }
-    };
+    }};
 }
 
 /// Returns a stream's first response.
@@ -274,6 +277,105 @@ fn security_rows() -> Vec<Row> {
     ]
 }
 
+/// Returns a receipt of the queue, with a grant that it never made.
+fn receipt(target: &Target) -> String {
+    let image = target.rig.image();
+    let receipt = Receipt {
+        queue: *image.queues.keys().next().unwrap(),
+        partition: TopicIdPartition {
+            topic_id: target.topic_id,
+            partition: PartitionIndex(0),
+        },
+        offset: Offset(0),
+        epoch: LeaderEpoch(0),
+        grant: Grant(0),
+    };
+    receipt.to_string()
+}
+
+fn queue_rows() -> Vec<Row> {
+    fn hold() -> [(String, String); 1] {
+        [("share.retention.hold".to_owned(), "true".to_owned())]
+    }
+    let (work, look) = ([Group(Read), Topic(Read)], [Group(Describe), Topic(Describe)]);
+    let manage = [Group(AlterConfigs), Topic(Read), Topic(AlterConfigs)];
+    vec![
+        unary!("Queues.Receive", work, queues.receive, |t| message!(
+            ReceiveRequest { queue: t.group }
+        )),
+        unary!("Queues.Acknowledge", work, queues.acknowledge, |t| {
+            let one = message!(Acknowledgement {
+                receipt: receipt(&t),
+                outcome: v1::Outcome::Accept
+            });
+            message!(AcknowledgeRequest {
+                queue: t.group,
+                acknowledgements: [one]
+            })
+        }),
+        row("Queues.Work", &work, async |t| {
+            let start = message!(WorkRequest {
+                start: message!(WorkStart { queue: t.group })
+            });
+            first(t.rig.user.queues().work(stream::iter([start])).await).await
+        }),
+        unary!("Queues.Create", manage, queues.create, |t| message!(
+            CreateQueueRequest {
+                queue: t.group,
+                topics: [t.topic.to_owned()]
+            }
+        )),
+        unary!("Queues.Alter", manage, queues.alter, |t| message!(
+            AlterQueueRequest {
+                queue: t.group,
+                set: hold()
+            }
+        )),
+        unary!(
+            "Queues.Describe",
+            [Group(Describe), TopicListed],
+            queues.describe,
+            |t| message!(DescribeQueueRequest { queue: t.group })
+        ),
+        unary!("Queues.List", [GroupListed, TopicListed], queues.list, |t| {
+            v1::ListQueuesRequest::default()
+        }),
+        unary!("Queues.Inspect", look, queues.inspect, |t| {
+            message!(InspectRequest {
+                queue: t.group,
+                position: message!(RecordPosition { topic: t.topic })
+            })
+        }),
+        unary!(
+            "Queues.ListDeadLetters",
+            look,
+            queues.list_dead_letters,
+            |t| message!(ListDeadLettersRequest { queue: t.group })
+        ),
+        unary!("Queues.Redrive", work, queues.redrive, |t| message!(
+            RedriveRequest { queue: t.group }
+        )),
+        unary!(
+            "Queues.Redrive",
+            [Group(Read), Topic(Read), Topic(Write)],
+            queues.redrive,
+            |t| message!(RedriveRequest {
+                queue: t.group,
+                republish: true
+            })
+        ),
+        unary!(
+            "Queues.Purge",
+            [Group(Delete), Topic(Describe)],
+            queues.purge,
+            |t| message!(PurgeQueueRequest { queue: t.group })
+        ),
+        unary!("Queues.Delete", [Group(Delete)], queues.delete, |t| message!(
+            DeleteQueueRequest { queue: t.group }
+        )),
+    ]
+}
+
 fn rows() -> Vec<Row> {
     [log_rows(), group_rows(), admin_rows(), security_rows()]
         .into_iter()
@@ -320,13 +422,22 @@ fn sec1_every_grpc_method_has_a_row() {
         let methods = service.methods.iter();
         methods.map(|method| format!("{}.{}", service.name, method.name))
     });
-    let in_table: BTreeSet<_> = rows().into_iter().map(|row| row.name).collect();
+    let in_table: BTreeSet<_> = rows()
+        .into_iter()
+        .chain(queue_rows())
+        .map(|row| row.name)
+        .collect();
     assert_eq!(in_table, methods.collect());
 }
 
 #[tokio::test]
 async fn sec1_grpc_methods_need_exactly_their_rights() {
     walk::check(&rows()).await;
+}
+
+#[tokio::test]
+async fn sec1_queue_methods_need_exactly_their_rights() {
+    walk::check_at(&super::rig::Rig::with_queue().await, &queue_rows()).await;
 }
 
 #[cfg(feature = "mutants")]

@@ -12,6 +12,7 @@ use tidelog_proto::v1;
 use tidelog_proto::v1::admin_client::AdminClient;
 use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_proto::v1::log_client::LogClient;
+use tidelog_proto::v1::queues_client::QueuesClient;
 use tidelog_proto::v1::security_client::SecurityClient;
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::{TopicId, UserName};
@@ -53,6 +54,26 @@ pub(super) struct Rig {
 
 impl Rig {
     pub(super) async fn start() -> Arc<Self> {
+        let rig = Self::with_topic().await;
+        rig.commit(GROUP, TOPIC).await;
+        rig
+    }
+
+    /// Starts a broker at which [`GROUP`] is a queue that has the topic's record.
+    pub(super) async fn with_queue() -> Arc<Self> {
+        let rig = Self::with_topic().await;
+        let request = v1::CreateQueueRequest {
+            queue: GROUP.to_owned(),
+            topics: vec![TOPIC.to_owned()],
+            configs: [("share.auto.offset.reset".to_owned(), "earliest".to_owned())].into(),
+            ..Default::default()
+        };
+        let created = rig.admin.queues().create(request).await.unwrap();
+        assert_eq!(created.into_inner().error, None);
+        rig
+    }
+
+    async fn with_topic() -> Arc<Self> {
         let broker = SecureBroker::start_with(|config| config.kafka.auto_create_topics = true).await;
         let rig = Self {
             admin: Grpc(connect(&broker.server).await, ADMIN),
@@ -71,7 +92,6 @@ impl Rig {
             rig.edit(vec![created, added]).await;
         }
         rig.create(TOPIC).await;
-        rig.commit(GROUP, TOPIC).await;
         Arc::new(rig)
     }
 
@@ -164,6 +184,10 @@ impl Grpc {
 
     pub(super) fn security(&self) -> SecurityClient<Login> {
         SecurityClient::new(self.login())
+    }
+
+    pub(super) fn queues(&self) -> QueuesClient<Login> {
+        QueuesClient::new(self.login())
     }
 
     pub(super) fn groups(&self) -> GroupsClient<Login> {

@@ -134,9 +134,11 @@ async fn state(rig: &Rig) -> String {
     let topics: Vec<_> = image.topics_by_name(None).map(|topic| &topic.name).collect();
     let users: Vec<_> = image.security.users(None).collect();
     let quotas: Vec<_> = image.security.quotas().collect();
+    let queues = rig.admin.queues().list(v1::ListQueuesRequest::default()).await;
+    let queues = queues.unwrap().into_inner();
     format!(
-        "{topic:?} {group:?} {groups:?} {topics:?} {users:?} {quotas:?} {:?}",
-        image.next_producer_id
+        "{topic:?} {group:?} {groups:?} {topics:?} {users:?} {quotas:?} {:?} {:?} {queues:?}",
+        image.next_producer_id, image.queues
     )
 }
 
@@ -225,9 +227,12 @@ pub(super) async fn faults_with_rights(rig: &Arc<Rig>, rows: &[Row]) -> Vec<Stri
 
 /// Fails if any call of the table behaves wrongly without its rights or with them.
 pub(super) async fn check(rows: &[Row]) {
-    let rig = Rig::start().await;
-    let faults = faults_without_rights(&rig, rows).await;
+    check_at(&Rig::start().await, rows).await;
+}
+
+pub(super) async fn check_at(rig: &Arc<Rig>, rows: &[Row]) {
+    let faults = faults_without_rights(rig, rows).await;
     assert!(faults.is_empty(), "{}", faults.join("\n"));
-    let faults = faults_with_rights(&rig, rows).await;
+    let faults = faults_with_rights(rig, rows).await;
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

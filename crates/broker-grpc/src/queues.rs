@@ -1,0 +1,243 @@
+//! The Queues service.
+//!
+//! - `stream`: serves a worker's stream
+//! - `decode`, `encode`: convert requests and responses
+
+mod decode;
+mod encode;
+mod stream;
+
+use futures::stream::{BoxStream, StreamExt as _, empty, iter};
+use prost::Message as _;
+use tidelog_broker::service::queues::QueueService;
+use tidelog_broker::service::queues::describe::MAX_LISTED;
+use tidelog_broker::service::topics::{ConfigChanges, MAX_CREATE_WAIT};
+use tidelog_broker::service::{Caller, MAX_CHANGE_WAIT};
+use tidelog_proto::v1;
+use tidelog_proto::v1::queues_server::Queues;
+use tidelog_types::Refusal;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use self::decode::name;
+use super::callers::Callers;
+use super::page::Page;
+use super::refusals::{respond, stopping};
+use super::{deadline, encoded};
+
+/// The Queues service of one client listener.
+#[derive(Clone)]
+pub(crate) struct QueuesApi {
+    service: QueueService,
+    callers: Callers,
+    /// Ends polls and streams when the broker stops.
+    stop: CancellationToken,
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+impl QueuesApi {
+    pub(crate) fn new(service: QueueService, callers: Callers, stop: CancellationToken) -> Self {
+        Self {
+            service,
+            callers,
+            stop,
+        }
+    }
+
+    fn split<T>(&self, request: Request<T>) -> (Caller, T) {
+        (self.callers.of(&request), request.into_inner())
+    }
+
+    async fn do_list(
+        &self,
+        caller: &Caller,
+        request: v1::ListQueuesRequest,
+    ) -> Result<v1::ListQueuesResponse, Refusal> {
+        let size = request.page.as_ref().map_or(0, |page| page.size as usize);
+        let mut page = Page::of(request.page);
+        let after = Some(page.token())
+            .filter(|token| !token.is_empty())
+            .map(name)
+            .transpose()?;
+        let topic = Some(request.topic.as_str()).filter(|topic| !topic.is_empty());
+        let size = if size == 0 { MAX_LISTED } else { size };
+        let (queues, has_more) = self.service.list(caller, topic, after.as_ref(), size).await?;
+        let mut response = v1::ListQueuesResponse::default();
+        if page.fill(&mut response.queues, queues.iter().map(encode::summary)) || has_more {
+            response.next_token = response
+                .queues
+                .last()
+                .map(|last| last.name.clone())
+                .unwrap_or_default();
+        }
+        Ok(response)
+    }
+}
+
+#[tonic::async_trait]
+impl Queues for QueuesApi {
+    async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answer<v1::ReceiveResponse> {
+        let (caller, request) = self.split(request);
+        let receiving = async {
+            let (options, demand) = decode::poll(request)?;
+            self.service.receive(&caller, options, demand).await
+        };
+        let delivery = match self
+            .stop
+            .run_until_cancelled(receiving)
+            .await
+            .ok_or_else(stopping)?
+        {
+            Ok(delivery) => delivery,
+            Err(error) => return Ok(respond(Err::<v1::ReceiveResponse, _>(error))),
+        };
+        let response = v1::ReceiveResponse {
+            error: None,
+            messages: encode::messages(delivery.messages, &delivery.image, delivery.locked_until),
+            hindrance: delivery.obstacle.as_ref().map(encode::hindrance),
+        };
+        let message = encoded::message(&response, response.encoded_len(), delivery.permit);
+        Ok(encoded::response(
+            v1::ReceiveResponse::default(),
+            iter([Ok(message)]),
+        ))
+    }
+
+    async fn acknowledge(&self, request: Request<v1::AcknowledgeRequest>) -> Answer<v1::AcknowledgeResponse> {
+        let (caller, request) = self.split(request);
+        let result = async {
+            let queue = Some(request.queue.as_str())
+                .filter(|queue| !queue.is_empty())
+                .map(name)
+                .transpose()?;
+            let entries = decode::acknowledgements(request.acknowledgements);
+            let failures = self.service.acknowledge(&caller, queue.as_ref(), entries).await?;
+            Ok::<_, Refusal>(v1::AcknowledgeResponse {
+                error: None,
+                failures: encode::failures(failures),
+            })
+        };
+        Ok(respond(result.await))
+    }
+
+    type WorkStream = BoxStream<'static, Result<v1::WorkEvent, Status>>;
+
+    async fn work(&self, request: Request<Streaming<v1::WorkRequest>>) -> Answer<Self::WorkStream> {
+        let (caller, requests) = self.split(request);
+        let events = stream::serve(self.service.clone(), caller, requests, self.stop.clone());
+        Ok(encoded::response(empty().boxed(), events))
+    }
+
+    async fn create(&self, request: Request<v1::CreateQueueRequest>) -> Answer<v1::CreateQueueResponse> {
+        let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
+        let (caller, request) = self.split(request);
+        let result = async {
+            self.service
+                .create(&caller, decode::new_queue(request)?, within)
+                .await
+        };
+        Ok(respond(result.await.map(|id| v1::CreateQueueResponse {
+            error: None,
+            queue_id: id.as_bytes().to_vec().into(),
+        })))
+    }
+
+    async fn alter(&self, request: Request<v1::AlterQueueRequest>) -> Answer<v1::AlterQueueResponse> {
+        let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
+        let (caller, request) = self.split(request);
+        let (set, remove) = (request.set, request.remove);
+        let changes = (ConfigChanges { set, remove }, request.create_dead_letters);
+        let result = async {
+            self.service
+                .alter(&caller, &name(&request.queue)?, changes, within)
+                .await
+        };
+        Ok(respond(result.await.map(|()| v1::AlterQueueResponse::default())))
+    }
+
+    async fn describe(
+        &self,
+        request: Request<v1::DescribeQueueRequest>,
+    ) -> Answer<v1::DescribeQueueResponse> {
+        let (caller, request) = self.split(request);
+        let result = async { self.service.describe(&caller, &name(&request.queue)?).await };
+        Ok(respond(result.await.map(|queue| encode::description(&queue))))
+    }
+
+    async fn list(&self, request: Request<v1::ListQueuesRequest>) -> Answer<v1::ListQueuesResponse> {
+        let (caller, request) = self.split(request);
+        Ok(respond(self.do_list(&caller, request).await))
+    }
+
+    async fn inspect(&self, request: Request<v1::InspectRequest>) -> Answer<v1::InspectResponse> {
+        let (caller, request) = self.split(request);
+        let position = decode::position(request.position.unwrap_or_default());
+        let result = async {
+            self.service
+                .inspect(&caller, &name(&request.queue)?, &position)
+                .await
+        };
+        Ok(respond(result.await.map(|status| v1::InspectResponse {
+            error: None,
+            status: Some(encode::status(status)),
+        })))
+    }
+
+    async fn list_dead_letters(
+        &self,
+        request: Request<v1::ListDeadLettersRequest>,
+    ) -> Answer<v1::ListDeadLettersResponse> {
+        let (caller, request) = self.split(request);
+        let page = request.page.unwrap_or_default();
+        let size = if page.size == 0 { u32::MAX } else { page.size };
+        let result = async {
+            self.service
+                .dead_letters(&caller, &name(&request.queue)?, page.token.parse()?, size)
+                .await
+        };
+        Ok(respond(result.await.map(|(all, next)| {
+            v1::ListDeadLettersResponse {
+                error: None,
+                dead_letters: all.into_iter().map(encode::status).collect(),
+                next_token: next.map(|cursor| cursor.to_string()).unwrap_or_default(),
+            }
+        })))
+    }
+
+    async fn redrive(&self, request: Request<v1::RedriveRequest>) -> Answer<v1::RedriveResponse> {
+        let (caller, request) = self.split(request);
+        let result = async {
+            self.service
+                .redrive(&caller, &name(&request.queue)?, decode::redrive(request)?)
+                .await
+        };
+        Ok(respond(result.await.map(|step| v1::RedriveResponse {
+            error: None,
+            changed: step.changed,
+            gone: step.gone,
+            next_token: step.next.map(|cursor| cursor.to_string()).unwrap_or_default(),
+        })))
+    }
+
+    async fn purge(&self, request: Request<v1::PurgeQueueRequest>) -> Answer<v1::PurgeQueueResponse> {
+        let (caller, request) = self.split(request);
+        let result = async {
+            self.service
+                .purge(&caller, &name(&request.queue)?, request.preview)
+                .await
+        };
+        Ok(respond(
+            result
+                .await
+                .map(|purged| v1::PurgeQueueResponse { error: None, purged }),
+        ))
+    }
+
+    async fn delete(&self, request: Request<v1::DeleteQueueRequest>) -> Answer<v1::DeleteQueueResponse> {
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        let (caller, request) = self.split(request);
+        let result = async { self.service.delete(&caller, &name(&request.queue)?, within).await };
+        Ok(respond(result.await.map(|()| v1::DeleteQueueResponse::default())))
+    }
+}

@@ -1,0 +1,169 @@
+//! Encodes the responses of the Queues service.
+
+use tidelog_broker::service::queues::describe::{PartitionDescription, QueueDescription};
+use tidelog_broker::service::queues::inspect::{Absence, RecordStatus};
+use tidelog_broker::service::queues::{Failures, Message, Obstacle, kept_topic};
+use tidelog_cluster::image::ClusterImage;
+use tidelog_proto::v1::{self, RecordState};
+use tidelog_share::record::Fate;
+use tidelog_share::report::{Counts, Phase};
+use tokio::time::Instant;
+
+use crate::page::Page;
+
+/// Maximum number of partitions in a description.
+const MAX_PARTITIONS: usize = 10_000;
+
+pub(super) fn messages(
+    all: Vec<Message>,
+    image: &ClusterImage,
+    locked_until: Instant,
+) -> Vec<v1::QueueMessage> {
+    let lock_ms = locked_until.saturating_duration_since(Instant::now()).as_millis() as u64;
+    let message = |Message {
+                       receipt,
+                       delivery,
+                       record,
+                   }| {
+        let topic = kept_topic(image, receipt.partition.topic_id);
+        v1::QueueMessage {
+            receipt: receipt.to_string(),
+            delivery,
+            lock_ms,
+            topic: topic.map(|topic| topic.name.to_string()).unwrap_or_default(),
+            partition: receipt.partition.partition.0,
+            record: Some(record.into()),
+        }
+    };
+    all.into_iter().map(message).collect()
+}
+
+pub(super) fn hindrance(obstacle: &Obstacle) -> v1::Hindrance {
+    v1::Hindrance {
+        kind: obstacle.kind.to_owned(),
+        message: obstacle.message.clone(),
+    }
+}
+
+pub(super) fn failures(all: Failures) -> Vec<v1::FailedAcknowledgement> {
+    let all = all.into_iter();
+    all.map(|(index, why)| v1::FailedAcknowledgement {
+        index,
+        error: Some(why.into()),
+    })
+    .collect()
+}
+
+const fn counts(counts: Counts) -> v1::QueueCounts {
+    v1::QueueCounts {
+        available: counts.available,
+        acquired: counts.acquired,
+        delayed: counts.delayed,
+        dead: counts.dead,
+    }
+}
+
+pub(super) fn summary(one: &QueueDescription) -> v1::QueueSummary {
+    let (settings, totals) = (&one.queue.settings, one.totals);
+    v1::QueueSummary {
+        name: one.queue.name.to_string(),
+        queue_id: one.queue.id.as_bytes().to_vec().into(),
+        topics: one.topics.iter().map(ToString::to_string).collect(),
+        counts: one.counts.map(counts),
+        oldest_timestamp_ms: one.oldest_ms,
+        worker_count: one.worker_count,
+        hindrance: one.obstacle.as_ref().map(hindrance),
+        dead_letter_topic: settings
+            .dead_letter_topic
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        dead_letters: one.dead_letters,
+        holds_retention: settings.holds_retention,
+        totals: Some(v1::QueueTotals {
+            deliveries: totals.deliveries,
+            accepted: totals.accepted,
+            released: totals.released,
+            rejected: totals.rejected,
+            lost: totals.lost_to_deletion + totals.lost_to_full_list,
+        }),
+    }
+}
+
+pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
+    let partition = |one: &PartitionDescription| v1::QueuePartition {
+        topic: one.topic.to_string(),
+        partition: one.id.partition.0,
+        start_offset: one.start.map(|offset| offset.0),
+        high_watermark: one.high_watermark.map(|offset| offset.0),
+        counts: Some(counts(one.counts)),
+        hindrance: one.obstacle.as_ref().map(hindrance),
+    };
+    let mut partitions = Vec::new();
+    Page::of(None).fill(
+        &mut partitions,
+        one.partitions.iter().take(MAX_PARTITIONS).map(partition),
+    );
+    let workers = one.workers.iter().map(|worker| v1::QueueWorker {
+        name: worker.name.to_string(),
+        sessions: worker.sessions,
+        acquired: worker.acquired,
+    });
+    let configs = one.configs.iter().map(|config| v1::QueueConfig {
+        name: config.name.to_owned(),
+        value: config.value.clone(),
+        is_default: config.is_default,
+    });
+    v1::DescribeQueueResponse {
+        error: None,
+        queue: Some(summary(one)),
+        partitions,
+        workers: workers.collect(),
+        configs: configs.collect(),
+    }
+}
+
+pub(super) fn status(status: RecordStatus) -> v1::RecordStatus {
+    let report = status.report;
+    let state = match (status.absence, report.phase) {
+        (Some(Absence::NotWritten), _) => RecordState::NotWritten,
+        (Some(Absence::Deleted), _) => RecordState::Deleted,
+        (None, Phase::BeforeStart) => RecordState::BeforeStart,
+        (None, Phase::NotScanned) => RecordState::NotScanned,
+        (None, Phase::Available) => RecordState::Available,
+        (None, Phase::Delayed) => RecordState::Delayed,
+        (None, Phase::Acquired) => RecordState::Acquired,
+        (None, Phase::Dead(_)) => RecordState::Dead,
+        (None, Phase::Done(None)) => RecordState::Done,
+        (None, Phase::Done(Some(Fate::Accepted))) => RecordState::Accepted,
+        (None, Phase::Done(Some(Fate::Discarded))) => RecordState::Discarded,
+        (None, Phase::Done(Some(Fate::DeadLetter(..)))) => RecordState::DeadLetter,
+    };
+    let dead_letter = match report.phase {
+        Phase::Done(Some(Fate::DeadLetter(partition, offset))) => Some(v1::RecordPosition {
+            topic: status
+                .dead_letter_topic
+                .map(|topic| topic.to_string())
+                .unwrap_or_default(),
+            partition: partition.0,
+            offset: offset.0,
+        }),
+        _ => None,
+    };
+    v1::RecordStatus {
+        position: Some(v1::RecordPosition {
+            topic: status.topic.to_string(),
+            partition: report.partition.partition.0,
+            offset: report.offset.0,
+        }),
+        state: state.into(),
+        deliveries: report.deliveries,
+        first_delivery_ms: Some(report.first_delivery_ms).filter(|at_ms| *at_ms != 0),
+        time_ms: Some(report.time_ms).filter(|at_ms| *at_ms != 0),
+        worker: report.worker.as_deref().unwrap_or_default().to_owned(),
+        reason: report.reason.as_deref().unwrap_or_default().to_owned(),
+        dead_letter,
+        is_value_cut: status.preview.as_ref().is_some_and(|preview| preview.is_cut),
+        record: status.preview.map(Into::into),
+    }
+}
