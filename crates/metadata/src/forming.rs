@@ -226,9 +226,9 @@ impl Bootstrap {
                 tracing::info!(voters = self.config.voters.len(), "forming a new cluster");
                 if let Err(error) = self.raft.initialize(nodes).await {
                     tracing::warn!(
-                        %error,
-                        "this broker did not form a new cluster, probably because one exists already; \
-                         it will join that cluster instead"
+                        error = error.to_string(),
+                        "this broker did not form a new cluster, probably because one exists already; no \
+                         action is needed, because the broker joins an existing cluster automatically"
                     );
                 }
             }
@@ -243,7 +243,10 @@ impl Bootstrap {
                 Err(JoinError::Blocked(obstacle)) => self.blocked(&obstacle),
             },
             Step::Refuse(error) => {
-                tracing::error!(%error, "this broker cannot join the cluster");
+                tracing::error!(
+                    error = error.to_string(),
+                    "this broker cannot join the cluster, and has stopped trying"
+                );
                 self.progress.send_replace(Formation::Refused(error));
                 return true;
             }
@@ -261,7 +264,7 @@ impl Bootstrap {
 
     fn blocked(&self, obstacle: &str) {
         if self.publish(obstacle.to_owned()) {
-            tracing::warn!("this broker cannot join the cluster yet: {obstacle}");
+            tracing::warn!("this broker is blocked from joining the cluster: {obstacle}");
         }
     }
 
@@ -353,8 +356,10 @@ async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults
                 }
                 Ok(Err(status)) => {
                     tracing::debug!(
-                        broker = %id, status = %status_text(&status),
-                        "a voter did not respond while this broker was looking for its cluster; retrying"
+                        broker = %id,
+                        status = status_text(&status),
+                        "broker {id}, a voter, did not answer while this broker was looking for its \
+                         cluster; retrying"
                     );
                     (id, HelloResult::Nothing)
                 }
@@ -441,8 +446,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
         })
     } else {
         Step::Blocked(
-            "this broker's data directory may be outdated, because a voter knows the broker by a newer \
-             one; start the other voters, so that a majority can decide"
+            "this broker's data directory may be outdated, because a voter has a newer directory on \
+             record for this broker; start all other voters, so that a majority can decide"
                 .to_owned(),
         )
     })

@@ -357,7 +357,7 @@ impl Metadata {
         self.inner.stop.cancel();
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(
-                %error,
+                error = error.to_string(),
                 "the metadata service did not shut down cleanly; no acknowledged change is lost, and no \
                  action is needed"
             );
@@ -593,7 +593,10 @@ async fn name_cluster(raft: Raft, mut images: watch::Receiver<Arc<ClusterImage>>
             });
             let bytes = crate::raft_types::EncodedCommand(codec::command::to_bytes(&command));
             let written = tokio::time::timeout(NAMING_TIMEOUT, raft.client_write(bytes)).await;
-            tracing::debug!(named = written.is_ok(), "proposed a cluster id");
+            tracing::debug!(
+                named = written.is_ok(),
+                "this broker proposed an id for the new cluster"
+            );
         }
         tokio::select! {
             () = stop.cancelled() => return,

@@ -26,8 +26,9 @@ use openraft::{BasicNode, ChangeMembers, RaftMetrics};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
 use tidelog_types::BrokerId;
+use tidelog_types::advice::without_advice;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::handle::Metadata;
 use crate::membership::other_nodes;
@@ -98,7 +99,7 @@ fn not_taken(error: &dyn std::fmt::Display) -> Status {
     let text = error.to_string();
     let reason = crate::raft_types::stop_reason(&text);
     Status::unavailable(format!(
-        "the leader cannot update the cluster's membership: {reason}"
+        "the metadata leader cannot update the cluster's membership: {reason}"
     ))
 }
 
@@ -161,8 +162,8 @@ async fn others_are_gone(
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
     if registered.is_some_and(|registered| RaftNodeId::new(broker, registered.directory) != node) {
         return Err(Status::failed_precondition(format!(
-            "another process with broker id {broker} still has a session; if it has just stopped, wait a \
-             few seconds. Otherwise stop it, or give this broker another id"
+            "another process with broker id {broker} still has a session; if that process has just \
+             stopped, wait a few seconds. Otherwise stop it, or give this broker another id"
         )));
     }
     let place = metadata.peers().address(broker).unwrap_or_default();
@@ -170,12 +171,12 @@ async fn others_are_gone(
         Ok(found) if found == node => Ok(()),
         Ok(found) if others.contains(&found.0) => Err(alive(&format!("is running at {place}"))),
         Ok(_) => Err(Status::failed_precondition(format!(
-            "another process responds at {place}, the address of broker {broker}; stop that process, or \
-             correct the address in --cluster"
+            "another process responds at {place}, which is the address of this broker (broker {broker}); \
+             stop that process, or correct the address in --cluster"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "broker {broker} is not responding at {place} when the metadata leader calls it ({why}); \
-             check the addresses in --cluster"
+            "the metadata leader cannot reach this broker at {place} ({why}); check the address of this \
+             broker (broker {broker}) in --cluster"
         ))),
     }
 }
@@ -193,7 +194,11 @@ async fn node_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, St
     let mut client = RaftClient::new(channel);
     match tokio::time::timeout(HELLO_TIMEOUT, client.hello(hello)).await {
         Ok(Ok(answer)) => Ok(RaftNodeId(answer.into_inner().node_id)),
-        Ok(Err(status)) => Err(status.message().to_owned()),
+        // The status is worded for this broker, but the joining broker will read the result.
+        Ok(Err(status)) if status.code() == Code::FailedPrecondition => {
+            Err("a different broker answers there".to_owned())
+        }
+        Ok(Err(status)) => Err(without_advice(status.message()).to_owned()),
         Err(_) => Err("timed out".to_owned()),
     }
 }

@@ -96,7 +96,10 @@ async fn within<T>(
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => {
             let cause = crate::peer::status_text(&status);
-            tracing::debug!(status = %cause, "a request to another broker's metadata service failed");
+            tracing::debug!(
+                status = cause,
+                "this broker's request to the metadata service of a remote broker failed"
+            );
             Err(status.message().to_owned())
         }
         Err(_) => Err(format!("the request timed out after {} ms", limit.as_millis())),

@@ -53,7 +53,10 @@ impl PreVoter {
                 Ok(Some(Ok((node, None)))) => poll.mark_silent(node),
                 Ok(Some(Err(_))) | Err(_) => {}
                 Ok(None) => {
-                    tracing::debug!("too few voters agreed in the pre-vote for a metadata leader election");
+                    tracing::debug!(
+                        "this broker is not starting a metadata leader election yet, because too few \
+                         voters agreed in the pre-vote"
+                    );
                     return false;
                 }
             }

@@ -179,7 +179,11 @@ impl Elections {
             step_down::vote_for_no_node(&self.pre_voter.raft, term).await;
         }
         if let Err(error) = self.pre_voter.raft.trigger().elect().await {
-            tracing::warn!(%error, "cannot start a metadata leader election, because the metadata service has stopped");
+            tracing::warn!(
+                error = error.to_string(),
+                "this broker cannot start a metadata leader election, because its metadata service has \
+                 stopped; unless the broker is shutting down, see the earlier errors"
+            );
         }
         // Measure how long the node takes to sync its own vote: this no-op call queues behind that
         // sync. Vote requests are sent only after the sync.

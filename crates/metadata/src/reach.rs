@@ -29,7 +29,11 @@ impl Reach {
             Err(error) => {
                 let changed = silent.insert(broker);
                 if changed {
-                    tracing::warn!(peer = broker.get(), %error, "requests to broker {broker} are failing");
+                    tracing::warn!(
+                        peer = broker.get(),
+                        error = error.to_string(),
+                        "this broker's metadata requests to broker {broker} are failing"
+                    );
                 }
                 changed
             }

@@ -93,8 +93,8 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "broker {from} identified itself as another broker; check whether its data directory was copied \
-         from another broker"
+        "this broker (broker {from}) sent a Raft request under a different broker id; check that its data \
+         directory is not a copy of another broker's"
     )))
 }
 
@@ -106,8 +106,8 @@ impl RaftCalls {
             return Ok(());
         }
         Err(Status::failed_precondition(
-            "the broker has a new data directory and has not rejoined the cluster yet, which is normal \
-             after a disk replacement",
+            "the remote broker has a new data directory and is still rejoining the cluster; after a disk \
+             replacement, no action is needed",
         ))
     }
 
@@ -270,16 +270,16 @@ impl raft_server::Raft for RaftCalls {
         if self.metadata.peers().has_certificate() && request.extensions().get::<CertifiedBroker>().is_none()
         {
             return Err(Status::permission_denied(format!(
-                "the cluster requires a certificate from broker {from}; create one with `tidelog cert`, \
-                 and start the broker with --certs"
+                "the cluster requires a certificate from broker {from} (this broker); create one with \
+                 `tidelog cert`, and restart this broker with --certs"
             )));
         }
         let join = request.into_inner();
         let node = RaftNodeId(join.node_id);
         if node.broker() != Some(from) {
             return Err(Status::invalid_argument(format!(
-                "broker {from} identified itself as another broker; check whether its data directory \
-                 was copied from another broker"
+                "internal error: this broker (broker {from}) asked to join under a different broker id; \
+                 please report this bug"
             )));
         }
         if !self.metadata.is_leader() {

@@ -210,10 +210,15 @@ impl BrokerCerts {
         *logged = Some(Instant::now());
         match failure {
             TlsFailure::Hangup => tracing::warn!(
-                "broker {broker} closed the connection during the TLS handshake; if it runs without \
-                 TLS, restart it with --certs, or start this broker with --allow-open-network"
+                "broker {broker} closed the connection during the TLS handshake, so it may be running \
+                 without TLS; if so, restart broker {broker} with --certs, or start this broker with \
+                 --allow-open-network"
             ),
-            TlsFailure::Refusal(_) => tracing::warn!("cannot connect to broker {broker}: {failure}"),
+            TlsFailure::Refusal(_) => {
+                tracing::warn!(
+                    "this broker cannot connect to broker {broker} (the peer) over TLS: {failure}"
+                );
+            }
         }
     }
 

@@ -59,8 +59,8 @@ impl PeerRequest {
         let known = request.extensions().get::<Self>().copied();
         known.ok_or_else(|| {
             Status::internal(
-                "internal error: the receiving broker did not check who sent the request; please report \
-                 this bug",
+                "internal error on the remote broker, which skipped its check of the caller's identity; \
+                 please report this bug",
             )
         })
     }
@@ -92,23 +92,23 @@ impl Interceptor for IdentityCheck {
             && !mutant::is_on(Mutant::TrustUncertifiedPeer)
         {
             return Err(Status::permission_denied(format!(
-                "the caller is broker {from}, but its certificate names broker {holder}; give broker \
+                "this broker is broker {from}, but its certificate names broker {holder}; give broker \
                  {from} its own certificate"
             )));
         }
         let to = broker(metadata, TO)?;
         if to != self.me {
             return Err(Status::failed_precondition(format!(
-                "the address that broker {from} has for broker {to} leads to broker {}; check the \
-                 addresses in --cluster",
+                "the address that this broker (broker {from}) has for broker {to} leads to broker {} \
+                 instead; check the addresses in --cluster",
                 self.me
             )));
         }
         let theirs = cluster(metadata)?;
         if let (None, Some(ours), true) = (theirs, self.cluster_id.get(), self.for_members) {
             return Err(Status::failed_precondition(format!(
-                "broker {from} sent no cluster id, so broker {} of cluster {ours} rejected its request; \
-                 this is normal until broker {from} has joined",
+                "this broker (broker {from}) is still joining and so sent no cluster id, which broker {} \
+                 of cluster {ours} requires; no action is needed",
                 self.me
             )));
         }
@@ -116,8 +116,8 @@ impl Interceptor for IdentityCheck {
             && theirs != *ours
         {
             let mut refusal = Status::failed_precondition(format!(
-                "broker {from} belongs to a different cluster (id {theirs}) than broker {} (id {ours}); \
-                 check the addresses in --cluster and both brokers' data directories",
+                "this broker (broker {from}) belongs to a different cluster (id {theirs}) than broker {} \
+                 (id {ours}); check the addresses in --cluster and both brokers' data directories",
                 self.me
             ));
             refusal

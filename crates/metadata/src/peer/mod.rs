@@ -260,8 +260,8 @@ impl PeerPool {
     fn what_to_check(&self, broker: BrokerId, who: &str, why: &str) -> String {
         let address = self.address(broker).unwrap_or_default();
         format!(
-            "{who} cannot connect to {address} ({why}); check listeners.peer.advertise, cluster.voters and \
-             the firewall"
+            "{who} cannot connect to {address} ({why}), the peer address of this broker; check \
+             listeners.peer.advertise, cluster.voters and the firewall"
         )
     }
 

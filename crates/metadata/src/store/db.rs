@@ -358,9 +358,9 @@ impl Writer {
 fn poison(poisoned: &mut Option<String>, result: &Result<(), String>) {
     if let (Err(reason), None) = (result, &poisoned) {
         tracing::error!(
-            %reason,
-            "the metadata database failed and rejects all further writes; check the disk, then restart \
-             the broker"
+            reason = reason.as_str(),
+            "this broker's metadata database failed and rejects all further writes; check the disk, then \
+             restart the broker"
         );
         *poisoned = Some(reason.clone());
     }

@@ -242,7 +242,7 @@ async fn m30_duplicate_broker_id_cannot_replace_member() {
     // The first process is gone, but the second is not at the broker's configured address.
     group.stop(follower).await;
     let second = second_process(&group, follower).await;
-    second.waits_for(follower, "is not responding at").await;
+    second.waits_for(follower, "cannot reach this broker at").await;
     second.shutdown().await;
     group.start(follower).await;
     formed(&group, follower).await.unwrap();
