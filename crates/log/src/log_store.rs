@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_types::advice::with_default_advice;
+use tidelog_types::advice::{with_advice, with_default_advice};
 use tidelog_types::{
     BatchInfo, EpochEntry, LocalPartition, LogIntervals, Offset, PartitionLog, ProducerId, ProducerState,
     TopicIdPartition,
@@ -395,7 +395,9 @@ impl StoreError {
                 "{self}; check the disk. If the other replicas are intact, restart this broker on an \
                  empty data directory"
             ),
-            Self::Bug { .. } | Self::AlreadyExists { .. } => format!("{self}, and restart the broker"),
+            Self::Bug { .. } | Self::AlreadyExists { .. } => {
+                with_advice(&self.to_string(), "restart the broker, and report this bug")
+            }
             Self::Closed | Self::UnknownPartition(_) => self.to_string(),
         }
     }

@@ -65,7 +65,8 @@ pub(super) async fn follow_files(certs: Arc<BrokerCerts>, metrics: Arc<Metrics>,
                 metrics.logins.reload_failures.inc();
                 if logged.as_ref() != Some(&error) {
                     tracing::error!(
-                        "cannot load the new certificates; still using the previous ones: {error}"
+                        "cannot load the new certificates, so this broker is still using the previous \
+                         ones: {error}"
                     );
                     logged = Some(error);
                 }

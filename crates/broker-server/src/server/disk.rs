@@ -262,7 +262,12 @@ async fn measure(probe: &Probe) -> Option<Space> {
     let measured = tokio::task::spawn_blocking(move || probe()).await;
     measured
         .unwrap_or_else(|error| Err(io::Error::other(error)))
-        .inspect_err(|error| tracing::warn!(%error, "cannot determine the free space of the data directory; check the disk"))
+        .inspect_err(|error| {
+            tracing::warn!(
+                error = error.to_string(),
+                "cannot determine the free space of the data directory; check the disk"
+            );
+        })
         .ok()
 }
 

@@ -133,8 +133,12 @@ impl BringUp {
             ),
             Err(error @ OpenError::Io { .. }) => {
                 if !std::mem::replace(has_warned, true) {
-                    tracing::warn!(%error, "cannot upgrade the data directory to format 2; the broker keeps running with the \
-                         old format, which writes each record to disk twice");
+                    tracing::warn!(
+                        error = error.to_string(),
+                        "cannot upgrade the data directory to format 2; fix the error shown here (no \
+                         restart is needed). Until then this broker works normally, but with more disk \
+                         writes"
+                    );
                 }
             }
             Err(error) => return Err(error.to_string()),
@@ -159,8 +163,8 @@ impl BringUp {
                 } else {
                     tracing::warn!(
                         "this broker lost its session with the metadata leader and has stopped serving \
-                         its partitions; it rejoins automatically. If this repeats, check its network \
-                         and disk"
+                         its partitions; rejoining automatically. If this repeats, check this broker's \
+                         network and disk"
                     );
                 }
                 self.replicas.fence();

@@ -14,6 +14,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Outcome, damage, proposal};
 use tidelog_metadata::Metadata;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal};
+use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerId, TopicIdPartition};
 use tokio::sync::watch;
 
@@ -143,11 +144,15 @@ async fn propose_isr(
         Ok(Outcome {
             result: Err(refused), ..
         }) => {
-            tracing::debug!(%partition, %refused, "ISR update was rejected");
+            tracing::debug!(%partition, %refused, "the metadata leader rejected this broker's ISR update");
             IsrChangeOutcome::Rejected(refused.code)
         }
         Err(error) => {
-            tracing::debug!(%partition, %error, "an ISR update was not confirmed; the broker retries it automatically");
+            tracing::debug!(
+                %partition,
+                error = without_advice(&error.to_string()),
+                "the metadata leader did not confirm this broker's ISR update; retrying"
+            );
             IsrChangeOutcome::Unknown
         }
     }

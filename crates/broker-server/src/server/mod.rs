@@ -51,6 +51,7 @@ use tidelog_replica::Settings;
 use tidelog_storage::{OpenError, RocksOptions, RocksStore};
 use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::DirectoryId;
+use tidelog_types::advice::without_advice;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -365,13 +366,18 @@ impl Server {
             match readiness::while_led(&*self.health, self.heartbeat, drain).await {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "cannot transfer partition leaderships before shutdown; stopping anyway");
+                    tracing::warn!(
+                        error = without_advice(&error.to_string()),
+                        "cannot transfer partition leaderships before shutdown; stopping anyway, so these \
+                         partitions are unavailable until they get new leaders"
+                    );
                 }
                 None => {
                     is_led = false;
                     tracing::warn!(
                         "cannot transfer partition leaderships before shutdown, because there is no \
-                         metadata leader; stopping anyway"
+                         metadata leader; stopping anyway, so these partitions are unavailable until they \
+                         get new leaders"
                     );
                 }
             }
@@ -382,8 +388,11 @@ impl Server {
             && let Err(error) = registration.leave(timeout).await
             && is_led
         {
-            tracing::warn!(%error, "cannot notify the cluster of this shutdown; the other brokers will detect it on their \
-                 own");
+            tracing::warn!(
+                error = without_advice(&error.to_string()),
+                "cannot notify the cluster of this shutdown; no action is needed, because the other \
+                 brokers detect a stopped broker on their own"
+            );
         }
         self.stop().await;
     }
@@ -441,14 +450,14 @@ async fn close_store(store: Arc<RocksStore>) {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::error!(
-                %error,
-                "storage did not close cleanly, so the next start will recover the partition logs; \
-                 check the disk"
+                error = without_advice(&error.to_string()),
+                "storage did not close cleanly, so the next start will recover the partition logs; check \
+                 the disk"
             );
         }
         Err(error) => {
             tracing::error!(
-                %error,
+                error = error.to_string(),
                 "closing the storage was interrupted; the partition logs will be recovered at the next \
                  start"
             );

@@ -18,6 +18,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::stall::{CHECK_INTERVAL, StallDetector, StallEvent};
 use tidelog_metadata::Metadata;
 use tidelog_storage::rocks::{DiskWaits, Wait};
+use tidelog_types::advice::without_advice;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -115,7 +116,10 @@ impl StallWatch {
     /// Makes this broker stop leading and stop acknowledging writes, and asks the other voters to
     /// fence it. Dropping the returned guard cancels that request.
     fn step_aside(&self, what: String, stop: &CancellationToken) -> DropGuard {
-        tracing::error!("{what}: the disk hangs; this broker stops serving until the disk recovers");
+        tracing::error!(
+            "the disk hangs, so this broker stops serving until the disk recovers; check the kernel log \
+             (dmesg). Cause: {what}"
+        );
         self.hanging.send_replace(Some(what));
         let registered = self.registration.get().and_then(Registration::suspend);
         self.metadata.abdicate("its disk hangs");
@@ -156,9 +160,9 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
         }
         Err(error) => {
             tracing::warn!(
-                %error,
-                "this broker's disk hangs, and its partitions get new leaders only once its session \
-                 times out; check the disk"
+                error = without_advice(&error.to_string()),
+                "this broker's disk hangs, and the handover of its partitions failed, so they get new \
+                 leaders only after this broker's session times out; check the disk"
             );
         }
     }

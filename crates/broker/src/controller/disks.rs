@@ -11,6 +11,7 @@ use tidelog_cluster::slow::{CHECK_INTERVAL, SyncTimes, Verdict};
 use tidelog_cluster::{Command, DiskPace};
 use tidelog_metadata::{Metadata, MetadataLeader};
 use tidelog_types::BrokerId;
+use tidelog_types::advice::without_advice;
 
 use super::PROPOSE_TIMEOUT;
 use crate::ticks;
@@ -103,9 +104,10 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
                 "has recovered"
             };
             tracing::warn!(
-                %error,
                 %broker,
-                "the disk of broker {broker} {state}, but its partition leaderships cannot be moved yet"
+                error = without_advice(&error.to_string()),
+                "the disk of broker {broker} {state}, but the metadata leader (this broker) failed to \
+                 record that, so no partition leaderships move yet"
             );
         }
     }

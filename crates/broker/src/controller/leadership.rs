@@ -12,6 +12,7 @@ use tidelog_cluster::failure_detector::{
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::sessions::Dial;
 use tidelog_metadata::Metadata;
+use tidelog_types::advice::without_advice;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -160,7 +161,7 @@ impl Leadership {
 async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason: FenceReason) {
     let id = broker.broker;
     let why = match reason {
-        FenceReason::Silent => "its session timed out: it sent no heartbeats or was unreachable",
+        FenceReason::Silent => "its session timed out: that broker sent no heartbeats or was unreachable",
         FenceReason::Refuses => "it refuses connections, so its process has stopped",
         FenceReason::Gone => "its connection closed, and it is unreachable",
     };
@@ -172,7 +173,12 @@ async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason:
         // If the command is refused, the broker has registered again in the meantime and is alive.
         Ok(outcome) => tracing::debug!(?outcome, "the request to fence broker {id} was processed"),
         Err(error) => {
-            tracing::warn!(%error, broker = %id, "cannot fence broker {id}, so its partitions have no new leaders yet");
+            tracing::warn!(
+                broker = %id,
+                error = without_advice(&error.to_string()),
+                "cannot fence broker {id}, so its partitions have no new leaders yet; check that a \
+                 majority of the voters is running"
+            );
         }
     }
 }

@@ -14,6 +14,7 @@ use tidelog_cluster::session::{BrokerSession, RETRY, Step};
 use tidelog_cluster::{FeatureLevel, Outcome, proposal};
 use tidelog_metadata::{Metadata, ProposeError, since_boot};
 use tidelog_storage::rocks::DiskWaits;
+use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerEpoch, Refusal};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -281,10 +282,19 @@ impl SessionTask {
                 self.fence.end();
                 self.publish_status();
                 if self.status.borrow().draining {
-                    tracing::info!(%epoch, %why, "this broker lost its session with the metadata leader during shutdown");
+                    tracing::info!(
+                        %epoch,
+                        why = why.to_string(),
+                        "this broker lost its session with the metadata leader during shutdown; no action \
+                         is needed"
+                    );
                     return Flow::Stop;
                 }
-                tracing::warn!(%epoch, %why, "this broker lost its session with the metadata leader; registering again");
+                tracing::warn!(
+                    %epoch,
+                    why = why.to_string(),
+                    "this broker lost its session with the metadata leader; registering again"
+                );
             }
         }
         Flow::Continue
@@ -322,27 +332,39 @@ impl SessionTask {
                     self.session.registered(epoch, index, now);
                 }
                 Err(refusal) => {
-                    tracing::error!(%refusal, "this broker's registration was rejected");
+                    tracing::error!(
+                        refusal = refusal.to_string(),
+                        "this broker's registration was rejected by the metadata leader, so this broker \
+                         serves no partitions"
+                    );
                     self.session.not_registered(now);
                 }
             },
             ProposalOutcome::Registration(Err(error)) => {
-                tracing::warn!(%error, "broker registration failed; retrying");
+                tracing::warn!(
+                    error = without_advice(&error.to_string()),
+                    "this broker cannot register with the metadata leader; retrying automatically. If \
+                     this repeats, check that a majority of the voters is running"
+                );
                 self.session.not_registered(now);
             }
             ProposalOutcome::Unfencing(incarnation, Ok(Outcome { index, result })) => match result {
                 Ok(()) => self.session.unfenced(incarnation, index),
                 Err(refusal) => {
                     tracing::warn!(
-                        %refusal,
-                        "the metadata leader did not unfence this broker; unless it is stopping, the \
-                         broker registers again automatically"
+                        refusal = without_advice(&refusal.to_string()),
+                        "the metadata leader refused to unfence this broker; no action is needed, because \
+                         this broker registers again unless it is stopping"
                     );
                     return self.session.unfencing_refused(incarnation);
                 }
             },
             ProposalOutcome::Unfencing(incarnation, Err(error)) => {
-                tracing::warn!(%error, "the request to unfence this broker failed; retrying");
+                tracing::warn!(
+                    error = without_advice(&error.to_string()),
+                    "this broker's request to be unfenced failed; retrying automatically. If this \
+                     repeats, check that a majority of the voters is running"
+                );
                 self.session.unfencing_failed(incarnation, now);
             }
         }

@@ -12,6 +12,7 @@ use tidelog_metadata::{Metadata, since_boot};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::controller_client::ControllerClient;
 use tidelog_storage::rocks::DiskWaits;
+use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerEpoch, BrokerId};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -78,7 +79,11 @@ impl SessionStream {
         let responses = match tokio::time::timeout(OPEN_TIMEOUT, open).await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
-                tracing::debug!(%leader, status = %status.message(), "cannot open a session with the metadata leader");
+                tracing::debug!(
+                    %leader,
+                    status = without_advice(status.message()),
+                    "this broker cannot open a session with broker {leader}, the metadata leader; retrying"
+                );
                 return None;
             }
             Err(_) => return None,

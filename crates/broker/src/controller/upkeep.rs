@@ -7,6 +7,7 @@ use tidelog_cluster::Command;
 use tidelog_cluster::upkeep::{Upkeep, UpkeepInput, internal_topics};
 use tidelog_metadata::Metadata;
 use tidelog_types::TopicId;
+use tidelog_types::advice::without_advice;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -57,20 +58,35 @@ pub(super) async fn run(
 
 /// Returns true if the command was accepted and has been applied locally. Logs a refusal.
 async fn propose(metadata: &Metadata, command: Command) -> bool {
+    let act = describe(&command);
     match metadata.propose(command, PROPOSE_TIMEOUT).await {
         Ok(outcome) => {
             if let Err(refusal) = &outcome.result {
                 tracing::warn!(
-                    %refusal,
-                    "a background update of the cluster metadata was rejected; the broker retries it \
-                     automatically"
+                    refusal = without_advice(&refusal.to_string()),
+                    "this broker, the metadata leader, cannot {act} yet; retrying automatically"
                 );
             }
             metadata.wait_for_index(outcome.index).await && outcome.result.is_ok()
         }
         Err(error) => {
-            tracing::warn!(%error, "a background update of the cluster metadata failed; the broker retries it automatically");
+            tracing::warn!(
+                error = without_advice(&error.to_string()),
+                "this broker, the metadata leader, cannot {act} yet; retrying automatically. If this \
+                 repeats, check that a majority of the voters is running"
+            );
             false
         }
+    }
+}
+
+/// Returns the words that complete "cannot" for a command of [`Upkeep`].
+const fn describe(command: &Command) -> &'static str {
+    match command {
+        Command::CreateTopic(_) => "create an internal topic",
+        Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "finish removing deleted topics",
+        Command::RaiseFeatureLevel(_) => "raise the cluster's feature level",
+        Command::ElectPreferredLeaders => "move leaderships back to the preferred leaders",
+        _ => "update the cluster metadata",
     }
 }

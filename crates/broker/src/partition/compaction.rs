@@ -174,11 +174,15 @@ impl ReplicaManager {
                     log.is_damaged |= error.is_damage();
                     let partition = partition.name();
                     let advice = if error.is_damage() {
-                        ", but it will keep failing while the data is damaged"
+                        "check the disk, because every retry will fail while the data is damaged"
                     } else {
-                        ""
+                        "retrying in ten minutes"
                     };
-                    tracing::warn!(%partition, %error, "compaction failed; retrying in ten minutes{advice}");
+                    tracing::warn!(
+                        %partition,
+                        error = error.to_string(),
+                        "compaction failed on this broker's replica of a partition; {advice}"
+                    );
                     Some(RETRY)
                 }
             };

@@ -14,7 +14,11 @@ impl Partition {
     /// Logs a failed read, and returns the reader's error. Damage is final only if no other replica
     /// is about to lead.
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
-        tracing::error!(partition = %self.name(), error = %error.with_advice(), "read failed");
+        tracing::error!(
+            partition = %self.name(),
+            error = error.with_advice(),
+            "a read failed on this broker's replica of a partition"
+        );
         match error {
             StoreError::Corrupt { offset, what, .. } => {
                 let damage = format!("damaged data in {} at offset {offset}: {what}", self.name());

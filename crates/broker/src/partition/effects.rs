@@ -186,9 +186,10 @@ impl Partition {
                 // also returns an error.
                 Err(error) => {
                     tracing::error!(
-                        partition = %partition.name(), %error,
-                        "cannot rebuild producer state from the log, so this replica has stopped following \
-                         its leader; check the disk"
+                        partition = %partition.name(),
+                        error = error.to_string(),
+                        "cannot rebuild producer state from the log, so this replica has stopped \
+                         following its leader; check the disk"
                     );
                 }
             }

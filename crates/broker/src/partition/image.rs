@@ -96,8 +96,8 @@ impl ReplicaManager {
                 log_start = %log.log_start(),
                 log_end = %log.log_end(),
                 records = log.log_end().0.saturating_sub(log.log_start().0),
-                "this disk holds a replica that is not assigned to this broker; its data is kept and still \
-                 uses disk space"
+                "this broker's disk holds a replica that is not assigned to this broker; the data is \
+                 kept, and still uses disk space"
             );
         }
     }

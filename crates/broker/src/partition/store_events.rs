@@ -98,7 +98,11 @@ impl StoreListener for StoreEvents {
 
     fn failed(&self, error: &StoreError) {
         let reason = self.describe(error);
-        tracing::error!(error = %reason, "this broker can no longer store records");
+        let (fact, advice) = reason.split_once("; ").unwrap_or((&reason, "restart the broker"));
+        tracing::error!(
+            error = fact,
+            "this broker is stopping, because it can no longer store records; {advice}"
+        );
         if self.failed.set(error.clone()).is_ok()
             && let Some(hooks) = self.hooks.get().and_then(Weak::upgrade)
         {

@@ -239,7 +239,7 @@ impl Link {
                         .map_or_else(|| code.to_string(), |known| known.name().to_owned());
                     tracing::debug!(
                         partition = %partition.name(), leader = %self.leader, %code,
-                        "the leader rejected a replica fetch"
+                        "the partition's leader rejected this broker's replica fetch"
                     );
                     FetchOutcome::Refused
                 }
@@ -275,7 +275,13 @@ impl Link {
             FetchResponseError::Batch(_) => FetchOutcome::Refused,
         };
         if outcome == FetchOutcome::Refused {
-            tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "rejected an invalid fetch response from the leader; fetching again");
+            tracing::warn!(
+                partition = %partition.name(),
+                leader = %self.leader,
+                error = error.to_string(),
+                "this broker, a follower, rejected an invalid fetch response from the partition's leader; \
+                 fetching again"
+            );
         }
         outcome
     }

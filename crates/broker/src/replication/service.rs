@@ -64,7 +64,8 @@ impl ReplicationService {
         let local = self.manager.local();
         if hello.leader_id != local.get() {
             let message = format!(
-                "broker {local} answered at the address of broker {}; check the advertised peer addresses",
+                "the address that the follower has for broker {} leads to broker {local} instead; check \
+                 the advertised peer addresses",
                 hello.leader_id
             );
             return Err(Status::failed_precondition(message));

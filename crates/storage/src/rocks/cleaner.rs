@@ -67,8 +67,8 @@ impl Cleaner {
                 Ok(choosing) => drop(shared.upkeep.wait(choosing * REST_PER_CHOICE)),
                 Err(_) if shared.cleaning.is_stopped() => {}
                 Err(error) => tracing::warn!(
-                    %error,
-                    "cannot delete old log files; retrying later"
+                    error = error.to_string(),
+                    "cannot delete old log files, so they still use disk space; retrying later"
                 ),
             }
         }
@@ -124,7 +124,9 @@ impl Cleaner {
                         self.damaged.insert(usage.file);
                     }
                     let file = log_files::file_name(usage.file);
-                    tracing::warn!(%error, file,
+                    tracing::warn!(
+                        file,
+                        error = error.to_string(),
                         "cannot read a log file, so its space is not reclaimed; check the disk"
                     );
                 }

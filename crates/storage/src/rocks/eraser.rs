@@ -18,6 +18,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use tidelog_log::StoreError;
+use tidelog_types::advice::without_advice;
 use tidelog_types::crash::point;
 use tidelog_types::{LocalPartition, Offset};
 
@@ -66,8 +67,9 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             Ok(()) => shared.erasures.finish(),
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
-                %error,
-                "cannot erase deleted records, so they are still on the disk; retrying"
+                error = without_advice(&error.to_string()),
+                "cannot erase deleted records, so they are still on the disk; retrying automatically. If \
+                 this repeats, check the disk and its free space"
             ),
         }
     }

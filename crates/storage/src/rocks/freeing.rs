@@ -75,8 +75,11 @@ impl GradualDeleter {
     pub(crate) fn new(layout: &Layout) -> Self {
         let names = layout.deleted();
         if let Err(error) = std::fs::create_dir_all(&names) {
-            tracing::warn!(%error, "cannot create the folder `deleted` in the data directory; old log files \
-                 will be deleted at full speed, which may delay writes");
+            tracing::warn!(
+                error = error.to_string(),
+                "cannot create the folder `deleted` in the data directory, so old log files are deleted \
+                 at full speed, which may delay writes; check the disk and the permissions"
+            );
         }
         Self {
             dir: layout.dir.clone(),
@@ -137,8 +140,11 @@ impl GradualDeleter {
             // There is no pause while deleted files remain, because `free` limits its own rate.
             Ok(()) => Some(Duration::ZERO),
             Err(error) => is_whole().then(|| {
-                tracing::warn!(%error, "throttled file deletion failed; for one minute, files are deleted at full speed, \
-                     which may delay writes");
+                tracing::warn!(
+                    error = error.to_string(),
+                    "throttled deletion of old files failed, so for one minute they are deleted at full \
+                     speed, which may delay writes; if this repeats, check the disk"
+                );
                 self.remove(|_| true);
                 self.forget();
                 RETRY
@@ -270,8 +276,12 @@ impl GradualDeleter {
                 .filter(&which)
                 .map(|_| std::fs::remove_file(&path));
             if let Some(Err(error)) = removed {
-                tracing::warn!(%error, path = %path.display(), "cannot remove an obsolete file, so it still \
-                     uses disk space");
+                tracing::warn!(
+                    path = %path.display(),
+                    error = error.to_string(),
+                    "cannot remove an obsolete file, so the file still uses disk space; check the disk \
+                     and the permissions"
+                );
             }
         }
     }

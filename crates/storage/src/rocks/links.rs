@@ -179,8 +179,12 @@ pub(crate) fn remove_abandoned(dir: &Path) {
             && let Err(error) = std::fs::remove_dir_all(folder.path())
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!(%error, path = %folder.path().display(), "cannot remove a leftover temporary \
-                 folder, so the obsolete files in it still use disk space");
+            tracing::warn!(
+                path = %folder.path().display(),
+                error = error.to_string(),
+                "cannot remove a leftover temporary folder, so its obsolete files still use disk space; \
+                 check the disk and the permissions"
+            );
         }
     }
 }

@@ -88,8 +88,10 @@ impl Reclaimer {
             collected = self.collection.resume(shared);
         }
         if let Err(error) = collected {
-            tracing::warn!(%error, "cannot reclaim the space of deleted records in RocksDB's blob files; \
-                 retrying later");
+            tracing::warn!(
+                error = error.to_string(),
+                "cannot reclaim the space of deleted records in RocksDB's blob files; retrying later"
+            );
         }
         if let Some(kept) = &self.ballast
             && let Ok(disk) = filesystem(&shared.layout.dir)
@@ -98,8 +100,11 @@ impl Reclaimer {
                 .reserve(spare_bytes)
                 .and_then(|()| kept.reserve_files(disk.free_files))
         {
-            tracing::warn!(%error, "cannot create the placeholder files that reserve disk space; the broker \
-                 may be unable to start if the disk fills up");
+            tracing::warn!(
+                error = error.to_string(),
+                "cannot create the placeholder files that reserve disk space, so this broker may be \
+                 unable to start on a full disk; check the disk and its free space"
+            );
             self.ballast = None;
         }
     }

@@ -11,6 +11,7 @@ use tidelog_cluster::command::MarkBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Command, damage};
 use tidelog_metadata::Metadata;
+use tidelog_types::advice::without_advice;
 
 /// Interval between comparisons of the store's damage with the mark.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -26,7 +27,10 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         match (&found, was_damaged) {
             (Some(what), false) => {
                 tracing::error!(
-                    "{what}; moving this broker's partition leaderships to other replicas where possible"
+                    damage = what.as_str(),
+                    "this broker found damaged data on its disk, so it gives up the leadership of all its \
+                     partitions where another replica can take over; check the disk. If the other \
+                     replicas are intact, restart this broker on an empty data directory"
                 );
             }
             (None, true) => {
@@ -50,7 +54,10 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         };
         let command = Command::MarkBroker(MarkBroker { broker, disk });
         if let Err(error) = metadata.propose(command, PROPOSE_TIMEOUT).await {
-            tracing::debug!(%error, "cannot report this broker's damaged data to the metadata leader; retrying");
+            tracing::debug!(
+                error = without_advice(&error.to_string()),
+                "cannot report this broker's damaged data to the metadata leader; retrying"
+            );
         }
     }
 }
