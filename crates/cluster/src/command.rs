@@ -58,7 +58,7 @@ pub enum Command {
     /// Changes users, tokens, rules, quotas and revoked certificates.
     AlterSecurity(AlterSecurity),
     CreateQueue(CreateQueue),
-    /// Changes a queue's configs, or gives it more topics.
+    /// Changes a queue's configs or topics.
     AlterQueue(AlterQueue),
     /// Deletes a queue. Its coordinator then drops its state. Does nothing if the queue is gone.
     DeleteQueue(QueueId),
@@ -216,4 +216,6 @@ pub struct AlterQueue {
     pub remove: Vec<String>,
     /// Topics that the queue has already are skipped.
     pub add_topics: Vec<TopicId>,
+    /// The queue's coordinator drops its state of these topics.
+    pub remove_topics: Vec<TopicId>,
 }

@@ -70,6 +70,7 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
     }
     queue.configs.extend(alter.set.clone());
     queue.settings = QueueSettings::validated(&queue.configs)?;
+    queue.topics.retain(|own| !alter.remove_topics.contains(&own.id));
     add_topics(image, &mut queue, &alter.add_topics)?;
     check_dead_letter_topic(image, &queue, alter.set.contains_key(DEAD_LETTER_TOPIC))?;
     let change = (queue != **old).then(|| Change::Queue(Arc::new(queue)));

@@ -25,6 +25,7 @@ impl World {
             set: BTreeMap::from([(MAX_LOCKS.to_owned(), max_locks)]),
             remove: Vec::new(),
             add_topics: Vec::new(),
+            remove_topics: Vec::new(),
         }))
     }
 

@@ -34,6 +34,7 @@ fn alter(set: &[(&str, &str)], remove: &[&str]) -> Command {
         set: pairs(set),
         remove: remove.iter().map(ToString::to_string).collect(),
         add_topics: Vec::new(),
+        remove_topics: Vec::new(),
     })
 }
 
