@@ -4,7 +4,7 @@
 use kafka_protocol::messages::{self, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
-use crate::shape::{Shape, cluster, groups, records, tools};
+use crate::shape::{Shape, cluster, groups, records, share, tools};
 
 /// A Kafka API and the versions in which it is served.
 #[derive(Debug)]
@@ -130,6 +130,17 @@ apis! {
         ListConfigResourcesRequest => ListConfigResourcesResponse, tools::LIST_CONFIG_RESOURCES;
     DescribeTopicPartitions 0 to 0,
         DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, tools::DESCRIBE_TOPIC_PARTITIONS;
+    ShareGroupHeartbeat 1 to 1,
+        ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, share::HEARTBEAT;
+    ShareGroupDescribe 1 to 1, ShareGroupDescribeRequest => ShareGroupDescribeResponse, share::DESCRIBE;
+    ShareFetch 1 to 2, ShareFetchRequest => ShareFetchResponse, share::FETCH;
+    ShareAcknowledge 1 to 2, ShareAcknowledgeRequest => ShareAcknowledgeResponse, share::ACKNOWLEDGE;
+    DescribeShareGroupOffsets 0 to 1,
+        DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, share::DESCRIBE_OFFSETS;
+    AlterShareGroupOffsets 0 to 0,
+        AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, share::ALTER_OFFSETS;
+    DeleteShareGroupOffsets 0 to 0,
+        DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, share::DELETE_OFFSETS;
 }
 
 impl Api {

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::RequestKind;
 
+use crate::known::{known_body, known_version};
 use crate::request::Request;
 use crate::shape::Walk;
 use crate::versions;
@@ -20,9 +21,11 @@ pub fn target(data: &[u8]) -> bool {
         }
     };
     let (shape, version) = (request.info.api.shape, request.info.version);
-    let mut body = request.body();
+    let body = request.body();
     if Walk::new(&body, version, shape).part(shape.fields).is_err() {
         return false;
     }
-    RequestKind::decode(request.info.api.key, &mut body, version).is_ok()
+    let api = request.info.api;
+    let mut body = known_body(api, version, body).expect("the body has passed the same walk");
+    RequestKind::decode(api.key, &mut body, known_version(api.key, version)).is_ok()
 }

@@ -4,6 +4,7 @@
 //! - [`apis`]: the single table of served APIs and versions
 //! - [`request`]: decoding of a request frame into its message
 //! - [`fetch_response`]: encoding of fetch responses without copying the batches
+//! - `known`, [`share`]: the newest versions of share groups' APIs
 //! - [`versions`]: ApiVersions, the first request of every client
 //! - [`errors`]: the error codes that each client version understands
 //! - `shape`: the layout of each request, validated before decoding
@@ -16,8 +17,10 @@ pub mod errors;
 pub mod fetch_response;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+mod known;
 pub mod request;
 mod shape;
+pub mod share;
 #[cfg(test)]
 mod tests;
 pub mod versions;

@@ -13,6 +13,7 @@ use thiserror::Error;
 #[cfg(doc)]
 use crate::HELD_PER_BYTE;
 use crate::apis::{Api, ServedRequest};
+use crate::known::{known_body, known_version};
 use crate::shape::{ShapeError, Walk};
 
 /// Maximum size of a Produce frame in bytes, excluding the length prefix. Matches Kafka's
@@ -152,7 +153,7 @@ impl Request {
     ///
     /// # Panics
     /// If `M` belongs to another API.
-    pub fn decode<M: ServedRequest>(mut self) -> Result<M, ProtocolError> {
+    pub fn decode<M: ServedRequest>(self) -> Result<M, ProtocolError> {
         let RequestInfo { api, version, .. } = self.info;
         assert_eq!(M::KEY, api.key, "the message does not match the request's API");
         let malformed = |why| ProtocolError::Malformed {
@@ -163,7 +164,9 @@ impl Request {
         Walk::new(&self.body, version, api.shape)
             .part(api.shape.fields)
             .map_err(malformed)?;
-        M::decode(&mut self.body, version).map_err(|error| malformed(ShapeError::Value(error_text(error))))
+        let mut body = known_body(api, version, self.body).map_err(malformed)?;
+        M::decode(&mut body, known_version(api.key, version))
+            .map_err(|error| malformed(ShapeError::Value(error_text(error))))
     }
 
     /// Returns the undecoded message body.
@@ -184,12 +187,11 @@ impl RequestInfo {
             self.api.key,
             "the response does not match the request's API"
         );
-        encode_response(self.correlation_id, self.version, message).map_err(|why| {
-            ProtocolError::Unencodable {
-                key: self.api.key as i16,
-                version: self.version,
-                why,
-            }
+        let version = known_version(self.api.key, self.version);
+        encode_response(self.correlation_id, version, message).map_err(|why| ProtocolError::Unencodable {
+            key: self.api.key as i16,
+            version: self.version,
+            why,
         })
     }
 }
@@ -213,7 +215,7 @@ pub(crate) fn encode_response<M: Encodable + HeaderVersion>(
     Ok(frame.freeze())
 }
 
-fn error_text(error: impl Display) -> String {
+pub(crate) fn error_text(error: impl Display) -> String {
     format!("{error:#}")
 }
 

@@ -9,6 +9,7 @@ use kafka_protocol::protocol::Decodable;
 use proptest::prelude::{any, prop_assert_eq, proptest};
 
 use crate::apis::{APIS, Api};
+use crate::known::{known_body, known_version};
 use crate::request::{MAX_FRAME_BYTES, MAX_PLAIN_FRAME_BYTES, ProtocolError, Request, frame_bytes};
 use crate::shape::{Field, HELD_EXTRA_BYTES, HELD_PER_BYTE, Kind, Shape, ShapeError, Walk};
 use crate::{fuzz, versions};
@@ -169,12 +170,14 @@ proptest! {
             prop_assert_eq!(walk.part(api.shape.fields), Ok(()), "{:?} {}", api.key, version);
             prop_assert_eq!(walk.rest().len(), 0, "{:?} {}", api.key, version);
 
-            let mut rest = written.clone();
-            let decoded = RequestKind::decode(api.key, &mut rest, version).expect("a request");
+            let known = known_version(api.key, version);
+            let expected = Writer::write(api.shape, known, &choices, None);
+            let mut rest = known_body(api, version, written.clone()).expect("a valid body");
+            let decoded = RequestKind::decode(api.key, &mut rest, known).expect("a request");
             prop_assert_eq!(rest.len(), 0, "{:?} {}", api.key, version);
             let mut again = BytesMut::new();
-            decoded.encode(&mut again, version).expect("what was decoded");
-            prop_assert_eq!(&again[..], &written[..], "{:?} {}", api.key, version);
+            decoded.encode(&mut again, known).expect("what was decoded");
+            prop_assert_eq!(&again[..], &expected[..], "{:?} {}", api.key, version);
 
             let end = written.len() * choices.len() / 64;
             if end < written.len() {
@@ -295,7 +298,7 @@ fn api_table_is_consistent() {
     for api in APIS {
         let known = api.key.valid_versions();
         assert!(
-            known.min <= api.served_from && api.until <= known.max,
+            known.min <= api.served_from && known_version(api.key, api.until) <= known.max,
             "{:?}",
             api.key
         );

@@ -186,8 +186,14 @@ error_codes! {
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", true;
     /// A queue's record is not in the state that the receipt needs.
     InvalidRecordState = 121, "INVALID_RECORD_STATE", false;
+    /// The broker does not have this share session. Open a new one.
+    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", true;
+    /// The request's epoch is not the next one of its share session. Open a new session.
+    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", true;
     /// A subscription's regular expression does not compile.
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", false;
+    /// The broker cannot open a further share session now.
+    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", true;
     /// The broker's free disk space has fallen to its configured reserve. This code is specific to
     /// Tidelog.
     DiskFull = 1001, "DISK_FULL", true;

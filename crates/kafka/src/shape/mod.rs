@@ -8,6 +8,7 @@
 pub(crate) mod cluster;
 pub(crate) mod groups;
 pub(crate) mod records;
+pub(crate) mod share;
 pub(crate) mod tools;
 mod walk;
 

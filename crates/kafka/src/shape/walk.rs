@@ -91,7 +91,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn value(&mut self, field: &Field) -> Result<(), ShapeError> {
+    pub(crate) fn value(&mut self, field: &Field) -> Result<(), ShapeError> {
         let name = field.name;
         match field.kind {
             Kind::Fixed(bytes) => self.skip(bytes, name),
