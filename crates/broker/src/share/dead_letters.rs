@@ -106,9 +106,8 @@ fn copy_of(
 pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicImage) -> Result<bool, Refusal> {
     let (name, max_bytes) = (&topic.name, topic.configs.max_message_bytes());
     if record.key.is_none() && topic.is_compacted() {
-        let text = format!(
-            "topic {name} is compacted, and the record has no key; use a topic that is not compacted"
-        );
+        let text =
+            format!("topic {name} is compacted, so it takes no record without a key; choose another topic");
         return Err(Refusal::new(ErrorCode::InvalidRecord, text));
     }
     let headers = record.headers.iter().map(|(key, value)| HeaderRef {

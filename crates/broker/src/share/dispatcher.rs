@@ -205,6 +205,23 @@ impl Session {
         Ok(())
     }
 
+    /// Ends a stream, and releases its records. If that fails, dropping the session tries again.
+    pub async fn release_all(mut self, patience: Duration) {
+        if self.open_grant.is_none() {
+            let release = Request::Resume {
+                old: self.id,
+                new: None,
+                held: Vec::new(),
+            };
+            let released = self
+                .dispatcher
+                .coordinators()
+                .decide(self.queue, release, patience)
+                .await;
+            self.is_stream = released.is_err();
+        }
+    }
+
     /// Asks for records. Until [`Self::read`] has returned them, each call gets the same ones (S9).
     /// Cancel-safe.
     pub async fn acquire(&mut self, demand: Demand, patience: Duration) -> Result<Handout, Refusal> {

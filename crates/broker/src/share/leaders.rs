@@ -55,6 +55,15 @@ impl PartitionLeaders {
         within(Duration::ZERO, leader, reading).await
     }
 
+    /// Makes a leader forget which records its queues allowed it to delete (Q12).
+    pub async fn discard_holds(&self, partition: TopicIdPartition) -> Result<(), Refusal> {
+        let read = Read {
+            discards_holds: true,
+            ..Read::new(partition, Vec::new(), 0)
+        };
+        self.read(read).await.map(drop)
+    }
+
     /// Reads until every offset of `read` is covered. An offset without a result has no record. The
     /// caller must keep the sum of the records small.
     pub async fn read_all(&self, mut read: Read) -> Result<Vec<QueueRecord>, Refusal> {
@@ -97,7 +106,13 @@ impl PartitionLeaders {
         found
             .and_then(|found| Some((found.leader?, found.leader_epoch)))
             .ok_or_else(|| {
-                let text = "the partition has no leader; check the cluster's health";
+                let text = match image.topic(partition.topic_id) {
+                    Some(topic) => format!(
+                        "{}-{} has no leader; check the cluster's health",
+                        topic.name, partition.partition
+                    ),
+                    None => "the topic has been deleted".to_owned(),
+                };
                 Refusal::new(ErrorCode::LeaderNotAvailable, text)
             })
     }

@@ -105,7 +105,9 @@ impl QueueService {
             return Err(foreign("its queue has been deleted, or is in another cluster"));
         };
         if let Some(name) = expected.filter(|name| **name != queue.name) {
-            return Err(foreign(&format!("it belongs to another queue than {name}")));
+            return Err(foreign(&format!(
+                "queue {name} did not issue it; send it to the queue that delivered the record"
+            )));
         }
         caller.authorize_group(Operation::Read, &queue.name)?;
         let topic = kept_topic(image, one.partition.topic_id).filter(|topic| queue.has_topic(topic.id));

@@ -48,7 +48,7 @@ pub struct NewQueue {
 
 /// Refuses the settings that make brokers act on topics, unless the caller may do that itself.
 /// `configs` are those that the caller sets.
-fn authorize_settings(
+pub(super) fn authorize_settings(
     caller: &Caller,
     name: &GroupId,
     topics: &[Arc<TopicImage>],
@@ -60,17 +60,21 @@ fn authorize_settings(
         if configs.holds_retention {
             caller
                 .authorize_by_id(Operation::AlterConfigs, topic)
-                .map_err(|mut refusal| {
-                    refusal.message = format!(
-                        "a queue with {RETENTION_HOLD}=true extends the topic's retention: {}",
-                        refusal.message
-                    );
-                    refusal
-                })?;
+                .map_err(explain_hold)?;
         }
     }
     let letters = configs.dead_letter_topic.as_ref();
     letters.map_or(Ok(()), |topic| caller.authorize(Operation::Write, topic))
+}
+
+fn explain_hold(mut refusal: Refusal) -> Refusal {
+    if refusal.code == ErrorCode::TopicAuthorizationFailed {
+        refusal.message = format!(
+            "a queue with {RETENTION_HOLD}=true extends the topic's retention: {}",
+            refusal.message
+        );
+    }
+    refusal
 }
 
 impl QueueService {
@@ -92,12 +96,23 @@ impl QueueService {
                 "a queue cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues"
             )));
         }
-        let find = |topic: &TopicRef| topic.find_authorized(&image, caller, Operation::Read);
-        let topics = new.topics.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         new.configs
             .entry(RETENTION_HOLD.to_owned())
             .or_insert_with(|| "true".to_owned());
         let settings = QueueSettings::validated(&new.configs)?;
+        let find = |topic: &TopicRef| {
+            if settings.holds_retention {
+                tolerate(
+                    topic.find_authorized(&image, caller, Operation::Read),
+                    ErrorCode::UnknownTopicOrPartition,
+                )?;
+                topic
+                    .find_authorized(&image, caller, Operation::AlterConfigs)
+                    .map_err(explain_hold)?;
+            }
+            topic.find_authorized(&image, caller, Operation::Read)
+        };
+        let topics = new.topics.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         let authorize = || authorize_settings(caller, &name, &topics, &settings);
         authorize()?;
         let id = new.id.unwrap_or_else(|| QueueId(Uuid::new_v4()));
@@ -124,7 +139,7 @@ impl QueueService {
     }
 
     /// Refuses a name that a new queue cannot have.
-    async fn check_new_name(&self, name: &GroupId) -> Result<(), Refusal> {
+    pub(super) async fn check_new_name(&self, name: &GroupId) -> Result<(), Refusal> {
         if !name.as_str().chars().all(is_printable) {
             return Err(invalid(format!(
                 "queue name {:?} is not allowed: it contains control characters",
@@ -141,7 +156,7 @@ impl QueueService {
     }
 
     /// Commits a change, and lets the active brokers learn of it.
-    async fn propose(
+    pub(super) async fn propose(
         &self,
         caller: &Caller,
         authorize: impl Fn() -> Result<(), Refusal> + Sync,
@@ -161,7 +176,12 @@ impl QueueService {
         Ok(())
     }
 
-    async fn await_start(&self, id: QueueId, name: &GroupId, deadline: Instant) -> Result<(), Refusal> {
+    pub(super) async fn await_start(
+        &self,
+        id: QueueId,
+        name: &GroupId,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
         let coordinators = self.shared.dispatcher.coordinators();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -277,6 +297,7 @@ impl QueueService {
             set: changes.set,
             remove: changes.remove,
             add_topics: Vec::new(),
+            remove_topics: Vec::new(),
         };
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)
             .await?;
@@ -355,7 +376,7 @@ fn dead_letter_topic(name: &TopicName, sources: &[Arc<TopicImage>]) -> NewTopic 
     }
 }
 
-fn tolerate<T>(result: Result<T, Refusal>, code: ErrorCode) -> Result<(), Refusal> {
+pub(super) fn tolerate<T>(result: Result<T, Refusal>, code: ErrorCode) -> Result<(), Refusal> {
     match result {
         Err(error) if error.code != code => Err(error),
         _ => Ok(()),

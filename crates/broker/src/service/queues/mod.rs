@@ -8,6 +8,7 @@
 //! - [`describe`]: counts, for people and for metrics
 //! - [`inspect`]: the state of single records, and the list of dead ones
 //! - [`redrive`]: gives dead records new attempts
+//! - `share_groups`: the calls that only Kafka's clients make
 //! - `dead`: finds dead records, page by page
 
 mod acknowledge;
@@ -16,6 +17,7 @@ pub mod describe;
 pub mod inspect;
 pub mod manage;
 pub mod redrive;
+mod share_groups;
 pub mod work;
 
 use std::collections::HashMap;

@@ -151,8 +151,15 @@ impl QueueService {
         Ok(worker)
     }
 
+    /// Begins a stream whose demands name their partitions. Only the rights on those are checked.
+    pub async fn open_session(&self, caller: &Caller, options: WorkerOptions) -> Result<Worker, Refusal> {
+        let mut worker = self.worker(caller, options)?;
+        worker.session.begin_stream(None, PATIENCE).await?;
+        Ok(worker)
+    }
+
     /// Returns a worker whose locks outlast it.
-    pub fn worker(&self, caller: &Caller, options: WorkerOptions) -> Result<Worker, Refusal> {
+    fn worker(&self, caller: &Caller, options: WorkerOptions) -> Result<Worker, Refusal> {
         let (_, queue) = self.find(caller, Operation::Read, &options.queue)?;
         check_lock(options.lock)?;
         let slot = Arc::clone(&self.shared.sessions)
@@ -196,6 +203,11 @@ impl Worker {
     pub async fn close(self, held: &[Receipt]) -> Result<(), Refusal> {
         let held = self.positions(held)?;
         self.session.close(held, PATIENCE).await
+    }
+
+    /// Ends a stream, and releases its records at once. Their deliveries count.
+    pub async fn release_all(self) {
+        self.session.release_all(WORKER_PATIENCE).await;
     }
 
     /// Also returns whether the coordinator granted any offset.
