@@ -1,5 +1,6 @@
 //! The context of a request: its listener, its connection and its caller.
 
+use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,12 +11,14 @@ use tidelog_kafka::apis::ServedRequest;
 use tidelog_kafka::{Request, RequestInfo, StrBytes, errors};
 use tidelog_types::{ErrorCode, Refusal};
 
-use crate::connection_members::ConnectionMembers;
+use crate::connection_members::{ConnectionMembers, MemberKey};
 use crate::convert::text;
 use crate::overtaking::RefusedBatches;
 use crate::refused_requests::RefusedRequests;
 use crate::response::Response;
 use crate::settings::KafkaSettings;
+use crate::share_members::ShareMembers;
+use crate::share_session::ShareSession;
 
 /// The services and settings of one Kafka listener.
 pub(crate) struct KafkaApi {
@@ -23,6 +26,8 @@ pub(crate) struct KafkaApi {
     pub(crate) listener: Listener,
     pub(crate) settings: KafkaSettings,
     pub(crate) refused_requests: RefusedRequests,
+    /// Shared by all of this broker's listeners.
+    pub(crate) share_members: Arc<ShareMembers>,
 }
 
 impl Deref for KafkaApi {
@@ -37,6 +42,7 @@ impl Deref for KafkaApi {
 #[derive(Default)]
 pub(crate) struct Connection {
     pub(crate) members: ConnectionMembers,
+    pub(crate) share_sessions: tokio::sync::Mutex<HashMap<MemberKey, ShareSession>>,
     /// Batches that were refused immediately, when the broker tried to append them.
     pub(crate) refused: RefusedBatches<()>,
     /// Batches whose final result was a retriable error. That result may be known only long after

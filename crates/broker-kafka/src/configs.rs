@@ -1,4 +1,4 @@
-//! Topic configs, and the read-only configs of brokers.
+//! The configs of topics and share groups, and the read-only configs of brokers.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -23,7 +23,7 @@ use tidelog_kafka::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{ErrorCode, GroupId, Refusal};
 use tracing::{Level, enabled};
 
 use crate::call::Call;
@@ -34,11 +34,14 @@ pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
 const LOGGERS: i8 = 8;
 const GROUP: i8 = 32;
-/// Kafka's code for the operation that deletes a config.
+/// Kafka's codes for the operations that set and delete a config.
+const SET: i8 = 0;
 const DELETE: i8 = 1;
 /// Kafka's config source code for a logger's level. Kafka's tools list a logger only if it has this
 /// source.
 const FROM_LOGGER: i8 = 6;
+/// Kafka's config source code for a group's own config.
+const FROM_GROUP: i8 = 8;
 const ROOT_LOGGER: &str = "root";
 /// Maximum number of concurrent changes per request.
 const MAX_CONCURRENT: usize = 32;
@@ -77,7 +80,17 @@ pub(crate) async fn describe(call: Call, request: DescribeConfigsRequest) -> Des
             keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| key.as_str() == config.name))
         };
         let configs = configs.into_iter().filter(is_wanted);
-        let configs = configs.map(|config| described_config(&config, request.include_synonyms));
+        let configs = configs.map(|config| {
+            let mut described = described_config(&config, request.include_synonyms);
+            if resource.resource_type == GROUP && !config.is_default {
+                described.config_source = FROM_GROUP;
+                described
+                    .synonyms
+                    .iter_mut()
+                    .for_each(|synonym| synonym.source = FROM_GROUP);
+            }
+            described
+        });
         DescribeConfigsResult::default()
             .with_error_code(code)
             .with_error_message(message)
@@ -96,7 +109,9 @@ fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<E
             let topic = call.api.topics.with_configs(&call.caller, &topic, operation)?;
             Ok(topic.configs.effective_for_kafka(replication_factor(&topic)))
         }
-        GROUP => with_group_configs(call, name, operation).map(|()| Vec::new()),
+        GROUP => name.parse().map_or(Ok(Vec::new()), |group| {
+            call.api.queues.configs(&call.caller, &group)
+        }),
         kind => {
             let broker = call.api.cluster.with_configs(&call.caller, operation)?;
             match kind {
@@ -212,10 +227,11 @@ fn config_type(config: &EffectiveConfig) -> i8 {
 fn no_configs(kind: i8) -> Refusal {
     let what = match kind {
         16 => "client metrics subscriptions",
-        GROUP => "groups",
+        GROUP => "consumer groups",
         _ => "this resource type",
     };
-    let text = format!("configs are not supported for {what}; only topics and brokers have configs");
+    let text =
+        format!("configs are not supported for {what}; only topics, share groups and brokers have configs");
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
@@ -225,7 +241,22 @@ pub(crate) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterCo
     let altered = request.resources.into_iter().map(|resource| async move {
         let named = (resource.resource_type, &resource.resource_name);
         let changes = |topic: &TopicImage| Ok(replaced(topic, &resource.configs));
-        let altered = alter_one(call, named, validate_only, changes).await;
+        let given = resource.configs.iter().map(|one| (&one.name, one.value.as_ref()));
+        let altered = match queue_changes(call, named, given) {
+            Some((group, mut changes)) => {
+                let (image, set) = (call.api.queues.image(), &changes.set);
+                let old = image
+                    .queue_by_name(&group)
+                    .into_iter()
+                    .flat_map(|queue| queue.configs.keys());
+                changes.remove = old.filter(|name| !set.contains_key(*name)).cloned().collect();
+                call.api
+                    .queues
+                    .configure(&call.caller, &group, changes, validate_only)
+                    .await
+            }
+            None => alter_one(call, named, validate_only, changes).await,
+        };
         let (code, message) = altered.map_or_else(|refused| call.code_and_message(&refused), |()| (0, None));
         AlterConfigsResourceResponse::default()
             .with_error_code(code)
@@ -279,6 +310,25 @@ pub(crate) async fn alter(
                 .cluster
                 .with_configs(&call.caller, Operation::AlterConfigs)
                 .map(drop)
+        } else if let Some((group, changes)) =
+            queue_changes(call, named, resource.configs.iter().map(set_or_deleted))
+        {
+            match resource
+                .configs
+                .iter()
+                .find(|one| !matches!(one.config_operation, SET | DELETE))
+            {
+                Some(one) => Err(Refusal::new(
+                    ErrorCode::InvalidConfig,
+                    format!("config {} is no list; use SET or DELETE", one.name),
+                )),
+                None => {
+                    call.api
+                        .queues
+                        .configure(&call.caller, &group, changes, validate_only)
+                        .await
+                }
+            }
         } else {
             alter_one(call, named, validate_only, changes).await
         };
@@ -293,8 +343,33 @@ pub(crate) async fn alter(
     IncrementalAlterConfigsResponse::default().with_responses(altered)
 }
 
+fn set_or_deleted(config: &AlterableConfig) -> (&StrBytes, Option<&StrBytes>) {
+    (
+        &config.name,
+        config.value.as_ref().filter(|_| config.config_operation == SET),
+    )
+}
+
+/// Returns the changes of a share group, if the resource is one or gets a config of one.
+fn queue_changes<'a>(
+    call: &Call,
+    (kind, name): (i8, &StrBytes),
+    configs: impl Iterator<Item = (&'a StrBytes, Option<&'a StrBytes>)>,
+) -> Option<(GroupId, ConfigChanges)> {
+    let group: GroupId = name.parse().ok().filter(|_| kind == GROUP)?;
+    let mut changes = ConfigChanges::default();
+    let mut is_queue = call.api.queues.image().queue_by_name(&group).is_some();
+    for (name, value) in configs {
+        is_queue |= tidelog_cluster::queue::configs::check_name(name).is_ok();
+        match value {
+            Some(value) => drop(changes.set.insert(name.to_string(), value.trim().to_owned())),
+            None => changes.remove.push(name.to_string()),
+        }
+    }
+    is_queue.then_some((group, changes))
+}
+
 fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
-    const SET: i8 = 0;
     const APPEND: i8 = 2;
     const SUBTRACT: i8 = 3;
     let mut changes = ConfigChanges::default();

@@ -12,7 +12,7 @@ use crate::frames::MemoryGuard;
 use crate::response::{PendingResponse, immediate, run_to_completion};
 use crate::{
     acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups, members,
-    offsets, partitions, produce, producers, quotas, tools, topics, unsupported,
+    offsets, partitions, produce, producers, quotas, share, tools, topics, unsupported,
 };
 
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
@@ -40,6 +40,13 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::LeaveGroup => run_to_completion(handle(call, request, members::leave)),
         ApiKey::ConsumerGroupHeartbeat => consumer_heartbeat::begin(call, request),
         ApiKey::ConsumerGroupDescribe => handle(call, request, group_admin::describe_consumers),
+        ApiKey::ShareGroupHeartbeat => run_to_completion(handle(call, request, share::members::heartbeat)),
+        ApiKey::ShareFetch => Box::pin(share::fetch::fetch(call, request)),
+        ApiKey::ShareAcknowledge => run_to_completion(Box::pin(share::fetch::acknowledge(call, request))),
+        ApiKey::ShareGroupDescribe => handle(call, request, share::admin::describe),
+        ApiKey::DescribeShareGroupOffsets => Box::pin(share::admin::describe_offsets(call, request)),
+        ApiKey::AlterShareGroupOffsets => handle(call, request, share::admin::alter_offsets),
+        ApiKey::DeleteShareGroupOffsets => handle(call, request, share::admin::delete_offsets),
         ApiKey::ListGroups => handle(call, request, group_admin::list),
         ApiKey::DescribeGroups => handle(call, request, group_admin::describe),
         ApiKey::DeleteGroups => handle(call, request, group_admin::delete),

@@ -1,5 +1,7 @@
 //! Creates the protocol of each Kafka listener.
 
+use std::sync::Arc;
+
 use tidelog_broker::service::Services;
 use tidelog_broker_net::Protocol;
 
@@ -7,12 +9,14 @@ use crate::call::KafkaApi;
 use crate::connection::KafkaProtocol;
 use crate::refused_requests::RefusedRequests;
 use crate::settings::KafkaSettings;
+use crate::share_members::ShareMembers;
 
 /// The Kafka front end of one broker.
 pub struct Kafka {
     services: Services,
     settings: KafkaSettings,
     refused_requests: RefusedRequests,
+    share_members: Arc<ShareMembers>,
 }
 
 impl Kafka {
@@ -22,6 +26,7 @@ impl Kafka {
             refused_requests: RefusedRequests::register(&services.metrics),
             services,
             settings,
+            share_members: Arc::default(),
         }
     }
 
@@ -32,6 +37,7 @@ impl Kafka {
             services: self.services.clone(),
             settings: self.settings,
             refused_requests: self.refused_requests.clone(),
+            share_members: Arc::clone(&self.share_members),
         }))
     }
 }

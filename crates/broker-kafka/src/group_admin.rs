@@ -23,6 +23,8 @@ use crate::authorized;
 use crate::call::Call;
 use crate::convert::text;
 use crate::groups::group_id;
+use crate::share;
+use crate::share::admin::SHARE;
 
 /// Maximum number of groups that one request describes or deletes concurrently.
 const MAX_CONCURRENT: usize = 32;
@@ -65,7 +67,17 @@ pub(crate) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsRe
                 .with_group_type(text(kind))
         })
     });
-    ListGroupsResponse::default().with_groups(listed.collect())
+    let queues = share::admin::list(&call).into_iter();
+    let queues =
+        queues.filter(|(_, state)| has(&request.states_filter, state) && has(&request.types_filter, SHARE));
+    let queues = queues.map(|(name, state)| {
+        ListedGroup::default()
+            .with_group_id(KafkaId(text(name.as_str())))
+            .with_protocol_type(text(SHARE))
+            .with_group_state(text(state))
+            .with_group_type(text(SHARE))
+    });
+    ListGroupsResponse::default().with_groups(listed.chain(queues).collect())
 }
 
 async fn all(call: &Call) -> Result<Vec<GroupSummary>, Refusal> {
@@ -103,10 +115,8 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
         .classic
         .or_else(|| group.members.is_empty().then(Arc::default))
     else {
-        let message = format!(
-            "group {id} uses the consumer protocol (KIP-848) or Tidelog's gRPC API, not the classic \
-             protocol; describe it with ConsumerGroupDescribe"
-        );
+        let message =
+            format!("group {id} exists, but is not a classic group; describe it with ConsumerGroupDescribe");
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
     };
     let members = classic.members.iter().map(|(id, (member, assignment))| {
@@ -222,6 +232,9 @@ pub(crate) async fn delete(call: Call, request: DeleteGroupsRequest) -> DeleteGr
     let deleted = request.groups_names.into_iter().map(|id| async move {
         let groups = &call.api.groups;
         let deleted = match group_id(&id) {
+            Ok(group) if groups.image().queue_by_name(&group).is_some() => {
+                share::admin::delete(call, &group).await
+            }
             Ok(group) => groups.delete(&call.caller, &group, MAX_REPLICATION_WAIT).await,
             Err(error) => Err(error),
         };

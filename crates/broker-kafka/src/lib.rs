@@ -19,6 +19,7 @@
 //! - [`overtaking`]: keeps a producer's batches in order after one is refused
 //! - [`members`]: classic groups
 //! - [`consumer_heartbeat`], [`connection_members`]: KIP-848 groups
+//! - [`share`], [`share_members`], [`share_session`]: share groups, which are queues
 //! - [`commits`], [`groups`]: committed offsets
 //! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration
 //! - [`acls`], [`credentials`], [`quotas`]: administration of security
@@ -57,6 +58,9 @@ mod retry;
 mod rope;
 mod sasl;
 mod settings;
+mod share;
+mod share_members;
+mod share_session;
 mod tools;
 mod topics;
 mod unsupported;

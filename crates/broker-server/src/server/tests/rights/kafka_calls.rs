@@ -469,7 +469,97 @@ fn security_rows() -> Vec<Row> {
     ]
 }
 
-/// Returns all rows. The last one deletes the topic.
+/// Returns the rows of share groups. The last one deletes the queue.
+fn share_rows() -> Vec<Row> {
+    let fetch = |t: &Target| {
+        let one = vec![m::share_fetch_request::FetchPartition::default()];
+        let topic = message!(share_fetch_request::FetchTopic {
+            topic_id: t.topic_id.0,
+            partitions: one
+        });
+        message!(ShareFetchRequest {
+            group_id: Some(named(t.group)),
+            member_id: Some(named("m")),
+            max_records: 1,
+            topics: vec![topic]
+        })
+    };
+    let rows = vec![
+        row(&[Group(Read), Topic(Describe)], |t| {
+            message!(ShareGroupHeartbeatRequest {
+                group_id: named(t.group),
+                member_id: named("m"),
+                subscribed_topic_names: Some(vec![named(t.topic)])
+            })
+        }),
+        row(&[Group(Describe), TopicListed], |t| {
+            message!(ShareGroupDescribeRequest {
+                group_ids: vec![named(t.group)]
+            })
+        }),
+        row(&[Group(Read)], |t| {
+            message!(ShareGroupHeartbeatRequest {
+                group_id: named(t.group),
+                member_id: named("m"),
+                member_epoch: -1
+            })
+        }),
+        row(&[Group(Read), Topic(Read)], fetch),
+        row(&[Group(Read)], |t| {
+            message!(ShareAcknowledgeRequest {
+                group_id: Some(named(t.group)),
+                member_id: Some(named("m"))
+            })
+        }),
+        row(&[Group(Describe), TopicListed], |t| {
+            let group = message!(
+                describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
+                    group_id: named(t.group),
+                    topics: None
+                }
+            );
+            message!(DescribeShareGroupOffsetsRequest { groups: vec![group] })
+        }),
+        row(&[Group(Read), Topic(Read)], |t| {
+            let one =
+                vec![m::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition::default()];
+            let topic = message!(
+                alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic {
+                    topic_name: named(t.topic),
+                    partitions: one
+                }
+            );
+            message!(AlterShareGroupOffsetsRequest {
+                group_id: named(t.group),
+                topics: vec![topic]
+            })
+        }),
+        row(&[Group(Delete), Topic(Read)], |t| {
+            let topic = message!(
+                delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic {
+                    topic_name: named(t.topic)
+                }
+            );
+            message!(DeleteShareGroupOffsetsRequest {
+                group_id: named(t.group),
+                topics: vec![topic]
+            })
+        }),
+        row(&[Group(Delete)], |t| {
+            message!(DeleteGroupsRequest {
+                groups_names: vec![named(t.group)]
+            })
+        }),
+    ];
+    // The test's client writes only each API's oldest version. The newer ones have the same handler.
+    let oldest = |row: Row| Row {
+        versions: *row.versions.start()..=*row.versions.start(),
+        ..row
+    };
+    rows.into_iter().map(oldest).collect()
+}
+
+/// Returns all other rows. The last one deletes the topic.
 fn rows() -> Vec<Row> {
     let rows = [
         record_rows(),
@@ -490,11 +580,21 @@ fn sec1_every_kafka_api_has_a_row() {
         ApiKey::SaslAuthenticate,
     ];
     let apis = APIS.iter().filter(|api| !before_login.contains(&api.key));
-    let in_table: BTreeSet<_> = rows().into_iter().map(|row| row.name).collect();
+    let in_table: BTreeSet<_> = rows()
+        .into_iter()
+        .chain(share_rows())
+        .map(|row| row.name)
+        .collect();
     assert_eq!(in_table, apis.map(|api| format!("{:?}", api.key)).collect());
 }
 
 #[tokio::test]
 async fn sec1_kafka_apis_need_exactly_their_rights() {
     walk::check(&rows()).await;
+}
+
+#[tokio::test]
+async fn sec1_share_group_apis_need_exactly_their_rights() {
+    let rig = super::rig::Rig::with_queue().await;
+    walk::check_at(&rig, &share_rows()).await;
 }
