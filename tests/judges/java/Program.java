@@ -38,6 +38,7 @@ public abstract class Program extends Clients {
             var program = switch (name) {
                 case "producer" -> new Producing(args[0]);
                 case "classic", "consumer" -> new Groups(args[0], name);
+                case "share" -> new Sharing(args[0]);
                 case "admin" -> new Administering(args[0]);
                 // What lies in full/ needs all of Kafka's jars, and is compiled apart.
                 case "streams" -> (Program) Class.forName("Streaming")

@@ -119,6 +119,8 @@ impl ApacheKafka {
              offsets.topic.replication.factor={replicas}\n\
              transaction.state.log.replication.factor={replicas}\n\
              transaction.state.log.min.isr=1\n\
+             share.coordinator.state.topic.replication.factor={replicas}\n\
+             share.coordinator.state.topic.min.isr=1\n\
              {more}\n",
             id = node.id,
             voters = self.nodes.iter().map(voter).collect::<Vec<_>>().join(","),

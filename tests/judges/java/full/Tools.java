@@ -27,6 +27,7 @@ public final class Tools {
         entry("kafka-configs.sh", "ConfigCommand"),
         entry("kafka-console-consumer.sh", "consumer.ConsoleConsumer"),
         entry("kafka-console-producer.sh", "ConsoleProducer"),
+        entry("kafka-console-share-consumer.sh", "consumer.ConsoleShareConsumer"),
         entry("kafka-consumer-groups.sh", "consumer.group.ConsumerGroupCommand"),
         entry("kafka-consumer-perf-test.sh", "ConsumerPerformance"),
         entry("kafka-delete-records.sh", "DeleteRecordsCommand"),
@@ -39,6 +40,8 @@ public final class Tools {
         entry("kafka-metadata-quorum.sh", "MetadataQuorumCommand"),
         entry("kafka-producer-perf-test.sh", "ProducerPerformance"),
         entry("kafka-reassign-partitions.sh", "reassign.ReassignPartitionsCommand"),
+        entry("kafka-share-consumer-perf-test.sh", "ShareConsumerPerformance"),
+        entry("kafka-share-groups.sh", "consumer.group.ShareGroupCommand"),
         entry("kafka-streams-application-reset.sh", "StreamsResetter"),
         entry("kafka-topics.sh", "TopicCommand"),
         entry("kafka-transactions.sh", "TransactionsCommand"));

@@ -125,6 +125,10 @@ pub(crate) async fn kafka_with_listeners(more: &[&str], listeners: &[&str]) -> R
         "group.initial.rebalance.delay.ms=0",
         "group.consumer.min.heartbeat.interval.ms=500",
         "group.consumer.heartbeat.interval.ms=500",
+        "share.coordinator.state.topic.num.partitions=1",
+        "group.share.min.heartbeat.interval.ms=500",
+        "group.share.heartbeat.interval.ms=500",
+        "group.share.min.record.lock.duration.ms=1000",
     ];
     let options = Options {
         properties: &[&properties[..], more].concat(),

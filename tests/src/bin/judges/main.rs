@@ -27,7 +27,10 @@ use tidelog_tests::kafka::sources;
 
 /// The judges of `--short`, each with the name prefixes of its tests.
 const SHORT: [(Judge, &[&str]); 2] = [
-    (Judge::Java, &["producer/", "classic/", "consumer/", "admin/"]),
+    (
+        Judge::Java,
+        &["producer/", "classic/", "consumer/", "admin/", "share/"],
+    ),
     (Judge::Node, &["producers_", "group_reset_"]),
 ];
 
@@ -60,7 +63,7 @@ enum Judge {
     Node,
     /// Our Java programs, whose outcomes are compared with those on Apache Kafka
     Java,
-    /// 100 commands of Kafka's own tools; always all of them
+    /// 108 commands of Kafka's own tools; always all of them
     KafkaTools,
     /// A move from Apache Kafka, as docs/moving-from-kafka.md describes it
     MirrorMaker,
