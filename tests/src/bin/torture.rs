@@ -68,6 +68,11 @@ fn print(report: &Report, took: Duration) {
     println!("  acknowledged         {}", by_client(&report.acknowledged));
     println!("  fate unknown         {}", report.unknown);
     println!("  handed to the group  {}", by_client(&report.delivered));
+    let queue = report.queue;
+    println!(
+        "  handed to workers    {}, dead letters {}",
+        queue.deliveries, queue.dead_letters
+    );
     println!("  with keys, compacted {}", report.keyed);
     println!("  changes of a topic   {}", by_kind(&report.changes));
     if !report.security_changes.is_empty() {

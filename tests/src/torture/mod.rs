@@ -7,7 +7,7 @@
 //!    with [`librdkafka`]. They report every send, acknowledgement, record, assignment and commit
 //!    to the [`recorder`], which passes each event to the checker at once. A second, compacted
 //!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
-//!    trimmed, extended, deleted, restored and recreated.
+//!    trimmed, extended, deleted, restored and recreated. A queue's [`workers`] work off the first.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
 //!    unreadable, and rolls back the metadata leader's disk.
@@ -36,6 +36,7 @@ pub mod senders;
 pub mod settle;
 mod steps;
 mod thief;
+pub mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,6 +63,7 @@ use readers::Readers;
 use recorder::Recorder;
 use security::{Churn, Security};
 use senders::Senders;
+use workers::{QueueCounts, Workers};
 
 /// The topic under load.
 pub const TOPIC: &str = "torture";
@@ -137,6 +139,7 @@ pub struct Report {
     pub unknown: usize,
     /// Records delivered to the group, including redeliveries.
     pub delivered: ByKind,
+    pub queue: QueueCounts,
     /// Acknowledged records of the compacted topic.
     pub keyed: u64,
     /// Number of changes to the constantly changing topic, by kind.
@@ -168,6 +171,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let stop = CancellationToken::new();
     let mut random = StdRng::seed_from_u64(plan.seed);
 
+    let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
     let senders = Senders::start(&clients, &topic, &recorder, &stop);
     let keys = Keys::start(&client, &stop).await?;
     let mut changes = Changes::start(&client, plan.seed, &stop).await?;
@@ -205,6 +209,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         churn,
         readers,
         members,
+        workers,
         stop,
     })
     .await?;

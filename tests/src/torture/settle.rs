@@ -20,6 +20,7 @@ use super::readers::Readers;
 use super::recorder::Recorder;
 use super::security::Churn;
 use super::senders::{Recovery, Senders, number_of};
+use super::workers::Workers;
 use super::{BROKERS, PARTITIONS, Report, TOPIC, Topic};
 use crate::cluster::Broker;
 use crate::scenario::in_sync;
@@ -50,6 +51,8 @@ pub struct ActiveRun {
     pub readers: Readers,
     /// Members of the group.
     pub members: Members,
+    /// Workers of the queue.
+    pub workers: Workers,
     /// Stops the producers and readers.
     pub stop: CancellationToken,
 }
@@ -99,6 +102,7 @@ impl ActiveRun {
             self.members.have_everything(&ends)
         })
         .await?;
+        let queue = self.workers.settle().await?;
         self.members.leave().await?;
         record_committed_offsets(&self.client, &self.topic, &self.recorder).await;
         self.recorder.note(EventKind::GroupSettled {
@@ -117,6 +121,7 @@ impl ActiveRun {
             acknowledged,
             unknown,
             delivered: self.members.delivered(),
+            queue,
             keyed,
             changes,
             security_changes,
