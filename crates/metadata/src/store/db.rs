@@ -79,7 +79,7 @@ pub enum DbError {
     /// database next to it.
     #[error(
         "metadata database {path} {found}, but the rest of the data directory belongs to broker \
-         {broker} with directory id {directory}; restore both from the same backup, or {REMEDY}"
+         {broker} with directory id {directory}; restore the whole directory from one backup, or {REMEDY}"
     )]
     Foreign {
         /// The metadata folder.

@@ -137,7 +137,7 @@ fn start(text: &str) -> Result<String, String> {
         ("latest" | "end", _) => Ok("latest".to_owned()),
         (_, Some(Ok(age))) => Ok(format!("by_duration:PT{}S", age.as_secs_f64())),
         _ => Err(format!(
-            "{text:?} is not a start of a queue; use beginning, latest, or an age such as -1h"
+            "a queue cannot start at {text:?}; use beginning, latest, or an age such as -1h"
         )),
     }
 }

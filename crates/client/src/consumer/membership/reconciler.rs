@@ -126,8 +126,8 @@ impl Reconciler {
             }
             if tokio::time::timeout_at(deadline, progress).await.is_err() {
                 tracing::debug!(
-                    "releasing revoked partitions, although the application is still processing a record \
-                     from them"
+                    "giving up partitions in a rebalance while one of their records is still being processed; \
+                     the next owner may repeat one of them"
                 );
                 return;
             }
