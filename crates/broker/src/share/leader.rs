@@ -9,6 +9,7 @@ use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_replica::IfForgotten;
 use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
+use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -154,7 +155,8 @@ impl Leader {
 
     /// Appends a batch that a broker has built, and returns its base offset once it is replicated.
     pub(super) async fn publish(&self, partition: TopicIdPartition, batch: Bytes) -> Result<Offset, Refusal> {
-        let batch = Batch::from_log(batch)?;
+        // The sender has applied the topic's own limit.
+        let batch = Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?;
         let produce = Produce {
             permit: self.replicas.reserve(batch.bytes().len()).await,
             leader_epoch: None,
