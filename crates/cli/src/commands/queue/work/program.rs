@@ -1,19 +1,21 @@
 //! Runs the user's program for one message.
 
 use std::ffi::{OsStr, OsString};
-use std::io;
+use std::fs::File;
+use std::io::{self, Seek, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use bytes::Bytes;
+use anyhow::Context;
 use clap::{Args, ValueEnum};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal};
 use tidelog_client::Message;
 use tidelog_toolkit::units::duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -84,6 +86,22 @@ impl ProgramFlags {
         Err(Failure::usage(format!("the program \"{shown}\" {problem}")))
     }
 
+    /// Returns the program's input as a file in memory. With a pipe, a program whose worker is
+    /// killed would take the beginning of a value for all of it.
+    fn input_file(&self, message: &Message) -> anyhow::Result<File> {
+        let mut file = File::from(memfd_create("tidelog-record", MemfdFlags::CLOEXEC)?);
+        match self.input {
+            InputFormat::Value => file.write_all(message.value.as_deref().unwrap_or_default())?,
+            InputFormat::Json => {
+                let mut line = Vec::new();
+                write_json_line(&mut line, &ShownRecord::from(&**message))?;
+                file.write_all(&line)?;
+            }
+        }
+        file.rewind()?;
+        Ok(file)
+    }
+
     /// Starts the program. With `keeps_stdout_clean`, its standard output goes to standard error.
     pub(super) fn start(
         &self,
@@ -91,14 +109,9 @@ impl ProgramFlags {
         message: &Message,
         keeps_stdout_clean: bool,
     ) -> anyhow::Result<Job> {
-        let input = match self.input {
-            InputFormat::Value => message.value.clone().unwrap_or_default(),
-            InputFormat::Json => {
-                let mut line = Vec::new();
-                write_json_line(&mut line, &ShownRecord::from(&**message))?;
-                line.into()
-            }
-        };
+        let input = self
+            .input_file(message)
+            .context("cannot prepare the program's input")?;
         let mut command = Command::new(&self.exec);
         command
             .args(&self.arguments)
@@ -109,7 +122,7 @@ impl ProgramFlags {
             .env("TIDELOG_TIMESTAMP", message.timestamp_ms.to_string())
             .env("TIDELOG_DELIVERY", message.delivery().to_string())
             .env_remove("TIDELOG_KEY")
-            .stdin(Stdio::piped())
+            .stdin(input)
             .stderr(Stdio::piped())
             // A terminal's Ctrl-C must not reach the program, so that it can finish its job.
             .process_group(0)
@@ -127,7 +140,6 @@ impl ProgramFlags {
         })?;
         Ok(Job {
             child,
-            input,
             time_limit: self.time_limit,
         })
     }
@@ -136,7 +148,6 @@ impl ProgramFlags {
 /// One run of the program.
 pub(super) struct Job {
     child: Child,
-    input: Bytes,
     time_limit: Option<Duration>,
 }
 
@@ -144,9 +155,6 @@ impl Job {
     /// Waits for the program, or ends it once `abort` is cancelled. The error is the reason for a
     /// release.
     pub(super) async fn finish(mut self, abort: &CancellationToken) -> Result<(), String> {
-        let (input, stdin) = (self.input.clone(), self.child.stdin.take());
-        // A program may exit without reading its input.
-        let feeding = tokio::spawn(async move { stdin?.write_all(&input).await.ok() });
         let (lines, last_line) = watch::channel(String::new());
         let forwarding = tokio::spawn(forward(self.child.stderr.take(), lines));
         let limit = self.time_limit.unwrap_or(Duration::MAX);
@@ -163,7 +171,6 @@ impl Job {
                 Err(why)
             }
         };
-        feeding.abort();
         let _ = tokio::time::timeout(LAST_LINE_WAIT, forwarding).await;
         result.map_err(|why| match last_line.borrow().as_str() {
             "" => why,
