@@ -64,7 +64,7 @@
 //!
 //! | name | shows |
 //! | --- | --- |
-//! | `order_service` | one publishing and three consuming services, which are scaled, killed and restarted |
+//! | `order_service` | one publishing and three consuming services, which are scaled, killed and restarted; payment is a queue |
 //! | `graceful_shutdown` | shutdown on Ctrl-C or SIGTERM: nothing is lost, and partitions are handed over at once |
 //! | `dead_letter` | retries, and a dead-letter topic for records that cannot be processed |
 //! | `json` | values in JSON with serde |

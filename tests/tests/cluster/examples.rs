@@ -52,7 +52,8 @@ async fn each_order_takes_effect_once_per_service() -> Result<()> {
     ensure_contains(
         &out,
         &[
-            "payment is scaled from one member to three",
+            "payment is scaled from one worker to three",
+            "the bank is busy, so order 500 is charged later",
             "3000 orders are published",
             "every order had its effect in every service exactly once",
         ],

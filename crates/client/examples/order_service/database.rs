@@ -1,9 +1,9 @@
 //! A service's own database.
 //!
-//! A group delivers every record *at least* once. After a crash it redelivers records that were
-//! processed but not committed yet, so processing must be idempotent. Here, as in a real database,
-//! the order's id is stored under a unique key in the same transaction as its effect. A second
-//! delivery finds the id and changes nothing.
+//! Groups and queues deliver every record *at least* once. After a crash they redeliver records
+//! that were processed but not committed or accepted yet, so processing must be idempotent. Here,
+//! as in a real database, the order's id is stored under a unique key in the same transaction as
+//! its effect. A second delivery finds the id and changes nothing.
 //!
 //! Alternatively, store the *offset* in that transaction, and `seek` to it when partitions are
 //! assigned.

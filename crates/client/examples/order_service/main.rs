@@ -1,9 +1,9 @@
-//! Decoupled services: an order service publishes `OrderPlaced`, and inventory, payment and
-//! shipping read it at their own pace, each in its own consumer group.
+//! Decoupled services: an order service publishes `OrderPlaced`, and three services read it at
+//! their own pace. Inventory and shipping are consumer groups, and payment is a queue.
 //!
 //! ```text
 //!                          ┌─► inventory   one member
-//! orders ──► OrderPlaced ──┼─► payment     one member, then three
+//! orders ──► OrderPlaced ──┼─► payment     one worker, then three
 //!           (6 partitions) └─► shipping    one member, killed half way and started again
 //! ```
 //!
@@ -16,16 +16,18 @@
 //!
 //! The program creates the topic `order-service-orders` (or the topic given after the address),
 //! runs the services and prints what each did. It checks that every order took effect in every
-//! service exactly once, and then deletes the topic and the three groups.
+//! service exactly once, and then deletes the topic, the groups and the queue.
 //!
 //! - [`events`]: the published events, in Protobuf
 //! - [`orders`]: the publishing service
-//! - [`service`]: the three consuming services
+//! - [`service`]: the two services that read the log
+//! - [`payment`]: the service that works off a queue
 //! - [`database`]: each service's storage, and why at-least-once delivery is enough
 
 mod database;
 mod events;
 mod orders;
+mod payment;
 mod service;
 
 use std::error::Error;
@@ -33,7 +35,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_client::{Admin, Client, ErrorCode, NewTopic};
+use tidelog_client::{Admin, Client, ErrorCode, NewQueue, NewTopic};
 
 use database::Database;
 use orders::ORDERS;
@@ -45,7 +47,7 @@ const TOPIC: &str = "order-service-orders";
 const SERVICES: [&str; 3] = ["inventory", "payment", "shipping"];
 /// The usage message of the program.
 const USAGE: &str = "usage: order_service [HOST:PORT [TOPIC]]   (127.0.0.1:7171 order-service-orders)";
-/// Enough partitions for three payment members, with room to scale to six.
+/// Enough partitions for six members of each group.
 const PARTITIONS: u32 = 6;
 /// Time allowed for the services to catch up after the last order.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_mins(1);
@@ -96,12 +98,17 @@ async fn create(admin: &Admin, topic: &str) -> Result<()> {
     }
 }
 
-/// Deletes the topic and the groups, and reports any that cannot be deleted.
+/// Deletes the topic, the groups and the queue, and reports any that cannot be deleted.
 async fn clean_up(admin: &Admin, topic: &str) {
     for service in SERVICES {
-        match admin.delete_group(&group(topic, service)).await {
+        let name = group(topic, service);
+        let deleted = match service {
+            "payment" => admin.delete_queue(&name).await,
+            _ => admin.delete_group(&name).await,
+        };
+        match deleted {
             Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => {
-                eprintln!("group {} is left behind: {error}", group(topic, service));
+                eprintln!("{name} is left behind: {error}");
             }
             _ => {}
         }
@@ -111,8 +118,8 @@ async fn clean_up(admin: &Admin, topic: &str) {
     }
 }
 
-/// Returns a service's group id. It includes the topic, so that runs on different topics do not
-/// share groups.
+/// Returns the name of a service's group or queue. It includes the topic, so that runs on different
+/// topics share nothing.
 fn group(topic: &str, service: &str) -> String {
     format!("{topic}-{service}")
 }
@@ -122,20 +129,25 @@ async fn services(client: &Client, topic: &str) -> Result<bool> {
     let databases = SERVICES.map(|name| Arc::new(Database::new(name)));
     let [inventory, payment, shipping] = &databases;
     let inventory = Service::new(client, topic, inventory, service::reserve);
-    let payment = Service::new(client, topic, payment, service::charge);
+    let queue = group(topic, "payment");
+    client
+        .admin()
+        .create_queue(NewQueue::new(&queue, [topic]))
+        .await?;
+    let start_payment = async |name| payment::start(client, &queue, payment, name).await;
     let shipping = Service::new(client, topic, shipping, service::ship).with_static_members();
 
     let mut members = vec![
         inventory.start("inventory-1").await?,
-        payment.start("payment-1").await?,
+        start_payment("payment-1").await?,
     ];
     let first_life = shipping.start("shipping-1").await?;
     let publishing = tokio::spawn(orders::publish(client.clone(), topic.to_owned()));
 
     until(&databases, "a third of the orders", ORDERS / 3).await?;
-    println!("payment is scaled from one member to three");
-    members.push(payment.start("payment-2").await?);
-    members.push(payment.start("payment-3").await?);
+    println!("payment is scaled from one worker to three");
+    members.push(start_payment("payment-2").await?);
+    members.push(start_payment("payment-3").await?);
 
     until(&databases[2..], "half of the orders", ORDERS / 2).await?;
     println!("shipping is killed, in the middle of its work, and started again");

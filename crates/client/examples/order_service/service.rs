@@ -78,17 +78,27 @@ impl Service {
             settings = settings.instance_id(name);
         }
         let consumer = settings.build().await?;
-        let stop = CancellationToken::new();
-        let task = work(consumer, Arc::clone(&self.database), self.handler, stop.clone());
-        Ok(Member {
-            name: name.to_owned(),
-            stop,
-            task: tokio::spawn(task),
-        })
+        let database = Arc::clone(&self.database);
+        Ok(Member::spawn(name, |stop| {
+            work(consumer, database, self.handler, stop)
+        }))
     }
 }
 
 impl Member {
+    /// Runs `work` until its token is cancelled. It returns the number of records that it received.
+    pub(crate) fn spawn<W>(name: &str, work: impl FnOnce(CancellationToken) -> W) -> Self
+    where
+        W: Future<Output = Result<u64>> + Send + 'static,
+    {
+        let stop = CancellationToken::new();
+        Self {
+            name: name.to_owned(),
+            task: tokio::spawn(work(stop.clone())),
+            stop,
+        }
+    }
+
     /// Stops a member permanently. Processed orders are committed, so none is redelivered, and a
     /// static member releases its instance id.
     pub(crate) async fn stop(self) -> Result<Share> {
@@ -143,11 +153,6 @@ pub(crate) fn reserve(order: &OrderPlaced) -> String {
         .iter()
         .map(|line| format!("{} × {}", line.quantity, line.sku));
     format!("reserved {}", lines.collect::<Vec<_>>().join(", "))
-}
-
-/// Payment: charges the customer.
-pub(crate) fn charge(order: &OrderPlaced) -> String {
-    format!("charged {} with {} cents", order.customer, order.total_cents())
 }
 
 /// Shipping: sends a parcel.
