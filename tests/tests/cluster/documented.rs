@@ -20,6 +20,7 @@ use tidelog_tests::{ports, python};
 /// The documents, in the order in which a newcomer reads them.
 const DOCUMENTS: &[&str] = &[
     "README.md",
+    "docs/queues.md",
     "docs/services.md",
     "docs/kafka.md",
     "docs/grpc.md",
