@@ -108,7 +108,19 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
         minutes: args.minutes.clone(),
         rest: Vec::new(),
     })?;
+    charge_orders()?;
     judges(&JudgesArgs { rest: Vec::new() })
+}
+
+/// Runs the long form of the test in which a queue's workers and brokers are killed.
+fn charge_orders() -> Result<()> {
+    let built = Binaries::for_tests()?;
+    let mut test = Command::new(env!("CARGO"));
+    test.args(["test", "--locked", "--package", "tidelog-tests"])
+        .args(["--test", "cluster", "queues::orders", "--", "--nocapture"])
+        .env("TIDELOG_BIN", built.binary("tidelog")?)
+        .env("TIDELOG_QUEUE_ORDERS", "100000");
+    run(test, "the queue's orders")
 }
 
 /// `cargo xtask torture`.

@@ -23,6 +23,7 @@ mod one_way;
 mod packages;
 mod produce_consume;
 mod python;
+mod queues;
 mod releases;
 mod retention;
 mod revoked;

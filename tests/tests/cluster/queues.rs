@@ -1,0 +1,131 @@
+//! Queues on real brokers, as their users see them. Stories that need no fault share one cluster,
+//! each with a topic and a queue of its own.
+
+mod command_line;
+mod faults;
+mod library;
+mod orders;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tidelog_client::{
+    Acknowledgement, Admin, Client, NewQueue, NewTopic, Outcome, Producer, QueueMessage, ReceiveOptions,
+    Record, RecordPosition, RecordStatus,
+};
+use tidelog_tests::cluster::Cluster;
+use tidelog_tests::wait;
+
+/// Timeout for anything that must eventually happen.
+const TIMEOUT: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
+
+async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T> {
+    let result = tokio::time::timeout(TIMEOUT, work).await;
+    result.with_context(|| format!("waiting for {what}"))
+}
+
+async fn connect(cluster: &Cluster) -> Result<Client> {
+    Ok(Client::builder(cluster.bootstrap()).connect().await?)
+}
+
+/// A queue on a topic of one partition. Both have the same name.
+struct Queue {
+    name: &'static str,
+    admin: Admin,
+    producer: Producer,
+}
+
+impl Queue {
+    async fn create(client: &Client, name: &'static str, configs: &[(&str, &str)]) -> Result<Self> {
+        let admin = client.admin();
+        admin.create_topic(NewTopic::new(name).partitions(1)).await?;
+        let mut queue = NewQueue::new(name, [name]);
+        for (name, value) in configs {
+            queue = queue.config(*name, *value);
+        }
+        admin.create_queue(queue).await?;
+        let producer = client.producer().build().await?;
+        Ok(Self {
+            name,
+            admin,
+            producer,
+        })
+    }
+
+    async fn send(&self, values: &[&'static str]) -> Result<()> {
+        for value in values {
+            self.producer.send(Record::to(self.name).value(*value)).await?;
+        }
+        Ok(())
+    }
+
+    /// Polls once, without waiting.
+    async fn poll(&self) -> Result<Vec<QueueMessage>> {
+        let received = self.admin.receive(self.name, &ReceiveOptions::default()).await?;
+        Ok(received.messages)
+    }
+
+    /// Waits for one message.
+    async fn next(&self, lock: Duration) -> Result<QueueMessage> {
+        let options = ReceiveOptions {
+            wait: ReceiveOptions::MAX_WAIT,
+            lock: Some(lock),
+            ..ReceiveOptions::default()
+        };
+        wait::until(&format!("a message of {}", self.name), TIMEOUT, async || {
+            let mut received = self.admin.receive(self.name, &options).await?;
+            received
+                .messages
+                .pop()
+                .with_context(|| format!("{:?}", received.hindrance))
+        })
+        .await
+    }
+
+    async fn acknowledge(&self, receipt: &str, outcome: Outcome) -> tidelog_client::Result<()> {
+        let receipt = receipt.to_owned();
+        let all = [Acknowledgement { receipt, outcome }];
+        self.admin.acknowledge(Some(self.name), &all).await?.remove(0)
+    }
+
+    async fn inspect(&self, offset: u64) -> Result<RecordStatus> {
+        let position = RecordPosition {
+            topic: None,
+            partition: 0,
+            offset,
+        };
+        Ok(self.admin.inspect_record(self.name, &position).await?)
+    }
+
+    /// Waits for these numbers of available, acquired, delayed and dead records.
+    async fn until_counts(&self, expected: [u64; 4]) -> Result<()> {
+        wait::until(&format!("{expected:?} in {}", self.name), TIMEOUT, async || {
+            let summary = self.admin.describe_queue(self.name).await?.summary;
+            let counts = summary
+                .counts
+                .map(|it| [it.available, it.acquired, it.delayed, it.dead]);
+            ensure!(counts == Some(expected), "{summary:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn release(reason: &str) -> Outcome {
+    let reason = reason.to_owned();
+    Outcome::Release { delay: None, reason }
+}
+
+#[test]
+fn documented_worker_is_the_compiled_one() -> Result<()> {
+    let page = include_str!("../../../docs/queues.md");
+    let program = page
+        .split("```rust\n")
+        .nth(1)
+        .and_then(|rest| rest.split("```").next());
+    let lines = program.context("the page has no Rust program")?.lines();
+    let comment = lines.flat_map(|line| ["/// ", line, "\n"]).collect::<String>();
+    ensure!(include_str!("../../../crates/client/src/queue/worker.rs").contains(&comment));
+    Ok(())
+}
