@@ -218,4 +218,7 @@ pub struct AlterQueue {
     pub add_topics: Vec<TopicId>,
     /// The queue's coordinator drops its state of these topics.
     pub remove_topics: Vec<TopicId>,
+    /// The topics on which the caller has the rights for a hold or for dead letters. The command is
+    /// refused if a concurrent change makes it need others.
+    pub checked_topics: Vec<TopicId>,
 }

@@ -73,6 +73,7 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
     queue.topics.retain(|own| !alter.remove_topics.contains(&own.id));
     add_topics(image, &mut queue, &alter.add_topics)?;
     check_dead_letter_topic(image, &queue, alter.set.contains_key(DEAD_LETTER_TOPIC))?;
+    check_rights(old, &queue, alter)?;
     let change = (queue != **old).then(|| Change::Queue(Arc::new(queue)));
     Ok((change.into_iter().collect(), CommandOutput::QueueChanged))
 }
@@ -80,6 +81,23 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
 pub(super) fn delete(image: &ClusterImage, id: QueueId) -> (Vec<Change>, CommandOutput) {
     let change = image.queues.contains_key(&id).then_some(Change::QueueDeleted(id));
     (change.into_iter().collect(), CommandOutput::QueueChanged)
+}
+
+/// Refuses a change that lets brokers act on a topic whose rights nobody has checked.
+fn check_rights(old: &QueueImage, new: &QueueImage, alter: &AlterQueue) -> Result<(), Refusal> {
+    let covers_all = QueueSettings::trusted(&alter.set).acts_on_topics();
+    let mut affected = new
+        .topics
+        .iter()
+        .filter(|topic| covers_all || !old.has_topic(topic.id));
+    if !new.settings.acts_on_topics() || affected.all(|topic| alter.checked_topics.contains(&topic.id)) {
+        return Ok(());
+    }
+    let text = format!(
+        "queue {} was not changed, because another request has just changed it; retry",
+        new.name
+    );
+    refuse(ErrorCode::CoordinatorNotAvailable, text)
 }
 
 /// Adds topics to a queue, and drops those that are purged.

@@ -126,6 +126,12 @@ impl QueueSettings {
         settings
     }
 
+    /// True if brokers hold or copy the topics' records in their own name. Whoever brings that about
+    /// needs rights on those topics.
+    pub const fn acts_on_topics(&self) -> bool {
+        self.holds_retention || self.dead_letter_topic.is_some()
+    }
+
     /// Takes over one config. The error describes the allowed values.
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {

@@ -65,6 +65,7 @@ pub(super) fn alter_to(alter: &AlterQueue) -> pb::AlterQueueCommand {
         set: alter.set.clone(),
         remove: alter.remove.clone(),
         add_topic_ids: topics_to(&alter.add_topics),
+        checked_topic_ids: topics_to(&alter.checked_topics),
         remove_topic_ids: topics_to(&alter.remove_topics),
     }
 }
@@ -75,6 +76,7 @@ pub(super) fn alter_from(alter: pb::AlterQueueCommand) -> Result<AlterQueue, Dec
         set: alter.set,
         remove: alter.remove,
         add_topics: topics_from(&alter.add_topic_ids)?,
+        checked_topics: topics_from(&alter.checked_topic_ids)?,
         remove_topics: topics_from(&alter.remove_topic_ids)?,
     })
 }

@@ -155,6 +155,7 @@ fn later_commands() -> Vec<Command> {
             set: configs(),
             remove: vec!["share.retention.hold".to_owned()],
             add_topics: vec![topic_id()],
+            checked_topics: vec![topic_id(); 3],
             remove_topics: vec![topic_id(), topic_id()],
         }),
         Command::DeleteQueue(queue_id),

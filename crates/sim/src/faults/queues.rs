@@ -26,6 +26,7 @@ impl World {
             remove: Vec::new(),
             add_topics: Vec::new(),
             remove_topics: Vec::new(),
+            checked_topics: Vec::new(),
         }))
     }
 

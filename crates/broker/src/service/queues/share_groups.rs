@@ -33,6 +33,7 @@ fn alteration(queue: &QueueImage) -> AlterQueue {
         remove: Vec::new(),
         add_topics: Vec::new(),
         remove_topics: Vec::new(),
+        checked_topics: Vec::new(),
     }
 }
 
@@ -99,8 +100,7 @@ impl QueueService {
         if !queue.follows_members {
             return Err(fixed_topics(&queue, &first.name, "read"));
         }
-        // Brokers hold and copy a topic's records in their own name.
-        let acts_on_topics = queue.settings.holds_retention || queue.settings.dead_letter_topic.is_some();
+        let acts_on_topics = queue.settings.acts_on_topics();
         let authorize = || match authorize() {
             Ok(()) if acts_on_topics => authorize_settings(caller, name, &missing, &queue.settings),
             other => other,
@@ -108,6 +108,11 @@ impl QueueService {
         authorize()?;
         let command = AlterQueue {
             add_topics: missing.iter().map(|topic| topic.id).collect(),
+            checked_topics: missing
+                .iter()
+                .map(|topic| topic.id)
+                .filter(|_| acts_on_topics)
+                .collect(),
             ..alteration(&queue)
         };
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)

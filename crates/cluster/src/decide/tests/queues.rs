@@ -7,7 +7,7 @@ use tidelog_types::QueueId;
 
 use super::*;
 use crate::command::{AlterQueue, CreateQueue};
-use crate::queue::configs::{DEAD_LETTER_TOPIC, LOCK_MS};
+use crate::queue::configs::{DEAD_LETTER_TOPIC, LOCK_MS, RETENTION_HOLD};
 
 fn queue_id(number: u32) -> QueueId {
     QueueId::from_slice(&uuid(number)).unwrap()
@@ -35,6 +35,7 @@ fn alter(set: &[(&str, &str)], remove: &[&str]) -> Command {
         remove: remove.iter().map(ToString::to_string).collect(),
         add_topics: Vec::new(),
         remove_topics: Vec::new(),
+        checked_topics: Vec::new(),
     })
 }
 
@@ -112,4 +113,26 @@ fn state_topic_name_is_internal_only_from_level_4() {
     let index = log.image.index;
     log.image.replay(index, &[Change::FeatureLevel(FeatureLevel(4))]);
     assert!(log.image.topic(topic_id(1)).unwrap().is_internal);
+}
+
+#[test]
+fn hold_needs_the_rights_on_every_topic_that_it_covers() {
+    let mut log = with_topic();
+    log.apply(create(1, 1, &[])).unwrap();
+    let change = |set, change: &dyn Fn(&mut AlterQueue)| {
+        let Command::AlterQueue(mut command) = alter(set, &[]) else {
+            unreachable!()
+        };
+        change(&mut command);
+        Command::AlterQueue(command)
+    };
+    let hold = &[(RETENTION_HOLD, "true")][..];
+    assert_eq!(log.code(alter(hold, &[])), ErrorCode::CoordinatorNotAvailable);
+    log.apply(change(hold, &|it| it.checked_topics.push(topic_id(1))))
+        .unwrap();
+    log.apply(change(&[], &|it| it.remove_topics.push(topic_id(1))))
+        .unwrap();
+    assert!(log.image.queues[&queue_id(1)].topics.is_empty());
+    let unchecked = change(&[], &|it| it.add_topics.push(topic_id(1)));
+    assert_eq!(log.code(unchecked), ErrorCode::CoordinatorNotAvailable);
 }
