@@ -105,7 +105,7 @@ pub struct Acquire {
     pub wait: Duration,
     /// The worker's name for operators.
     pub worker: Arc<str>,
-    /// If set, only these records may be granted. Each partition appears once.
+    /// If set, only these records may be granted. Each partition appears once, in order.
     pub only: Option<Vec<(TopicIdPartition, Span)>>,
     /// If set, the wait ends once the queue has scanned up to these offsets, or cannot (S11).
     pub catch_up: Option<Vec<(TopicIdPartition, Offset)>>,

@@ -7,10 +7,14 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1::{self, RecordState};
 use tidelog_share::record::Fate;
 use tidelog_share::report::{Counts, Phase};
+use tidelog_types::Refusal;
 use tokio::time::Instant;
 
 use crate::page::Page;
 
+/// Number of failures in one response that have a message. A small request must not make the broker
+/// hold a large response.
+const MAX_EXPLAINED: usize = 100;
 /// Maximum number of partitions in a description.
 const MAX_PARTITIONS: usize = 10_000;
 
@@ -46,12 +50,16 @@ pub(super) fn hindrance(obstacle: &Obstacle) -> v1::Hindrance {
 }
 
 pub(super) fn failures(all: Failures) -> Vec<v1::FailedAcknowledgement> {
-    let all = all.into_iter();
-    all.map(|(index, why)| v1::FailedAcknowledgement {
-        index,
-        error: Some(why.into()),
-    })
-    .collect()
+    let failure = |(number, (index, mut why)): (usize, (u32, Refusal))| {
+        if number >= MAX_EXPLAINED {
+            why.message = String::new();
+        }
+        v1::FailedAcknowledgement {
+            index,
+            error: Some(why.into()),
+        }
+    };
+    all.into_iter().enumerate().map(failure).collect()
 }
 
 const fn counts(counts: Counts) -> v1::QueueCounts {
@@ -73,7 +81,7 @@ pub(super) fn summary(one: &QueueDescription) -> v1::QueueSummary {
         oldest_timestamp_ms: one.oldest_ms,
         worker_count: one.worker_count,
         hindrance: one.obstacle.as_ref().map(hindrance),
-        dead_letter_topic: settings
+        dead_letter_topic: one
             .dead_letter_topic
             .as_ref()
             .map(ToString::to_string)

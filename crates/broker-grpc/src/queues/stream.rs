@@ -28,9 +28,9 @@ use crate::encoded;
 const MAX_CREDIT: u32 = 4000;
 /// Maximum number of unanswered requests with acknowledgements. At the limit, the broker stops
 /// reading the stream.
-const MAX_IN_FLIGHT: usize = 64;
+const MAX_IN_FLIGHT: usize = 16;
 /// Maximum number of unsent events, and of those with messages among them.
-const MAX_UNSENT: (usize, usize) = (64, 2);
+const MAX_UNSENT: (usize, usize) = (16, 2);
 /// Size up to which events that are ready together are sent in one frame, in bytes.
 const FRAME_BYTES: usize = 64 * 1024;
 /// The wait for messages after some have come, and later waits. Each ends with a check of rights

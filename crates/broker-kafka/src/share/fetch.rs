@@ -131,7 +131,7 @@ async fn serve_fetch(
         }
         open(call, &mut sessions, &key).await?;
     }
-    let session = next_request(&mut sessions, &key, epoch)?;
+    let session = next_request(&mut sessions, (&key, &queue), epoch)?;
     session
         .partitions
         .extend(named.iter().map(|(partition, _)| *partition));
@@ -268,7 +268,7 @@ async fn serve_acknowledge(
         return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, text));
     }
     let mut sessions = call.connection.share_sessions.lock().await;
-    let session = next_request(&mut sessions, &key, epoch)?;
+    let session = next_request(&mut sessions, (&key, &queue), epoch)?;
     let results = acknowledge_all(call, &queue, &mut session.held, verdicts!(request)).await;
     if epoch == CLOSE_EPOCH {
         close(&mut sessions, &key).await;
@@ -395,11 +395,14 @@ async fn close(sessions: &mut Sessions, key: &MemberKey) {
 /// Checks a request's epoch against its session, and counts it.
 fn next_request<'a>(
     sessions: &'a mut Sessions,
-    key: &MemberKey,
+    (key, queue): (&MemberKey, &QueueImage),
     epoch: i32,
 ) -> Result<&'a mut ShareSession, Refusal> {
-    let session = sessions.get_mut(key).ok_or_else(|| {
-        let text = "the share session ended with its connection; open a new one";
+    let session = sessions
+        .get_mut(key)
+        .filter(|session| session.worker.queue() == queue.id);
+    let session = session.ok_or_else(|| {
+        let text = "the share session ended with its connection or its queue; open a new one";
         Refusal::new(ErrorCode::ShareSessionNotFound, text)
     })?;
     if epoch != CLOSE_EPOCH && epoch != session.epoch {

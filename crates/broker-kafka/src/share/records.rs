@@ -10,7 +10,8 @@ const fn are_neighbours(one: &Message, next: &Message) -> bool {
     one.record.offset.0 + 1 == next.record.offset.0
 }
 
-/// Returns one batch for each run of neighbouring offsets.
+/// Returns one batch for each run of neighbouring offsets. The largest timestamp, which no new batch
+/// can have, becomes a millisecond smaller.
 pub(super) fn batches(messages: &[Message], epoch: LeaderEpoch) -> Result<Bytes, BuildError> {
     let mut all = BytesMut::new();
     for run in messages.chunk_by(are_neighbours) {
@@ -26,7 +27,7 @@ pub(super) fn batches(messages: &[Message], epoch: LeaderEpoch) -> Result<Bytes,
                 value: value.as_deref(),
             });
             let new = NewRecord::new(
-                record.timestamp_ms.unwrap_or(-1),
+                record.timestamp_ms.map_or(-1, |at_ms| at_ms.min(i64::MAX - 1)),
                 record.key.as_deref(),
                 record.value.as_deref(),
             );

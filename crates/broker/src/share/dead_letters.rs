@@ -119,11 +119,16 @@ pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicIma
     if !builder.would_fit(&new, max_bytes as usize) {
         return Ok(false);
     }
-    builder.append(new)?;
+    builder.append(new.clone())?;
     if builder.size_estimate() <= max_bytes as usize {
         return Ok(true);
     }
-    // Only a batch's first record can exceed the limit.
+    // Only a batch's first record can exceed the limit. Its producer may have compressed it.
+    *builder = BatchBuilder::new(Compression::Zstd);
+    builder.append(new)?;
+    if builder.clone().build(None)?.bytes().len() <= max_bytes as usize {
+        return Ok(true);
+    }
     *builder = BatchBuilder::new(Compression::None);
     let text =
         format!("the record exceeds max.message.bytes of topic {name} ({max_bytes} bytes); raise that limit");
@@ -242,5 +247,35 @@ impl Progress {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_cluster::TopicConfigs;
+
+    use super::*;
+
+    #[test]
+    fn copy_is_compressed_if_it_would_not_fit_otherwise() {
+        let topic = TopicImage {
+            id: TopicId::from_slice(&[1; 16]).unwrap(),
+            name: "dead".parse().unwrap(),
+            partitions: Vec::new(),
+            configs: TopicConfigs::default(),
+            deletion: None,
+            is_internal: false,
+        };
+        let record = |value: Vec<u8>| QueueRecord {
+            value: Some(value.into()),
+            ..QueueRecord::default()
+        };
+        let (small, zeros) = (record(vec![0; 10]), record(vec![0; 2_000_000]));
+        let noise = record(rand::random_iter().take(1_100_000).collect());
+        let mut builder = BatchBuilder::new(Compression::None);
+        let mut add = |record| append(&mut builder, record, &topic).map_err(|error| error.code);
+        assert_eq!(add(&noise), Err(ErrorCode::MessageTooLarge));
+        assert_eq!([add(&zeros), add(&small)], [Ok(true), Ok(false)]);
+        assert!(builder.build(None).unwrap().bytes().len() < 10_000);
     }
 }

@@ -150,6 +150,8 @@ pub struct Messages {
     pub permit: FetchPermit,
     /// True if records were given back, because other responses use up the memory.
     pub is_out_of_memory: bool,
+    /// A partition that could not be read, and why.
+    pub failure: Option<(TopicIdPartition, Refusal)>,
 }
 
 /// The owner of locks (S3). Dropping it gives back the records that were acquired and not read.
@@ -271,6 +273,7 @@ impl Session {
             locked_until,
             permit: FetchPermit::default(),
             is_out_of_memory: false,
+            failure: None,
         };
         let Some(grant) = self.open_grant else {
             return result;
@@ -289,8 +292,11 @@ impl Session {
         let mut requests = Vec::new();
         for (partition, mut found) in reads.drain(..) {
             if result.is_out_of_memory {
-                found = Some(nothing());
+                found = Ok(nothing());
             }
+            let found = found
+                .map_err(|error| result.failure = Some((partition, error)))
+                .ok();
             let (records, coverage) = found.map(|found| (found.records, found.coverage)).unzip();
             let records = records.unwrap_or_default();
             let offsets: Vec<_> = records.iter().map(|record| record.offset).collect();
@@ -346,12 +352,12 @@ impl Session {
 }
 
 impl Dispatcher {
-    /// Reads all partitions of a hand-out at once. A failed read is `None`.
+    /// Reads all partitions of a hand-out at once.
     async fn read_all(
         &self,
         handout: &Handout,
         max_bytes: usize,
-    ) -> Vec<(TopicIdPartition, Option<ReadResult>)> {
+    ) -> Vec<(TopicIdPartition, Result<ReadResult, Refusal>)> {
         let wanted = dispatch::reads(handout);
         let count = |spans: &[Span]| spans.iter().map(|span| span.count() as usize).sum::<usize>();
         let total: usize = wanted.iter().map(|(_, spans)| count(spans)).sum();
@@ -367,7 +373,7 @@ impl Dispatcher {
                     at_least_one: index == favourite,
                     ..Read::new(partition, spans, share_bytes)
                 };
-                (partition, self.0.leaders.read(read).await.ok())
+                (partition, self.0.leaders.read(read).await)
             });
         let mut results = join_all(reads).await;
         let records = results
@@ -379,7 +385,7 @@ impl Dispatcher {
                 .iter_mut()
                 .enumerate()
                 .filter(|(index, _)| *index != favourite);
-            others.for_each(|(_, (_, found))| *found = Some(nothing()));
+            others.for_each(|(_, (_, found))| *found = Ok(nothing()));
         }
         results
     }

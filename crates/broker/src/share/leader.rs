@@ -25,6 +25,8 @@ pub(super) const MAX_SCAN_WAIT: Duration = Duration::from_mins(5);
 /// Time that a call waits for this broker's metadata to reach the caller's.
 const METADATA_WAIT: Duration = Duration::from_secs(1);
 pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a read of scattered records returns those that it has.
+const LONG_READ: Duration = Duration::from_secs(1);
 /// Size of one read from the log, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
 /// Maximum number of such reads in one scan.
@@ -127,6 +129,7 @@ impl Leader {
         }
         let log = log_of(&partition, epoch, None)?;
         let mut selection = Selection::new(read, log.log_start, log.high_watermark);
+        let began = Instant::now();
         while let Some(span) = selection.wanted() {
             let kept = self.kept.lock().get(id, epoch, span.first);
             if let Some(batch) = kept {
@@ -148,6 +151,9 @@ impl Leader {
                 .await?;
             if let Some(batch) = partly_read {
                 self.kept.lock().keep(id, epoch, batch);
+            }
+            if began.elapsed() > LONG_READ && selection.wanted().is_some() {
+                selection.hurry();
             }
         }
         Ok(selection.finish())

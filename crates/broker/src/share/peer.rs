@@ -2,12 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tidelog_metadata::peer::IdentityCheck;
 use tidelog_proto::internal::v1::shares_server::{Shares, SharesServer};
 use tidelog_proto::internal::v1::{ShareAnswer, ShareCall};
+use tidelog_share::command::Acquire;
+use tidelog_share::{Grant, Request as Decision, SessionId};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
 use tokio::sync::mpsc;
@@ -50,25 +53,32 @@ impl ShareService {
     async fn serve(&self, mut calls: Streaming<ShareCall>, answers: Answers) {
         let mut tasks = JoinSet::new();
         let mut running: HashMap<u64, AbortHandle> = HashMap::new();
+        let mut waits = HashMap::new();
         loop {
             let message = tokio::select! {
                 biased;
                 Some(ended) = tasks.join_next() => {
                     if let Ok(id) = ended {
                         running.remove(&id);
+                        waits.remove(&id);
                     }
                     continue;
                 }
                 message = calls.message() => message,
             };
             let Ok(Some(ShareCall { id, call })) = message else {
-                return;
+                break;
             };
             let Some(call) = call else {
                 running.remove(&id).inspect(AbortHandle::abort);
+                waits.remove(&id);
                 continue;
             };
-            let work = match wire::call_from(call) {
+            let call = wire::call_from(call);
+            if let Some(Call::Decide(partition, queue, Decision::Acquire(acquire))) = &call {
+                waits.insert(id, (*partition, *queue, acquire.session));
+            }
+            let work = match call {
                 Some(call) if running.len() < MAX_RUNNING_CALLS => self.begin(call).await,
                 Some(_) => refuse(
                     ErrorCode::CoordinatorNotAvailable,
@@ -86,6 +96,13 @@ impl ShareService {
                 id
             });
             running.insert(id, task);
+        }
+        // The other broker has stopped or died. Its workers must not be granted further records.
+        for (partition, queue, session) in waits.into_values() {
+            let _ = self
+                .coordinators
+                .enqueue_here(partition, queue, end_of_wait(session))
+                .await;
         }
     }
 
@@ -108,6 +125,20 @@ impl ShareService {
             }
         }
     }
+}
+
+/// Returns a request that replaces a session's wait, and gets nothing.
+fn end_of_wait(session: SessionId) -> Decision {
+    Decision::Acquire(Acquire {
+        session,
+        grant: Grant(rand::random()),
+        max_records: 1,
+        lock: None,
+        wait: Duration::ZERO,
+        worker: "".into(),
+        only: Some(Vec::new()),
+        catch_up: None,
+    })
 }
 
 fn refuse(code: ErrorCode, what: &str) -> BoxFuture<'static, Result<Answer, Refusal>> {

@@ -52,6 +52,11 @@ impl Selection {
         self.read.max_bytes.saturating_sub(self.size_bytes)
     }
 
+    /// Ends the read as if it were full, unless it has no record yet.
+    pub(super) const fn hurry(&mut self) {
+        self.is_full |= !self.records.is_empty();
+    }
+
     /// Takes the wanted records of the log's next batch. Returns true if the batch has records
     /// after the last of them.
     pub(super) fn take(&mut self, batch: &OpenBatch) -> Result<bool, Refusal> {
@@ -68,7 +73,7 @@ impl Selection {
                 |record: &Result<Record, _>| !record.as_ref().is_ok_and(|one| one.offset > span.last);
             while let Some(record) = records.next_if(is_in_reach) {
                 let record = record?;
-                if record.offset >= span.first && !self.add(record) {
+                if record.offset >= span.first && !self.add(&record) {
                     return Ok(true);
                 }
             }
@@ -79,7 +84,7 @@ impl Selection {
     }
 
     /// Returns false if there is no room for the record.
-    fn add(&mut self, record: Record) -> bool {
+    fn add(&mut self, record: &Record) -> bool {
         let record = convert(record, self.read.content);
         let size_bytes = record.size_bytes();
         if size_bytes > self.room_bytes() && !(self.read.at_least_one && self.records.is_empty()) {
@@ -103,7 +108,8 @@ impl Selection {
     }
 }
 
-fn convert(record: Record, content: Content) -> QueueRecord {
+/// Copies the record's bytes, so that it does not keep its whole batch in memory.
+fn convert(record: &Record, content: Content) -> QueueRecord {
     let bare = QueueRecord {
         offset: record.offset,
         timestamp_ms: (record.timestamp_ms >= 0).then_some(record.timestamp_ms),
@@ -112,9 +118,12 @@ fn convert(record: Record, content: Content) -> QueueRecord {
     let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let sizes = record.headers.iter();
     let sizes = sizes.map(|header| QueueRecord::item_bytes(header.key_text().len() + len(header.value)));
+    let copy = |bytes: Option<&[u8]>, max: usize| {
+        bytes.map(|all| Bytes::copy_from_slice(&all[..all.len().min(max)]))
+    };
     let headers = |skipped| {
         let headers = record.headers.iter().skip(skipped);
-        headers.map(|header| (header.key_text().into_owned(), record.headers.share(header)))
+        headers.map(|header| (header.key_text().into_owned(), copy(header.value, usize::MAX)))
     };
     match content {
         Content::Nothing => bare,
@@ -125,12 +134,11 @@ fn convert(record: Record, content: Content) -> QueueRecord {
             }
             QueueRecord {
                 headers: headers(0).collect(),
-                key: record.key,
-                value: record.value,
+                key: copy(record.key.as_deref(), usize::MAX),
+                value: copy(record.value.as_deref(), usize::MAX),
                 ..bare
             }
         }
-        // A preview is a copy, so that it does not keep its batch in memory.
         Content::Preview => {
             let (key_bytes, value_bytes, header_bytes) = PREVIEW_BYTES;
             let mut rest: usize = sizes.clone().sum();
@@ -140,18 +148,13 @@ fn convert(record: Record, content: Content) -> QueueRecord {
                 is_over
             });
             let skipped = skipped.count();
-            let cut = |bytes: Option<&[u8]>, max: usize| {
-                bytes.map(|all| Bytes::copy_from_slice(&all[..all.len().min(max)]))
-            };
             QueueRecord {
                 is_cut: skipped > 0
                     || len(record.key.as_deref()) > key_bytes
                     || len(record.value.as_deref()) > value_bytes,
-                key: cut(record.key.as_deref(), key_bytes),
-                value: cut(record.value.as_deref(), value_bytes),
-                headers: headers(skipped)
-                    .map(|(name, value)| (name, cut(value.as_deref(), header_bytes)))
-                    .collect(),
+                key: copy(record.key.as_deref(), key_bytes),
+                value: copy(record.value.as_deref(), value_bytes),
+                headers: headers(skipped).collect(),
                 ..bare
             }
         }
@@ -223,9 +226,9 @@ mod tests {
     fn record_with_a_million_headers_is_cut() {
         let batch = batch(0, 1, 1_000_000);
         let record = || batch.records(Offset(0)).next().unwrap().unwrap();
-        let whole = convert(record(), Content::Whole);
+        let whole = convert(&record(), Content::Whole);
         assert!(whole.is_cut && whole.headers.is_empty());
-        let preview = convert(record(), Content::Preview);
+        let preview = convert(&record(), Content::Preview);
         assert_eq!((preview.is_cut, preview.headers.len()), (true, 256));
     }
 }

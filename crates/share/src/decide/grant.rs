@@ -69,9 +69,8 @@ fn wanted(acquire: &Acquire, partition: TopicIdPartition) -> Option<Span> {
     let Some(only) = &acquire.only else {
         return Some(Span::ALL);
     };
-    only.iter()
-        .find(|(id, _)| *id == partition)
-        .map(|(_, span)| *span)
+    let found = only.binary_search_by_key(&partition, |(id, _)| *id);
+    found.ok().map(|index| only[index].1)
 }
 
 /// Returns the first supply that has a last repetition for this request.

@@ -44,6 +44,8 @@ pub struct QueueDescription {
     /// The timestamp of the oldest record that is neither finished nor dead.
     pub oldest_ms: Option<i64>,
     pub obstacle: Option<Obstacle>,
+    /// `None` without one, or if the caller may not know it.
+    pub dead_letter_topic: Option<TopicName>,
     /// Number of unfinished records of the dead-letter queue.
     pub dead_letters: Option<u64>,
     pub totals: Totals,
@@ -76,6 +78,14 @@ fn counts_of(report: &PartitionReport, readable: &Readable) -> Counts {
         available: report.counts.available + unscanned,
         ..report.counts
     }
+}
+
+/// Returns the name of a partition of the queue whose leader did not answer.
+pub(super) fn unanswered(image: &ClusterImage, queue: &QueueImage, readable: &Readable) -> Option<String> {
+    let topics = queue.topics.iter().filter_map(|topic| image.topic(topic.id));
+    let mut partitions = topics.flat_map(|topic| topic.iter().map(move |(id, _)| (&topic.name, id)));
+    let (topic, id) = partitions.find(|(_, id)| !readable.contains_key(id))?;
+    Some(format!("{topic}-{}", id.partition))
 }
 
 impl QueueService {
@@ -187,6 +197,7 @@ impl QueueService {
             Some(counts.available + counts.acquired + counts.delayed)
         };
         let (report, dead_letters) = tokio::join!(self.report(queue, TIMEOUT), letters);
+        let dead_letter_topic = queue.settings.dead_letter_topic.clone().filter(may_know);
         let error = report.as_ref().err().cloned();
         let report = report.unwrap_or_default();
         let partition = |one: &PartitionReport| {
@@ -198,6 +209,12 @@ impl QueueService {
                 .hindrance
                 .clone()
                 .or_else(|| high_watermark.is_none().then(silent));
+            let hindrance = hindrance.map(|why| match why {
+                Hindrance::DeadLettersStuck(_) if dead_letter_topic.is_none() => {
+                    Hindrance::DeadLettersStuck("only a user who may describe that topic sees why".into())
+                }
+                other => other,
+            });
             Some(PartitionDescription {
                 id: one.partition,
                 topic: topic.name.clone(),
@@ -229,6 +246,7 @@ impl QueueService {
             obstacle: error
                 .map(Obstacle::unavailable)
                 .or_else(|| partitions.iter().find_map(|one| one.obstacle.clone())),
+            dead_letter_topic,
             dead_letters,
             totals: report.totals,
             worker_count: report.worker_count,

@@ -8,11 +8,11 @@ use futures::future::join_all;
 use tidelog_cluster::command::{AlterQueue, CreateQueue};
 use tidelog_cluster::configs::MAX_MESSAGE_BYTES;
 use tidelog_cluster::decide::queue_exists;
-use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::image::TopicImage;
 use tidelog_cluster::level;
 use tidelog_cluster::proposal::{self, Proposal};
 use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, RETENTION_HOLD, START};
-use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueImage, QueueSettings};
+use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueSettings};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::printable::is_printable;
@@ -20,7 +20,7 @@ use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::describe::Readable;
+use super::describe::unanswered;
 use super::{PATIENCE, QueueService, authorize_topics, invalid, topics_of};
 use crate::service::access::Operation;
 use crate::service::change::change;
@@ -298,6 +298,7 @@ impl QueueService {
             remove: changes.remove,
             add_topics: Vec::new(),
             remove_topics: Vec::new(),
+            checked_topics: topics.iter().map(|topic| topic.id).collect(),
         };
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)
             .await?;
@@ -346,14 +347,6 @@ impl QueueService {
         tracing::info!(%caller, queue = name.as_str(), records, "queue purged");
         Ok(records)
     }
-}
-
-/// Returns the name of a partition of the queue whose leader did not answer.
-fn unanswered(image: &ClusterImage, queue: &QueueImage, readable: &Readable) -> Option<String> {
-    let topics = queue.topics.iter().filter_map(|topic| image.topic(topic.id));
-    let mut partitions = topics.flat_map(|topic| topic.iter().map(move |(id, _)| (&topic.name, id)));
-    let (topic, id) = partitions.find(|(_, id)| !readable.contains_key(id))?;
-    Some(format!("{topic}-{}", id.partition))
 }
 
 /// Returns a topic with one partition that can take a copy of every record of `sources`.

@@ -6,12 +6,14 @@ use std::time::Duration;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, MAX_HELD_RECEIPTS, MAX_LOCK};
+use tidelog_share::report::Hindrance;
 use tidelog_share::{Receipt, SessionId};
 use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
+use super::describe::unanswered;
 use super::{Demand, Message, Obstacle, PATIENCE, QueueService, authorize_topics, invalid, kept_topic};
 use crate::partition::FetchPermit;
 use crate::service::access::Operation;
@@ -99,15 +101,15 @@ impl QueueService {
         }
         let deadline = Instant::now() + demand.wait;
         let mut catches_up = demand.wait < CATCH_UP;
-        let mut demand = demand;
+        let (mut demand, mut silent) = (demand, None);
         loop {
-            let (delivery, was_granted) = worker.attempt(demand.clone()).await?;
+            let (mut delivery, was_granted) = worker.attempt(demand.clone()).await?;
             demand.wait = deadline.saturating_duration_since(Instant::now());
             if !delivery.messages.is_empty() {
                 return Ok(delivery);
             }
             // The granted offsets had no records, or could not be read. The next attempt has others.
-            if was_granted && delivery.obstacle.is_none() && Instant::now() < deadline + CATCH_UP {
+            if was_granted && Instant::now() < deadline + CATCH_UP {
                 continue;
             }
             if !std::mem::take(&mut catches_up)
@@ -116,13 +118,16 @@ impl QueueService {
                     .as_ref()
                     .is_some_and(|it| it.kind == "throttled")
             {
+                delivery.obstacle = delivery.obstacle.or(silent);
                 return Ok(delivery);
             }
             let queue = worker.current(&delivery.image)?;
-            let ends = self
-                .readable(&delivery.image, &[queue], CATCH_UP)
-                .await
-                .into_iter();
+            let ends = self.readable(&delivery.image, &[queue], CATCH_UP).await;
+            silent = unanswered(&delivery.image, queue, &ends).map(|partition| Obstacle {
+                kind: "unreadable",
+                message: format!("the leader of {partition} did not answer; check the cluster's health"),
+            });
+            let ends = ends.into_iter();
             demand.catch_up = Some(
                 ends.map(|(partition, offsets)| (partition, offsets.end))
                     .collect(),
@@ -189,6 +194,10 @@ impl QueueService {
 }
 
 impl Worker {
+    pub const fn queue(&self) -> QueueId {
+        self.queue.0
+    }
+
     pub const fn session(&self) -> SessionId {
         self.session.id()
     }
@@ -273,6 +282,10 @@ impl Worker {
             permit: read.permit,
             ..nothing(image, None)
         };
+        if let Some((partition, error)) = read.failure.filter(|_| delivery.messages.is_empty()) {
+            let why = Hindrance::Unreadable(error.message.into());
+            delivery.obstacle = Some(Obstacle::of(&delivery.image, partition, &why));
+        }
         if read.is_out_of_memory {
             sleep(MEMORY_PAUSE).await;
             let text =
