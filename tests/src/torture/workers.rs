@@ -225,7 +225,7 @@ impl Shared {
                 let header = letter.headers.iter().find(|header| header.key == name.as_bytes());
                 let value = header.and_then(|header| header.value);
                 let value = value.with_context(|| format!("a dead letter lacks {name}"))?;
-                anyhow::Ok(std::str::from_utf8(&value)?.parse::<u64>()?)
+                anyhow::Ok(std::str::from_utf8(value)?.parse::<u64>()?)
             };
             let partition = number("__dlq.errors.partition")? as u32;
             self.note(QueueEvent::DeadLetterRead(
