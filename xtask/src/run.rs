@@ -65,8 +65,8 @@ pub(crate) struct DemoArgs {
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | failover | kills |
-    /// rebalance | storm | groups | partitions | offsets | snapshots | retention | purge | turnover
-    /// | erasure | compaction | week
+    /// queue | rebalance | storm | groups | partitions | offsets | snapshots | retention | purge
+    /// turnover | erasure | compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

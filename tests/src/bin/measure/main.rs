@@ -14,6 +14,7 @@ mod partitions;
 mod payload;
 mod plot;
 mod process;
+mod queue;
 mod security;
 mod space;
 mod table;
@@ -95,6 +96,8 @@ enum Measurement {
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
+    /// A queue's time from produce to worker, and how fast workers finish a backlog
+    Queue(queue::Options),
     /// How long producers wait when a leader is killed, paused, cut off or stopped
     Failover {
         /// How many times each fault is injected
@@ -207,6 +210,7 @@ async fn run() -> Result<()> {
             ..
         } => throughput::measure(seconds, retained_mib).await,
         Measurement::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
+        Measurement::Queue(options) => queue::measure(&options).await,
         Measurement::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,
         Measurement::Storm { members, kills } => groups::storm::measure(members, kills).await,
         Measurement::Groups { groups, seconds } => groups::scale::measure(groups, seconds).await,
