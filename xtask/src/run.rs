@@ -66,7 +66,7 @@ pub(crate) struct DemoArgs {
 pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | failover | kills |
     /// queue | rebalance | storm | groups | partitions | offsets | snapshots | retention | purge
-    /// turnover | erasure | compaction | week
+    /// | turnover | erasure | compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

@@ -320,7 +320,7 @@ pub(crate) async fn alter(
             {
                 Some(one) => Err(Refusal::new(
                     ErrorCode::InvalidConfig,
-                    format!("config {} is no list; use SET or DELETE", one.name),
+                    format!("config {} is not a list; use SET or DELETE", one.name),
                 )),
                 None => {
                     call.api

@@ -75,8 +75,8 @@ impl ShareMembers {
             .and_then(|members| members.remove(id));
     }
 
-    /// Notes a heartbeat. `member.assigned` has all partitions of its topics. Returns the member with
-    /// its part of them, in a higher epoch if that has changed.
+    /// Notes a heartbeat. `member.assigned` has all partitions of its topics. Returns the member
+    /// with its part of them, in a higher epoch if that has changed.
     pub(crate) fn note(&self, group: &GroupId, id: &MemberId, mut member: Member) -> Result<Member, Refusal> {
         let mut table = self.current();
         let known = table

@@ -10,8 +10,8 @@ const fn are_neighbours(one: &Message, next: &Message) -> bool {
     one.record.offset.0 + 1 == next.record.offset.0
 }
 
-/// Returns one batch for each run of neighbouring offsets. The largest timestamp, which no new batch
-/// can have, becomes a millisecond smaller.
+/// Returns one batch for each run of neighbouring offsets. The largest timestamp, which no new
+/// batch can have, becomes a millisecond smaller.
 pub(super) fn batches(messages: &[Message], epoch: LeaderEpoch) -> Result<Bytes, BuildError> {
     let mut all = BytesMut::new();
     for run in messages.chunk_by(are_neighbours) {

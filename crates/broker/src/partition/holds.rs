@@ -1,4 +1,5 @@
-//! Lets `retention.ms` wait for the queues that hold a topic. [`tidelog_share::holds`] has the rule.
+//! Lets `retention.ms` wait for the queues that hold a topic. [`tidelog_share::holds`] has the
+//! rule.
 
 use std::sync::{Arc, OnceLock};
 

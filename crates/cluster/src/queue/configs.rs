@@ -126,7 +126,7 @@ impl QueueSettings {
         settings
     }
 
-    /// True if brokers hold or copy the topics' records in their own name. Whoever brings that about
+    /// True if brokers hold or copy the topics' records in their own name. The user who sets that
     /// needs rights on those topics.
     pub const fn acts_on_topics(&self) -> bool {
         self.holds_retention || self.dead_letter_topic.is_some()

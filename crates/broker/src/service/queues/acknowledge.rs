@@ -113,7 +113,7 @@ impl QueueService {
         let topic = kept_topic(image, one.partition.topic_id).filter(|topic| queue.has_topic(topic.id));
         let Some(topic) = topic.filter(|_| is_known(image, id, &one)) else {
             self.check_current()?;
-            return Err(foreign("the queue did not issue it, or its topic is gone"));
+            return Err(foreign("the queue did not issue it, or its topic is deleted"));
         };
         caller.authorize_by_id(Operation::Read, topic)?;
         match &mut one.outcome {

@@ -276,7 +276,7 @@ impl Run<'_> {
         }
         let mut present = BTreeSet::new();
         for (partition, mut offsets) in by_partition {
-            // Whoever may write to the dead-letter topic can name any partition and offset.
+            // Any producer of the dead-letter topic can name any partition and offset.
             let Some(topic) = self
                 .image
                 .topic(partition.topic_id)

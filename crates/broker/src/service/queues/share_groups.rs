@@ -68,8 +68,8 @@ impl QueueService {
             .try_for_each(|topic| caller.authorize(Operation::Describe, topic))
     }
 
-    /// Makes sure that a member's queue has those of `topics` that exist, and returns them. A missing
-    /// queue is created if `may_create` is set.
+    /// Makes sure that a member's queue has those of `topics` that exist, and returns them. A
+    /// missing queue is created if `may_create` is set.
     pub async fn subscribe(
         &self,
         caller: &Caller,

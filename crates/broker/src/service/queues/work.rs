@@ -26,12 +26,12 @@ pub const MAX_WAIT: Duration = Duration::from_secs(30);
 /// Time that the queue gets to catch up with its leaders for a short poll (S11). A poll that waits
 /// this long by itself needs no such step.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Time for which a worker's request is repeated before the worker is told.
+/// Time for which a worker's request is repeated before it fails.
 const WORKER_PATIENCE: Duration = Duration::from_secs(1);
 /// Pause of a worker that found no memory for its records.
 const MEMORY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Who works on which queue.
+/// A worker's queue and settings.
 #[derive(Debug, Clone)]
 pub struct WorkerOptions {
     pub queue: GroupId,
@@ -108,7 +108,8 @@ impl QueueService {
             if !delivery.messages.is_empty() {
                 return Ok(delivery);
             }
-            // The granted offsets had no records, or could not be read. The next attempt has others.
+            // The granted offsets had no records, or could not be read. The next attempt has
+            // others.
             if was_granted && Instant::now() < deadline + CATCH_UP {
                 continue;
             }

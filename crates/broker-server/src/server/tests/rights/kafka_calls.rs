@@ -551,7 +551,8 @@ fn share_rows() -> Vec<Row> {
             })
         }),
     ];
-    // The test's client writes only each API's oldest version. The newer ones have the same handler.
+    // The test's client writes only each API's oldest version. The newer ones have the same
+    // handler.
     let oldest = |row: Row| Row {
         versions: *row.versions.start()..=*row.versions.start(),
         ..row
