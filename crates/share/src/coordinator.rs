@@ -143,6 +143,7 @@ impl Coordinator {
             }
             Note::EndWait(session) => queue.waiters.remove(session),
             Note::Name(session, name) => queue.name(session, name),
+            Note::Resumed(session) => queue.note_resumed(session),
             Note::Turn(partition) => queue.turn = Some(partition),
             Note::NothingToGrant => queue.should_grant = false,
             Note::Count(totals) => queue.totals += totals,

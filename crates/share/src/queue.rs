@@ -1,6 +1,6 @@
 //! One queue in its coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ use crate::waiters::Waiters;
 
 /// Number of workers' names above which those of ended sessions are looked for.
 const MIN_NAMES: usize = 256;
+/// Number of resumed sessions that a queue remembers.
+const MAX_RESUMED: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
@@ -25,6 +27,8 @@ pub(crate) struct Queue {
     /// The workers' names. It may also have sessions that have ended.
     pub(crate) names: BTreeMap<SessionId, Arc<str>>,
     names_after_pruning: usize,
+    /// The newest sessions whose streams have moved on. Their old dispatchers may not know yet.
+    pub(crate) resumed: VecDeque<SessionId>,
     /// The partition that was last handed out from.
     pub(crate) turn: Option<TopicIdPartition>,
     /// True if something has changed since the waiters were last served.
@@ -39,6 +43,13 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
+    pub(crate) fn note_resumed(&mut self, session: SessionId) {
+        if self.resumed.len() >= MAX_RESUMED {
+            self.resumed.pop_front();
+        }
+        self.resumed.push_back(session);
+    }
+
     /// Takes over the queue's configs, partitions and leaders from the metadata.
     pub(crate) fn follow(&mut self, id: QueueId, metadata: &ClusterImage) {
         let image = metadata.queues.get(&id).cloned();

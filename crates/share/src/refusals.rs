@@ -62,6 +62,11 @@ pub(crate) fn too_many_waiters(limit: usize) -> Refusal {
     Refusal::new(ErrorCode::GroupMaxSizeReached, text)
 }
 
+pub(crate) fn resumed() -> Refusal {
+    let text = "the worker has resumed this stream on another connection; use that one";
+    Refusal::new(ErrorCode::UnknownMemberId, text)
+}
+
 pub(crate) fn bad_range() -> Refusal {
     let text = format!(
         "the range of offsets is reversed, or takes the request beyond {MAX_ACKNOWLEDGED_RECORDS} records; \

@@ -130,6 +130,9 @@ impl Builder<'_> {
     ) -> u64 {
         let queue = self.context.queue;
         self.end_wait(settings, old);
+        if new.is_some() {
+            self.note(Note::Resumed(old));
+        }
         if let (Some(new), Some(name)) = (new, queue.names.get(&old)) {
             self.note(Note::Name(new, Arc::clone(name)));
         }

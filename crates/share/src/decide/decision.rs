@@ -33,6 +33,7 @@ pub(crate) enum Note {
     Wait(Box<Waiter>),
     EndWait(SessionId),
     Name(SessionId, Arc<str>),
+    Resumed(SessionId),
     Turn(TopicIdPartition),
     NothingToGrant,
     Count(Totals),

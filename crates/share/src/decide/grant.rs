@@ -90,6 +90,11 @@ impl<'a> Builder<'a> {
         acquire: &Acquire,
     ) -> Result<Option<Reply>, Refusal> {
         let (queue, at) = (self.context.queue, self.context.at);
+        if queue.resumed.contains(&acquire.session)
+            && acquire.only.as_ref().is_none_or(|only| !only.is_empty())
+        {
+            return Err(refusals::resumed());
+        }
         self.end_wait(settings, acquire.session);
         let ranges = self.repeat(settings, acquire);
         if !ranges.is_empty() {

@@ -11,7 +11,7 @@ use crate::command::{CopyResult, Outcome};
 use crate::record::DeadCause;
 use crate::report::{Hindrance, Phase};
 use crate::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
-use crate::{Command, Grant, Limits, Receipt, Reply, Request, Span};
+use crate::{Command, Grant, Limits, Receipt, Reply, Request, SessionId, Span};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -237,4 +237,15 @@ fn reversed_or_huge_range_fails_alone() {
     let reply = rig.call(Request::Acknowledge(all));
     assert!(matches!(reply, Reply::Acknowledged(failed) if failed.len() == 2));
     assert_eq!(rig.counts(), [0; 4]);
+}
+
+#[test]
+fn resumed_session_gets_no_further_records() {
+    let mut rig = Rig::new(QueueSettings::default(), 1);
+    let (old, new, held) = (SessionId(1), Some(SessionId(2)), Vec::new());
+    rig.call(Request::Resume { old, new, held });
+    let acquire = rig.acquire(1, 1);
+    let late = rig.send(Request::Acquire(acquire));
+    assert_eq!(rig.reply(late), Some(Err(crate::refusals::resumed())));
+    assert_eq!(rig.receive(2, 1).records(), [(0, 1)]);
 }
