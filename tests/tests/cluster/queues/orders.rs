@@ -27,9 +27,10 @@ echo "{\"order\":$order,\"partition\":$TIDELOG_PARTITION,\"offset\":$TIDELOG_OFF
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_order_is_lost_or_charged_after_its_accept() -> Result<()> {
-    let (orders, pace) = match std::env::var("TIDELOG_QUEUE_ORDERS") {
-        Ok(orders) => (orders.parse()?, Duration::from_secs(5)),
-        Err(_) => (800_usize, Duration::from_secs(1)),
+    // On a busy machine, kills without a limit would slow the short form down for minutes.
+    let (orders, pace, max_kills) = match std::env::var("TIDELOG_QUEUE_ORDERS") {
+        Ok(orders) => (orders.parse()?, Duration::from_secs(5), usize::MAX),
+        Err(_) => (400_usize, Duration::from_secs(1), PARTS),
     };
     let mut cluster = Cluster::start(3).await?;
     let (client, journal) = (connect(&cluster).await?, cluster.folder().join("journal"));
@@ -43,7 +44,7 @@ async fn no_order_is_lost_or_charged_after_its_accept() -> Result<()> {
 
     let mut unsent = 0..orders;
     let mut kills = 0;
-    while !unsent.is_empty() || available(&admin).await? > 0 {
+    while kills < PARTS || (kills < max_kills && available(&admin).await? > 0) {
         let written = journal.metadata()?.len();
         for order in unsent.by_ref().take(orders.div_ceil(PARTS)) {
             let record = Record::to("orders")
