@@ -13,7 +13,7 @@ use crate::records::ReadError;
 #[derive(Debug, Clone)]
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
-    code: ErrorCode,
+    pub(crate) code: ErrorCode,
     message: String,
     /// A further field of the error's object.
     detail: Option<(&'static str, Value)>,
@@ -41,7 +41,7 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, code, message)
     }
 
-    /// Reports that there is no such topic or group, and suggests a similar one of `names`.
+    /// Reports that there is no such topic, group or queue, and suggests a similar one of `names`.
     pub(crate) fn unknown<'a>(
         code: ErrorCode,
         kind: &str,
@@ -108,7 +108,11 @@ impl From<Error> for ApiError {
             Code::UnknownTopicOrPartition | Code::UnknownTopicId | Code::GroupIdNotFound => {
                 StatusCode::NOT_FOUND
             }
-            Code::TopicAlreadyExists | Code::NonEmptyGroup | Code::UnknownMemberId => StatusCode::CONFLICT,
+            Code::TopicAlreadyExists
+            | Code::NonEmptyGroup
+            | Code::UnknownMemberId
+            | Code::DuplicateResource
+            | Code::InvalidRecordState => StatusCode::CONFLICT,
             Code::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Code::CorruptMessage => StatusCode::BAD_GATEWAY,
             // Records were deleted while they were read. The next request starts after them.

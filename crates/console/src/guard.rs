@@ -21,6 +21,14 @@ const JSON_TYPES: [&str; 4] = [
     "application/jsonl",
 ];
 
+/// The starts and ends of the paths whose handlers check for read-only themselves, because a
+/// preview changes nothing.
+const WITH_PREVIEW: [(&str, &str); 3] = [
+    ("/api/v1/groups/", "/offsets"),
+    ("/api/v1/queues/", "/redrive"),
+    ("/api/v1/queues/", "/purge"),
+];
+
 pub(crate) async fn check(
     State(console): State<Arc<Console>>,
     request: Request,
@@ -83,13 +91,11 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
              --json";
         return Err(ApiError::invalid(text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
-    // The offsets' handler checks this itself, because a preview changes nothing.
-    let is_offsets = request
-        .uri()
-        .path()
-        .strip_prefix("/api/v1/groups/")
-        .is_some_and(|rest| rest.ends_with("/offsets") && request.method() == Method::POST);
-    if is_offsets { Ok(()) } else { may_change(settings) }
+    let has_preview = WITH_PREVIEW.iter().any(|(start, end)| {
+        let rest = request.uri().path().strip_prefix(start);
+        rest.is_some_and(|rest| rest.ends_with(end) && request.method() == Method::POST)
+    });
+    if has_preview { Ok(()) } else { may_change(settings) }
 }
 
 pub(crate) fn may_change(settings: &Settings) -> Result<(), ApiError> {

@@ -7,7 +7,7 @@
 //! - `files`: the page, which is plain JavaScript in the folder `page`
 //! - `guard`: keeps other sites out, and enforces read-only
 //! - `state`, `error`: the state and the error type of all handlers
-//! - `sessions`, `publisher`: one client and one producer for each login
+//! - `sessions`, `publisher`, `cache`: one client, one producer and recent figures for each login
 //! - `snapshot`, `history`: the cluster's figures, now and in the past
 //! - `records`: reads and searches a topic in the order of time
 //! - `limits`: keeps one caller from taking memory or time from the others
@@ -16,6 +16,7 @@
 #![warn(missing_docs)]
 
 mod api;
+mod cache;
 mod error;
 mod files;
 mod guard;

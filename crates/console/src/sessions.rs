@@ -10,16 +10,17 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, TopicDescription};
+use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, QueueSummary, TopicDescription};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::cache::Cache;
 use crate::error::ApiError;
 use crate::limits::Limits;
 use crate::limits::room::User;
 use crate::publisher::Publisher;
-use crate::snapshot::{Snapshot, Snapshots};
+use crate::snapshot::Snapshot;
 use crate::{Logins, Settings};
 
 /// Maximum number of clients. The one that has been idle longest makes room.
@@ -52,7 +53,8 @@ struct Entry {
 #[derive(Clone)]
 pub(crate) struct Session {
     pub(crate) client: Client,
-    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) snapshots: Arc<Cache<Snapshot>>,
+    queues: Arc<Cache<Vec<QueueSummary>>>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) user: User,
     pub(crate) limits: Arc<Limits>,
@@ -78,6 +80,7 @@ impl Sessions {
             Ok::<_, ApiError>(Session {
                 client: builder.connect_timeout(READ_TIMEOUT).connect().await?,
                 snapshots: Arc::default(),
+                queues: Arc::default(),
                 publisher: Arc::default(),
                 user: head.extensions.get().cloned(),
                 limits: Arc::clone(limits),
@@ -119,6 +122,7 @@ impl Sessions {
             self.0.lock().retain(|_, entry| {
                 if let Some(session) = entry.state.get().filter(|_| entry.used.elapsed() > SNAPSHOT_IDLE) {
                     session.snapshots.forget();
+                    session.queues.forget();
                 }
                 entry.used.elapsed() < IDLE && entry.created.elapsed() < MAX_AGE
             });
@@ -156,12 +160,24 @@ impl Session {
     {
         let result = call(self.client.admin().timeout(CHANGE_TIMEOUT)).await;
         self.snapshots.forget();
+        self.queues.forget();
         self.publisher.forget_topics();
         Ok(result?)
     }
 
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, ApiError> {
-        Ok(self.snapshots.get(&self.admin()).await?)
+        let admin = self.admin();
+        let make = |previous: Option<Arc<Snapshot>>| async move {
+            Snapshot::make(&admin, previous.as_deref()).await
+        };
+        Ok(self.snapshots.get(make).await?)
+    }
+
+    /// Lists the queues by name. They are apart from the snapshot, so that a slow coordinator does
+    /// not delay the lists of topics and groups.
+    pub(crate) async fn queues(&self) -> tidelog_client::Result<Arc<Vec<QueueSummary>>> {
+        let admin = self.admin();
+        self.queues.get(|_| admin.list_queues(None)).await
     }
 
     /// Describes a topic. If it does not exist, the error suggests a similar name.

@@ -6,16 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use tidelog_client::{
     Admin, BrokerDescription, BrokerFigures, BrokerLoad, ClusterDescription, GroupLoad, Result, TopicListing,
 };
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
 use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, counted};
-use tokio::time::Instant;
 
-/// Age up to which a snapshot is used again.
-const MAX_AGE: Duration = Duration::from_secs(2);
 /// Time that each broker gets for its figures. A broker may itself wait a second for another.
 pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A growing lag is a finding from this many records.
@@ -40,7 +36,6 @@ pub(crate) struct Snapshot {
     /// True if the metadata was the same in the previous snapshot, so that even a broker that lags
     /// has listed the current topics.
     is_settled: bool,
-    made: Instant,
 }
 
 /// A topic's figures, summed over the brokers.
@@ -52,40 +47,8 @@ pub(crate) struct TopicFigures {
     pub(crate) lag: u64,
 }
 
-/// The newest snapshot of one login.
-#[derive(Default)]
-pub(crate) struct Snapshots {
-    /// The snapshot, and the number of times that it was declared out of date.
-    newest: Mutex<(Option<Arc<Snapshot>>, u64)>,
-    making: tokio::sync::Mutex<()>,
-}
-
-impl Snapshots {
-    pub(crate) async fn get(&self, admin: &Admin) -> Result<Arc<Snapshot>> {
-        let _making = self.making.lock().await;
-        let (previous, forgotten) = self.newest.lock().clone();
-        if let Some(fresh) = previous
-            .clone()
-            .filter(|previous| previous.made.elapsed() < MAX_AGE)
-        {
-            return Ok(fresh);
-        }
-        let made = Arc::new(Snapshot::make(admin, previous.as_deref()).await?);
-        let mut newest = self.newest.lock();
-        if newest.1 == forgotten {
-            newest.0 = Some(Arc::clone(&made));
-        }
-        Ok(made)
-    }
-
-    pub(crate) fn forget(&self) {
-        let mut newest = self.newest.lock();
-        *newest = (None, newest.1 + 1);
-    }
-}
-
 impl Snapshot {
-    async fn make(admin: &Admin, previous: Option<&Self>) -> Result<Self> {
+    pub(crate) async fn make(admin: &Admin, previous: Option<&Self>) -> Result<Self> {
         let cluster = admin.describe_cluster().await?;
         let unchanged = previous.filter(|previous| previous.cluster.metadata_index == cluster.metadata_index);
         let topics = async {
@@ -115,7 +78,6 @@ impl Snapshot {
             may_describe_cluster: false,
             down_since_ms: BTreeMap::new(),
             is_settled: unchanged.is_some(),
-            made: Instant::now(),
         };
         for (broker, answer) in live.iter().zip(answers) {
             if answer.as_ref().is_none_or(|(load, _)| load.groups_loading) {

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::Extensions;
 use serde_json::{Value, json};
 use tidelog_client::{BrokerDescription, HistoryQuery};
-use tidelog_toolkit::verdict::headline;
+use tidelog_toolkit::verdict::{Severity, headline, queues};
 use tidelog_types::UserName;
 
 use super::Answer;
@@ -36,7 +36,15 @@ pub(super) async fn session(State(console): State<Arc<Console>>, extensions: Ext
 pub(super) async fn overview(session: Session, query: Query) -> Answer {
     query.allow(&[])?;
     let snapshot = session.snapshot().await?;
-    let findings = snapshot.findings();
+    let mut findings = snapshot.findings();
+    // In an unhealthy cluster, queues are held up as a consequence, and slow to answer.
+    let is_healthy = findings.iter().all(|finding| finding.severity != Severity::Error);
+    if is_healthy
+        && snapshot.brokers_missing.is_empty()
+        && snapshot.cluster.feature_level >= queues::FEATURE_LEVEL
+    {
+        findings.extend(super::queues::findings::findings(&session).await);
+    }
     let mut topics: Vec<_> = snapshot
         .topics
         .iter()

@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 use std::str::FromStr;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
@@ -20,6 +21,8 @@ const MAX_BODY_BYTES: usize = 64 * 1024;
 /// Default and maximum number of rows in a list.
 const ROWS: usize = 100;
 pub(super) const MAX_ROWS: usize = 1_000;
+/// Longest wait for a record. The HTTP listener allows 30 s for a response.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(25);
 
 /// The variable parts of a path.
 pub(super) struct PathParts<T>(pub(super) T);
@@ -183,9 +186,9 @@ impl ListQuery {
 }
 
 /// A small body of JSON. An empty body counts as an empty object.
-pub(super) struct Object<T>(pub(super) T);
+pub(super) struct Object<T, const MAX_BYTES: usize = MAX_BODY_BYTES>(pub(super) T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
+impl<T: DeserializeOwned, S: Send + Sync, const MAX_BYTES: usize> FromRequest<S> for Object<T, MAX_BYTES> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
@@ -194,7 +197,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
                 "this endpoint takes its parameters in the request body, not in the URL",
             ));
         }
-        let bytes = body(request.into_body(), MAX_BODY_BYTES).await?;
+        let bytes = body(request.into_body(), MAX_BYTES).await?;
         let text = if bytes.is_empty() { b"{}" } else { &bytes[..] };
         if !text.trim_ascii_start().starts_with(b"{") {
             return Err(ApiError::invalid("the body must be a JSON object"));

@@ -6,6 +6,7 @@ mod input;
 mod offsets;
 mod openapi;
 mod publish;
+mod queues;
 mod record;
 mod records;
 mod topics;
@@ -16,6 +17,7 @@ use axum::Router;
 use axum::http::{Method, StatusCode, Uri};
 use axum::routing::{MethodRouter, get, post};
 
+use self::queues::{manage, messages, work};
 use crate::error::ApiError;
 use crate::state::Console;
 
@@ -79,8 +81,26 @@ fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
             "/topics/{topic}/records/{partition}/{offset}/groups",
             get(record::groups),
         ),
+        (
+            "/topics/{topic}/records/{partition}/{offset}/queues",
+            get(messages::of_record),
+        ),
         ("/groups", get(groups::list)),
         ("/groups/{group}", get(groups::describe).delete(groups::delete)),
         ("/groups/{group}/offsets", post(offsets::set)),
+        ("/queues", get(manage::list).post(manage::create)),
+        (
+            "/queues/{queue}",
+            get(manage::describe).patch(manage::alter).delete(manage::delete),
+        ),
+        ("/queues/{queue}/receive", post(work::receive)),
+        ("/queues/{queue}/ack", post(work::acknowledge)),
+        ("/queues/{queue}/messages", get(messages::list)),
+        (
+            "/queues/{queue}/messages/{partition}/{offset}",
+            get(messages::inspect),
+        ),
+        ("/queues/{queue}/redrive", post(messages::redrive)),
+        ("/queues/{queue}/purge", post(manage::purge)),
     ]
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 pub(super) use self::render::whole;
 use self::scan::Scan;
-pub(super) use self::scan::partition;
+pub(super) use self::scan::{now_ms, partition};
 use self::single::MAX_DELAY;
 pub(super) use self::single::SingleRecord;
 pub(super) use self::source::TopicSource;

@@ -23,6 +23,8 @@ const LARGE_BATCHES: usize = 2;
 
 /// The limits that all requests of one console share.
 pub(crate) struct Limits {
+    /// Polls of queues, until their responses begin.
+    pub(crate) polls: Room,
     /// Requests with a filter.
     pub(crate) searches: Room,
     /// Bytes of the records that are being collected or sent.
@@ -45,6 +47,7 @@ pub(crate) struct Limits {
 impl Limits {
     pub(crate) fn new() -> Self {
         Self {
+            polls: Room::new(128, 96),
             searches: Room::new(3, 2),
             downloads: Room::new(128 * MIB, 80 * MIB),
             fetches: Room::new(4, 3),

@@ -16,6 +16,8 @@ use super::room::Claim;
 
 /// Size of the pieces of a response, in bytes. A response of one piece needs no room.
 pub(crate) const CHUNK_BYTES: usize = 32 * 1024;
+/// The least room for a thread that writes a response, in bytes.
+pub(crate) const THREAD_BYTES: usize = 8 * 1024 * 1024;
 /// The rate that a transfer must keep while others wait, and the longest pause that it may make.
 const MIN_BYTES_PER_SECOND: f64 = 512.0 * 1024.0;
 const MAX_PAUSE: Duration = Duration::from_secs(2);

@@ -81,7 +81,16 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
     let record = json!({"key_base64": "/w==", "value": "{}", "headers": {"h": null}});
     let mut calls = vec![
         ("post /topics".to_owned(), json!({"name": "t", "partitions": 1})),
+        (
+            "post /queues".to_owned(),
+            json!({"name": "q", "topics": ["t"], "attempts": 3}),
+        ),
         ("post /topics/{topic}/records".to_owned(), record),
+        ("post /queues/{queue}/receive".to_owned(), json!({"wait": "25s"})),
+        (
+            "post /queues/{queue}/ack".to_owned(),
+            json!({"outcome": "reject", "reason": "no"}),
+        ),
         (
             "post /groups/{group}/offsets".to_owned(),
             json!({"topic": "t", "to": "beginning"}),
@@ -91,18 +100,27 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
     calls.extend(questions.map(|call| (call.clone(), Value::Null)));
     let changes = [
         ("patch /topics/{topic}", json!({"partitions": 2})),
+        ("patch /queues/{queue}", json!({"lock": "1m"})),
+        ("post /queues/{queue}/redrive", json!({"only": ["0:0"]})),
+        ("post /queues/{queue}/purge", json!({"preview": true})),
+        ("delete /queues/{queue}", Value::Null),
         ("delete /groups/{group}", Value::Null),
         ("delete /topics/{topic}", Value::Null),
         ("get /deleted-topics", Value::Null),
         ("post /topics/{topic}/restore", json!({})),
     ];
     calls.extend(changes.map(|(call, body)| (call.to_owned(), body)));
-    for (call, body) in calls {
+    let mut receipt = Value::Null;
+    for (call, mut body) in calls {
+        if call.ends_with("/ack") {
+            body["receipts"] = json!([receipt]);
+        }
         let (method, template) = call.split_once(' ').context("a call")?;
         let operation = &file["paths"][template][method];
         let parts = [
             ("{topic}", "t"),
             ("{group}", "g"),
+            ("{queue}", "q"),
             ("{partition}", "0"),
             ("{offset}", "0"),
         ];
@@ -111,15 +129,21 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
             .fold(template[1..].to_owned(), |path, (name, value)| {
                 path.replace(name, value)
             });
+        let query = if path.ends_with("/messages") {
+            "?state=dead"
+        } else {
+            ""
+        };
         let text = if body.is_null() {
             String::new()
         } else {
             body.to_string()
         };
         let response = api
-            .call(&method.to_uppercase(), &path, text)?
+            .call(&method.to_uppercase(), &(path + query), text)?
             .ok()
             .context(call.clone())?;
+        receipt = response["messages"][0]["receipt"].clone();
         for (value, part) in [
             (body, &operation["requestBody"]),
             (response, &operation["responses"]["200"]),

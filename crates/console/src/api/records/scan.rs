@@ -285,7 +285,7 @@ async fn gaps(
     Ok(gaps)
 }
 
-fn now_ms() -> i64 {
+pub(in crate::api) fn now_ms() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.unwrap_or_default().as_millis() as i64
 }

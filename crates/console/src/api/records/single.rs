@@ -19,8 +19,6 @@ use crate::sessions::Session;
 pub(super) const MAX_DELAY: Duration = Duration::from_secs(10);
 /// JSON up to this size is made at once. A thread writes larger JSON while it is sent.
 const MAX_RENDERED_BYTES: usize = 2 * MIB;
-/// The least room for such a thread, in bytes.
-const THREAD_BYTES: usize = 8 * MIB;
 
 /// A record, with room for the batch that it keeps in memory.
 pub(in crate::api) struct SingleRecord {
@@ -77,7 +75,7 @@ impl SingleRecord {
             single.claim.keep(json.len());
             return transfer::of_parts(single.claim, vec![head, json.into(), tail]);
         }
-        single.claim.keep(single.batch_bytes.max(THREAD_BYTES));
+        single.claim.keep(single.batch_bytes.max(transfer::THREAD_BYTES));
         transfer::of_writer(single.claim, move |out| {
             out.write_all(&head)?;
             render(&single.record, out)?;

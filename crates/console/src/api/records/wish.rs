@@ -8,7 +8,7 @@ use tidelog_toolkit::moment::moment;
 use tidelog_toolkit::position::Position;
 
 use super::render;
-use crate::api::input::Query;
+use crate::api::input::{MAX_WAIT, Query};
 use crate::error::ApiError;
 use crate::records::{Order, Render};
 
@@ -28,8 +28,6 @@ pub(in crate::api) const PARAMETERS: [&str; 13] = [
     "preview",
 ];
 const DEFAULT_LIMIT: usize = 50;
-/// Longest wait for a record. The HTTP listener allows 30 s for a response.
-const MAX_WAIT_S: u64 = 25;
 /// Limits on filters: their number, and each one's size as text and compiled, in bytes.
 const MAX_FILTERS: usize = 8;
 const MAX_FILTER_BYTES: usize = 1024;
@@ -92,7 +90,7 @@ impl Wish {
             let seconds = text
                 .strip_suffix('s')
                 .and_then(|seconds| seconds.parse().ok())
-                .filter(|seconds| *seconds <= MAX_WAIT_S);
+                .filter(|seconds| *seconds <= MAX_WAIT.as_secs());
             seconds
                 .map(Duration::from_secs)
                 .ok_or("expected a duration from 0s to 25s")

@@ -1,0 +1,85 @@
+//! Finds the queues that the overview names.
+
+use std::collections::HashSet;
+
+use tidelog_client::{ErrorKind, QueueSummary};
+use tidelog_toolkit::units::rough_duration;
+use tidelog_toolkit::verdict::{HealthFinding, counted, queues};
+use tokio::time::timeout;
+
+use super::manage::dead_of;
+use crate::api::records::now_ms;
+use crate::sessions::{READ_TIMEOUT, Session};
+
+/// Maximum number of findings about queues.
+const MAX_FINDINGS: usize = 10;
+/// Age of the oldest record from which a queue without workers is a finding. A script that polls
+/// counts as a worker only during its calls and locks.
+const NOTABLE_AGE_MS: i64 = 60_000;
+
+/// Returns the queues that are held up, then those with dead letters or an unattended backlog.
+pub(in crate::api) async fn findings(session: &Session) -> Vec<HealthFinding> {
+    let look = async {
+        let all = session.queues().await?;
+        let mut found = queues::findings(&session.admin(), &all).await;
+        found.extend(unattended(&all, now_ms()));
+        found.truncate(MAX_FINDINGS);
+        Ok::<_, tidelog_client::Error>(found)
+    };
+    match timeout(READ_TIMEOUT, look).await {
+        Ok(Ok(found)) => found,
+        Ok(Err(error)) if error.kind() == ErrorKind::Unsupported => Vec::new(),
+        _ => vec![HealthFinding::warning(
+            "QueuesNotChecked",
+            "The queues were not checked".to_owned(),
+            "The brokers did not list them in time, so their problems are missing here.",
+            "Open the screen Queues, which shows the reason.",
+        )],
+    }
+}
+
+fn unattended(all: &[QueueSummary], now_ms: i64) -> impl Iterator<Item = HealthFinding> {
+    // A dead-letter queue needs no workers, and its records are reported for their own queue.
+    let letter_queues: HashSet<_> = all
+        .iter()
+        .filter_map(|queue| queue.dead_letter_topic.as_ref())
+        .collect();
+    let others = all
+        .iter()
+        .filter(move |queue| !letter_queues.contains(&queue.name));
+    let backlogs = others.filter_map(move |queue| backlog(queue, now_ms));
+    backlogs.chain(all.iter().filter_map(dead_letters))
+}
+
+fn backlog(queue: &QueueSummary, now_ms: i64) -> Option<HealthFinding> {
+    let (available, age_ms) = (
+        queue.counts?.available,
+        now_ms.saturating_sub(queue.oldest_timestamp_ms?),
+    );
+    (available > 0 && queue.worker_count == 0 && age_ms >= NOTABLE_AGE_MS).then(|| HealthFinding {
+        queue: Some(queue.name.clone()),
+        ..HealthFinding::warning(
+            "QueueWithoutWorkers",
+            format!("Queue {} has a backlog and no workers", queue.name),
+            format!(
+                "It has {} available, and its oldest is {} old.",
+                counted(available, "record"),
+                rough_duration(age_ms)
+            ),
+            "Start its workers. Delete the queue if it is no longer used.",
+        )
+    })
+}
+
+fn dead_letters(queue: &QueueSummary) -> Option<HealthFinding> {
+    let dead = dead_of(queue);
+    (dead > 0).then(|| HealthFinding {
+        queue: Some(queue.name.clone()),
+        ..HealthFinding::warning(
+            "QueueHasDeadLetters",
+            format!("Queue {} has {}", queue.name, counted(dead, "dead letter")),
+            "Dead letters are not delivered again until they are redriven.",
+            "Read their reasons on the queue's page, and redrive or discard them.",
+        )
+    })
+}

@@ -1,0 +1,201 @@
+//! Shows where records are in queues, and redrives dead ones. Looking acquires nothing.
+
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::Response;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tidelog_client::{RecordPosition, RecordStatus, Redrive, RedriveCounts};
+use tidelog_toolkit::queue::json::{ShownStatus, state_name};
+use tidelog_toolkit::queue::record_position;
+use tidelog_toolkit::verdict::queues::FEATURE_LEVEL;
+use tokio::time::Instant;
+
+use super::response::{MAX_LIST_BYTES, bytes_of, for_queue, with_records};
+use crate::api::input::{Object, PathParts, Query};
+use crate::api::{Answer, records};
+use crate::error::ApiError;
+use crate::guard::may_change;
+use crate::limits::transfer::THREAD_BYTES;
+use crate::sessions::Session;
+use crate::state::Console;
+
+/// Time after which a request begins no further step. Its caller continues with `next`.
+const BUDGET: Duration = Duration::from_secs(1);
+/// Maximum number of queues that are asked about one record.
+const MAX_QUEUES: usize = 32;
+
+fn content_bytes(status: &RecordStatus) -> usize {
+    status.record.as_ref().map_or(0, bytes_of)
+}
+
+#[derive(Serialize)]
+struct DeadPage<'a> {
+    messages: Vec<ShownStatus<'a>>,
+    next: Option<&'a str>,
+}
+
+pub(in crate::api) async fn list(
+    session: Session,
+    PathParts(name): PathParts<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    query.allow(&["state", "after"])?;
+    if query.all("state").last() != Some("dead") {
+        return Err(ApiError::invalid(
+            "only a queue's dead messages can be listed; add the parameter state=dead",
+        ));
+    }
+    let mut token: Option<String> = query.get("after")?;
+    // A page has at most 40 records, which brokers cut to less than 100 KiB.
+    let claim = session.limits.downloads.take(&session.user, THREAD_BYTES).await;
+    let began = Instant::now();
+    let page = loop {
+        let page = session.admin().list_dead_letters(&name, token.as_deref()).await;
+        let page = for_queue(&session, &name, page).await?;
+        if !page.dead_letters.is_empty() || page.next_token.is_none() || began.elapsed() > BUDGET {
+            break page;
+        }
+        token = page.next_token;
+    };
+    let bytes = page.dead_letters.iter().map(content_bytes).sum();
+    let write = move |out: &mut dyn Write| {
+        let shown = DeadPage {
+            messages: page.dead_letters.iter().map(Into::into).collect(),
+            next: page.next_token.as_deref(),
+        };
+        Ok(serde_json::to_writer(out, &shown)?)
+    };
+    Ok(with_records(bytes, async { claim }, write).await)
+}
+
+pub(in crate::api) async fn inspect(
+    session: Session,
+    PathParts((name, partition, offset)): PathParts<(String, u32, u64)>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    query.allow(&["topic"])?;
+    let position = RecordPosition {
+        topic: query.get("topic")?,
+        partition,
+        offset,
+    };
+    let claim = session.limits.downloads.take(&session.user, THREAD_BYTES).await;
+    let status = session.admin().inspect_record(&name, &position).await;
+    let status = for_queue(&session, &name, status).await?;
+    let bytes = content_bytes(&status);
+    let write = move |out: &mut dyn Write| Ok(serde_json::to_writer(out, &ShownStatus::from(&status))?);
+    Ok(with_records(bytes, async { claim }, write).await)
+}
+
+/// Returns a record's state in each queue of its topic.
+pub(in crate::api) async fn of_record(
+    session: Session,
+    PathParts((name, partition, offset)): PathParts<(String, u32, u64)>,
+    query: Query,
+) -> Answer {
+    query.allow(&[])?;
+    records::partition(&session.topic(&name).await?, partition)?;
+    if session.snapshot().await?.cluster.feature_level < FEATURE_LEVEL {
+        return Ok(Json(json!({"queues": [], "total": 0})));
+    }
+    let position = &RecordPosition {
+        topic: name.parse().ok(),
+        partition,
+        offset,
+    };
+    // Each response of a broker brings the record's content.
+    let _claim = session.limits.downloads.take(&session.user, THREAD_BYTES).await;
+    let admin = &session.admin();
+    let queues = admin.list_queues(Some(&name)).await?;
+    let mut lookups = Vec::new();
+    for queue in queues.iter().take(MAX_QUEUES) {
+        lookups.push(async move {
+            let status = admin.inspect_record(&queue.name, position).await;
+            json!({"name": queue.name, "state": status.map_or("unknown", |it| state_name(it.state))})
+        });
+    }
+    let states = join_all(lookups).await;
+    Ok(Json(json!({"queues": states, "total": queues.len()})))
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::api) struct RedriveRequest {
+    only: Option<Vec<String>>,
+    discard: bool,
+    republish: bool,
+    preview: bool,
+    after: Option<String>,
+}
+
+impl RedriveRequest {
+    fn to_redrive(&self) -> Result<Redrive, ApiError> {
+        // A script whose selection came out empty must not discard everything.
+        if self.only.as_ref().is_some_and(Vec::is_empty) {
+            return Err(ApiError::invalid(
+                "`only` names no record; omit it to choose all dead letters",
+            ));
+        }
+        if self.discard && self.republish {
+            return Err(ApiError::invalid(
+                "specify at most one of `discard` and `republish`",
+            ));
+        }
+        let only = self.only.iter().flatten().map(|text| record_position(text));
+        Ok(Redrive {
+            only: only.collect::<Result<_, _>>().map_err(ApiError::invalid)?,
+            discard: self.discard,
+            republish: self.republish,
+            preview: self.preview,
+        })
+    }
+}
+
+pub(in crate::api) async fn redrive(
+    State(console): State<Arc<Console>>,
+    session: Session,
+    PathParts(name): PathParts<String>,
+    Object(request): Object<RedriveRequest, MAX_LIST_BYTES>,
+) -> Answer {
+    if !request.preview {
+        may_change(&console.settings)?;
+    }
+    let redrive = request.to_redrive()?;
+    let (mut next, mut total) = (request.after, RedriveCounts::default());
+    let (began, mut is_first) = (Instant::now(), true);
+    while is_first || (next.is_some() && began.elapsed() < BUDGET) {
+        let (queue, redrive, token) = (&name, &redrive, next.as_deref());
+        let step = if redrive.preview {
+            session
+                .admin()
+                .redrive_step(queue, redrive, token)
+                .await
+                .map_err(ApiError::from)
+        } else {
+            session
+                .change(|admin| async move { admin.redrive_step(queue, redrive, token).await })
+                .await
+        };
+        // The caller learns of the finished steps, and meets the error when it continues.
+        if step.is_err() && !is_first {
+            break;
+        }
+        let step = for_queue(&session, &name, step).await?;
+        total.changed += step.counts.changed;
+        total.gone += step.counts.gone;
+        (next, is_first) = (step.next_token, false);
+    }
+    Ok(Json(json!({
+        "name": name,
+        "preview": request.preview,
+        "changed": total.changed,
+        "gone": total.gone,
+        "next": next,
+    })))
+}

@@ -1,0 +1,12 @@
+//! Queues.
+//!
+//! - `manage`: lists, describes and changes queues
+//! - `work`: receives and acknowledges messages
+//! - `messages`: shows where records are, and redrives dead ones
+//! - `findings`: the overview's part about queues
+
+pub(super) mod findings;
+pub(super) mod manage;
+pub(super) mod messages;
+mod response;
+pub(super) mod work;

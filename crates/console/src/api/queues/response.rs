@@ -1,0 +1,67 @@
+//! The parts that the responses about queues share.
+
+use std::io::{self, Write};
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use tidelog_client::{Error, ErrorCode, Header, QueueRecord};
+
+use crate::error::ApiError;
+use crate::limits::room::Claim;
+use crate::limits::transfer::{self, CHUNK_BYTES, THREAD_BYTES};
+use crate::sessions::Session;
+
+/// Maximum size of a body with 1,000 receipts or positions, in bytes.
+pub(super) const MAX_LIST_BYTES: usize = 320 * 1024;
+
+/// Converts a call's error. If the queue does not exist, the error suggests a similar name.
+pub(super) async fn for_queue<T>(
+    session: &Session,
+    name: &str,
+    result: Result<T, impl Into<ApiError>>,
+) -> Result<T, ApiError> {
+    match result.map_err(Into::into) {
+        Err(error) if error.code == ErrorCode::GroupIdNotFound => {
+            let all = session.queues().await.map_err(|_: Error| error)?;
+            let names = all.iter().map(|queue| queue.name.as_str());
+            Err(ApiError::unknown(
+                ErrorCode::GroupIdNotFound,
+                "queue",
+                name,
+                names,
+            ))
+        }
+        result => result,
+    }
+}
+
+/// Returns the memory that a record takes, in bytes.
+pub(super) fn bytes_of(record: &QueueRecord) -> usize {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = record.headers.iter();
+    let headers = headers.map(|one| size_of::<Header>() + one.key.len() + length(one.value.as_deref()));
+    size_of::<QueueRecord>()
+        + length(record.key.as_deref())
+        + length(record.value.as_deref())
+        + headers.sum::<usize>()
+}
+
+/// Sends JSON with records that take `bytes` of memory. Escapes can make the JSON six times as
+/// large, so a thread writes a large one while it is sent. `room` is awaited only for that thread.
+pub(super) async fn with_records(
+    bytes: usize,
+    room: impl Future<Output = Claim>,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> Response {
+    let body = if bytes <= CHUNK_BYTES {
+        let mut json = Vec::new();
+        write(&mut json).expect("writing to memory cannot fail");
+        Body::from(json)
+    } else {
+        let mut claim = room.await;
+        claim.keep(bytes.max(THREAD_BYTES));
+        transfer::of_writer(claim, write)
+    };
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}

@@ -1,0 +1,189 @@
+//! Receives and acknowledges messages. These calls leave the cached figures alone, because workers
+//! make them all the time.
+
+use std::io::Write;
+use std::time::Duration;
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tidelog_client::{Acknowledgement, Outcome, ReceiveOptions};
+use tidelog_toolkit::queue::json::{ShownHindrance, ShownMessage};
+use tidelog_toolkit::units;
+use tokio::time::{Instant, timeout};
+
+use super::response::{MAX_LIST_BYTES, bytes_of, for_queue, with_records};
+use crate::api::input::{MAX_ROWS, MAX_WAIT, Object, PathParts};
+use crate::api::records::now_ms;
+use crate::error::ApiError;
+use crate::limits::transfer::THREAD_BYTES;
+use crate::sessions::{CHANGE_TIMEOUT, Session};
+
+/// Size of a poll's messages, in bytes. A first message is returned even if it is larger.
+const POLL_BYTES: u32 = 512 * 1024;
+/// Time that a poll gets beyond its wait. The HTTP listener allows 30 s in all.
+const POLL_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time for which a poll without a wait waits for its turn.
+const MIN_TURN_WAIT: Duration = Duration::from_secs(1);
+
+fn duration(field: &str, text: Option<&str>) -> Result<Option<Duration>, ApiError> {
+    let parsed = text.map(units::duration).transpose();
+    parsed.map_err(|error| ApiError::invalid(format!("{field}: {error}")))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct Poll {
+    limit: Option<u32>,
+    wait: Option<String>,
+    lock: Option<String>,
+    worker: Option<String>,
+}
+
+impl Poll {
+    fn into_options(self) -> Result<ReceiveOptions, ApiError> {
+        let max_messages = self.limit.unwrap_or(1);
+        if !(1..=MAX_ROWS).contains(&(max_messages as usize)) {
+            return Err(ApiError::invalid("limit: expected a number from 1 to 1000"));
+        }
+        let wait = duration("wait", self.wait.as_deref())?.unwrap_or_default();
+        if wait > MAX_WAIT {
+            return Err(ApiError::invalid(format!(
+                "wait: expected at most {}s",
+                MAX_WAIT.as_secs()
+            )));
+        }
+        Ok(ReceiveOptions {
+            max_messages,
+            wait,
+            lock: duration("lock", self.lock.as_deref())?,
+            max_bytes: POLL_BYTES,
+            // The default would be the console's own address.
+            worker: self.worker.unwrap_or_else(|| "HTTP API".to_owned()),
+        })
+    }
+}
+
+#[derive(Serialize)]
+struct PollResult<'a> {
+    messages: Vec<ShownMessage<'a>>,
+    hindrance: Option<ShownHindrance<'a>>,
+}
+
+pub(in crate::api) async fn receive(
+    session: Session,
+    PathParts(name): PathParts<String>,
+    Object(poll): Object<Poll>,
+) -> Result<Response, ApiError> {
+    let (mut options, began) = (poll.into_options()?, Instant::now());
+    let (limits, user) = (&session.limits, &session.user);
+    let turn = timeout(options.wait.max(MIN_TURN_WAIT), limits.polls.take(user, 1)).await;
+    let _turn = turn.map_err(|_| {
+        ApiError::unavailable("the web console has too many open polls; try again, also at another broker")
+    })?;
+    options.wait = options.wait.saturating_sub(began.elapsed());
+    let admin = session.client.admin().timeout(POLL_TIMEOUT);
+    let received = for_queue(&session, &name, admin.receive(&name, &options).await).await?;
+    let received_ms = now_ms();
+    let bytes: usize = received.messages.iter().map(|one| bytes_of(&one.record)).sum();
+    let write = move |out: &mut dyn Write| {
+        let messages = received.messages.iter();
+        let result = PollResult {
+            messages: messages.map(|one| ShownMessage::new(one, received_ms)).collect(),
+            hindrance: received.hindrance.as_ref().map(Into::into),
+        };
+        Ok(serde_json::to_writer(out, &result)?)
+    };
+    // A poll that waits holds no bytes, or idle workers would keep others from reading records.
+    let room = limits.downloads.take(user, bytes.max(THREAD_BYTES));
+    Ok(with_records(bytes, room, write).await)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct Report {
+    receipts: Vec<String>,
+    outcome: String,
+    delay: Option<String>,
+    reason: Option<String>,
+    lock: Option<String>,
+}
+
+impl Report {
+    /// Takes the outcome's fields. A field of another outcome is an error, because it has no
+    /// effect.
+    fn take_outcome(&mut self) -> Result<Outcome, ApiError> {
+        let outcome = match self.outcome.as_str() {
+            "accept" => Outcome::Accept,
+            "release" => Outcome::Release {
+                delay: duration("delay", self.delay.take().as_deref())?,
+                reason: self.reason.take().unwrap_or_default(),
+            },
+            "reject" => Outcome::Reject {
+                reason: self.reason.take().unwrap_or_default(),
+            },
+            "renew" => Outcome::Renew {
+                lock: duration("lock", self.lock.take().as_deref())?,
+            },
+            _ => {
+                return Err(ApiError::invalid(
+                    "outcome: expected accept, release, reject or renew",
+                ));
+            }
+        };
+        let fields = [
+            ("delay", &self.delay),
+            ("reason", &self.reason),
+            ("lock", &self.lock),
+        ];
+        match fields.iter().find(|(_, value)| value.is_some()) {
+            Some((field, _)) => Err(ApiError::invalid(format!(
+                "the outcome {} takes no `{field}`; omit it",
+                self.outcome
+            ))),
+            None => Ok(outcome),
+        }
+    }
+}
+
+/// The status is that of the first receipt that failed.
+pub(in crate::api) async fn acknowledge(
+    session: Session,
+    PathParts(name): PathParts<String>,
+    Object(mut report): Object<Report, MAX_LIST_BYTES>,
+) -> Result<(StatusCode, Json<Value>), ApiError> {
+    let mut outcome = report.take_outcome()?;
+    if let Outcome::Release { reason, .. } | Outcome::Reject { reason } = &mut outcome {
+        // Each receipt gets a copy, and brokers keep less than this anyway.
+        reason.truncate(reason.floor_char_boundary(1024));
+    }
+    if report.receipts.len() > MAX_ROWS {
+        return Err(ApiError::invalid(
+            "the request has more than 1000 receipts; split it",
+        ));
+    }
+    let with_outcome = |receipt| Acknowledgement {
+        receipt,
+        outcome: outcome.clone(),
+    };
+    let all: Vec<_> = report.receipts.into_iter().map(with_outcome).collect();
+    let admin = session.client.admin().timeout(CHANGE_TIMEOUT);
+    let results = for_queue(&session, &name, admin.acknowledge(Some(&name), &all).await).await?;
+    let errors: Vec<_> = results
+        .into_iter()
+        .map(|result| result.err().map(ApiError::from))
+        .collect();
+    let status = errors
+        .iter()
+        .flatten()
+        .next()
+        .map_or(StatusCode::OK, |error| error.status);
+    let results = all.iter().zip(&errors).map(|(one, error)| {
+        let mut result = error.as_ref().map_or_else(|| json!({}), ApiError::to_json);
+        result["receipt"] = one.receipt.as_str().into();
+        result
+    });
+    Ok((status, Json(json!({"results": results.collect::<Vec<_>>()}))))
+}

@@ -1,0 +1,167 @@
+//! Scripts work off queues over HTTP.
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+use tidelog_tests::cluster::api::Api;
+use tidelog_tests::cluster::{Cluster, READY};
+
+const RECEIVE: &str = "queues/q/receive";
+const ACK: &str = "queues/q/ack";
+const REDRIVE: &str = "queues/q/redrive";
+
+/// Creates the queue `q` on a new topic `t`, and publishes the records.
+fn fill(api: &Api, configs: &Value, records: &[Value]) -> Result<()> {
+    api.post(
+        "topics",
+        &json!({"name": "t", "partitions": 1, "replication_factor": 1}),
+    )?;
+    api.post(
+        "queues",
+        &json!({"name": "q", "topics": ["t"], "lock": "1h", "configs": configs}),
+    )?;
+    api.post("topics/t/records", &json!(records))?;
+    Ok(())
+}
+
+fn receive(api: &Api, count: usize) -> Result<Vec<Value>> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        let poll = api.post(RECEIVE, &json!({"limit": count - all.len(), "wait": "25s"}))?;
+        let some = poll["messages"].as_array().filter(|some| !some.is_empty());
+        all.extend_from_slice(some.with_context(|| poll.to_string())?);
+    }
+    Ok(all)
+}
+
+fn report(messages: &[Value], outcome: &str) -> Value {
+    let receipts: Vec<_> = messages.iter().map(|message| &message["receipt"]).collect();
+    json!({"receipts": receipts, "outcome": outcome})
+}
+
+#[tokio::test]
+async fn receipts_succeed_or_fail_one_by_one() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let api = Api::of(&cluster.brokers()[0]);
+    // A thread writes this value's JSON, which is six times its size.
+    let large = "\u{1}".repeat(600_000);
+    fill(
+        &api,
+        &json!({}),
+        &[json!({"value": "a"}), json!({"value": large})],
+    )?;
+    let first = receive(&api, 2)?;
+    assert!(first[0]["value"] == "a" && first[1]["value"] == large);
+    assert_eq!(
+        api.post(RECEIVE, &json!({}))?,
+        json!({"messages": [], "hindrance": null})
+    );
+    let status = api.get("queues/q/messages/0/0")?;
+    assert_eq!([&status["state"], &status["worker"]], ["acquired", "HTTP API"]);
+
+    api.post(ACK, &report(&first, "renew"))?;
+    api.post(ACK, &report(&first[..1], "release"))?;
+    assert_eq!(receive(&api, 1)?[0]["delivery"], 2);
+    let mixed = api.call("POST", ACK, report(&first, "accept").to_string())?;
+    mixed.is_refusal(409, "INVALID_RECORD_STATE")?;
+    let mixed: Value = serde_json::from_slice(&mixed.body)?;
+    assert_eq!(mixed["results"][1], json!({"receipt": first[1]["receipt"]}));
+    for (offset, state) in [(0, "acquired"), (1, "done")] {
+        let states = api.get(&format!("topics/t/records/0/{offset}/queues"))?;
+        assert_eq!(states["queues"], json!([{"name": "q", "state": state}]));
+    }
+
+    for (path, body, status, words) in [
+        (RECEIVE, json!({"wait": "26s"}), 400, "at most 25s"),
+        (RECEIVE, json!({"limit": 0}), 400, "1 to 1000"),
+        (RECEIVE, json!({"lock": "365d"}), 400, "lock"),
+        ("queues/qq/receive", json!({}), 404, "did you mean q?"),
+        (
+            ACK,
+            json!({"receipts": [], "outcome": "accept", "delay": "1s"}),
+            400,
+            "takes no `delay`",
+        ),
+        (
+            REDRIVE,
+            json!({"only": [], "discard": true}),
+            400,
+            "names no record",
+        ),
+        (
+            "queues",
+            json!({"name": "q", "topics": ["t"]}),
+            409,
+            "DUPLICATE_RESOURCE",
+        ),
+        ("queues", json!({"name": "r", "topics": ["none"]}), 404, "none"),
+    ] {
+        let response = api.call("POST", path, body.to_string())?;
+        response.is_refusal(status, words).context(body)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn empty_poll_names_its_hindrance() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let api = Api::of(&cluster.brokers()[0]);
+    let configs = json!({"share.partition.max.record.locks": 100});
+    fill(&api, &configs, &vec![json!({"value": "a"}); 101])?;
+    receive(&api, 100)?;
+    let poll = api.post(RECEIVE, &json!({}))?;
+    assert_eq!(poll["hindrance"]["kind"], "lock_limit", "{poll}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn read_only_console_only_looks_and_previews() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster
+        .broker(2)
+        .set_env("TIDELOG__LISTENERS__HTTP__CONSOLE", "read-only");
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let (api, reader) = (Api::of(&cluster.brokers()[0]), Api::of(&cluster.brokers()[1]));
+    fill(&api, &json!({}), &vec![json!({"value": "a"}); 1000])?;
+    api.post(ACK, &report(&receive(&api, 1000)?, "reject"))?;
+
+    for (method, path) in [
+        ("POST", RECEIVE),
+        ("POST", ACK),
+        ("POST", REDRIVE),
+        ("POST", "queues/q/purge"),
+        ("POST", "queues"),
+        ("PATCH", "queues/q"),
+        ("DELETE", "queues/q"),
+    ] {
+        reader.call(method, path, "")?.is_refusal(403, "read-only")?;
+    }
+    let first = reader.get("queues/q/messages?state=dead")?;
+    let after = first["next"].as_str().context("a second page")?;
+    let second = reader.get(&format!("queues/q/messages?state=dead&after={after}"))?;
+    assert_eq!(second["messages"][0]["offset"], 40);
+    assert_eq!(redrive(&reader, json!({"preview": true}))?, 1000);
+    assert_eq!(
+        reader.post("queues/q/purge", &json!({"preview": true}))?["purged"],
+        1000
+    );
+
+    assert_eq!(redrive(&api, json!({"only": ["0:999"], "discard": true}))?, 1);
+    assert_eq!(redrive(&api, json!({}))?, 999);
+    assert_eq!(api.post("queues/q/purge", &json!({}))?["purged"], 999);
+    assert_eq!(api.get("queues")?["queues"][0]["available"], 0);
+    Ok(())
+}
+
+/// Does all steps of a redrive, and returns the number of its records.
+fn redrive(api: &Api, mut body: Value) -> Result<u64> {
+    let mut changed = 0;
+    loop {
+        let step = api.post(REDRIVE, &body)?;
+        changed += step["changed"].as_u64().context("a count")?;
+        if step["next"].is_null() {
+            return Ok(changed);
+        }
+        body["after"] = step["next"].clone();
+    }
+}
