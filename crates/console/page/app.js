@@ -11,12 +11,14 @@ import { group } from './group.js';
 import { groups } from './groups.js';
 import { logIn, login } from './login.js';
 import { overview } from './overview.js';
+import { queue } from './queue.js';
+import { queues } from './queues.js';
 import { duration, sentence } from './text.js';
 import { topic } from './topic.js';
 import { topics } from './topics.js';
 
 const REFRESH_MS = 5000, RETRY_MS = 2000, PATIENCE_MS = 300;
-const SCREENS = { '': [overview], topics: [topics, topic], groups: [groups, group], brokers: [brokers] };
+const SCREENS = { '': [overview], topics: [topics, topic], groups: [groups, group], queues: [queues, queue], brokers: [brokers] };
 const unknown = () => ({ draw: () => h('h1', {}, 'There is no such page.') });
 
 let session = null, current = null, answeredAt = null, message = null;
@@ -37,7 +39,7 @@ const logOut = async () => {
 const header = (section) => h('header', {},
   button('Skip to the content', () => document.querySelector('main').focus(), { class: 'link unseen' }),
   h('b', {}, 'Tidelog'),
-  h('nav', { 'aria-label': 'Main' }, ['Overview', 'Topics', 'Groups', 'Brokers'].map((name, at) => {
+  h('nav', { 'aria-label': 'Main' }, ['Overview', 'Topics', 'Groups', 'Queues', 'Brokers'].map((name, at) => {
     const path = Object.keys(SCREENS)[at];
     return h('a', { href: href([path]), 'aria-current': path === section && 'page' }, name);
   })),

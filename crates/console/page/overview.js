@@ -7,8 +7,8 @@ import { lag, missing, table } from './table.js';
 import { bytes, clock, counted, rate } from './text.js';
 import { createTopic } from './topics.js';
 
-const finding = ({ severity, title, since, effect, action, group }) => h('section', { class: severity === 'error' ? 'finding' : 'finding w' },
-  h('h2', {}, group ? link(['groups', group], title) : title, since && ` since ${clock(since)}`), h('p', {}, effect), h('p', {}, action));
+const finding = ({ name, severity, title, since, effect, action, group, queue }) => h('section', { class: severity === 'error' ? 'finding' : 'finding w' },
+  h('h2', {}, group ? link(['groups', group], title) : queue ? link(['queues', queue, ...(name === 'QueueHasDeadLetters' ? ['dead'] : [])], title) : title, since && ` since ${clock(since)}`), h('p', {}, effect), h('p', {}, action));
 
 // Replicas that a dead broker holds are a part of that finding, and no second thing to do.
 const merged = (findings) => {

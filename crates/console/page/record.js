@@ -4,6 +4,7 @@ import { send } from './api.js';
 import { button, h, href, link, quiet } from './dom.js';
 import { json } from './json.js';
 import { publish } from './publish.js';
+import { stateText } from './states.js';
 import { bytes, count, sentence, utc } from './text.js';
 
 // A value is indented up to the first size, and shown up to the second.
@@ -28,7 +29,7 @@ const guess = (raw) => {
   return id > 0 && `perhaps with schema ${id}`;
 };
 
-const value = (record) => {
+export const value = (record) => {
   const text = record.value;
   const raw = text ? String.fromCharCode(...new TextEncoder().encode(text.slice(0, 6200))) : atob(record.value_base64?.slice(0, 8196) ?? '');
   if (raw.length >= 5 && raw[0] === '\0') {
@@ -42,10 +43,11 @@ const value = (record) => {
 // Loads a record, and returns the function that draws it.
 export const detail = (page, topic, partition, offset) => {
   const place = ['topics', topic, partition, offset], path = ['topics', topic, 'records', partition, offset];
-  let record, error, groups, note = '';
+  let record, error, groups, queues, note = '';
   const get = (...more) => page.get([...path, ...more]);
   get().then((found) => (record = found), (failure) => (error = failure)).then(page.redraw);
   get('groups').then((found) => (groups = found), () => {}).then(page.redraw);
+  get('queues').then((found) => (queues = found), () => {}).then(page.redraw);
   // Only a page on TLS or loopback has a clipboard.
   const copy = (text) => async () => {
     try {
@@ -76,6 +78,9 @@ export const detail = (page, topic, partition, offset) => {
       h('pre', { tabindex: 0, role: 'region', 'aria-label': 'Value' }, value(record)),
       h('p', { class: 'full' }, record.headers.length > MAX_HEADERS && `Only ${MAX_HEADERS} of ${count(record.headers.length)} headers are shown. `,
         readers('Not read yet by ', false), readers('Read by ', true), groups?.total > groups?.groups.length && `${count(groups.total - groups.groups.length)} more groups were not asked.`),
+      h('p', { class: 'full' }, queues?.queues.map(({ name, state }) =>
+        ['In queue ', h('a', { href: href(['queues', name], { find: `${topic}:${partition}:${offset}` }) }, name), ` it is ${stateText(state)}. `]),
+      queues?.total > queues?.queues.length && `${count(queues.total - queues.queues.length)} more queues were not asked.`),
       h('div', { class: 'bar' },
         button('Copy link', copy(location.href.split('#')[0] + href(place))),
         record.value && button('Copy value', copy(record.value)),

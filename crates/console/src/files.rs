@@ -27,6 +27,7 @@ const FILES: &[(&str, &str)] = files! {
     "api.js" "app.js" "chart.js" "dom.js" "json.js" "table.js" "text.js"
     "overview.js" "topics.js" "topic.js" "records.js" "record.js"
     "publish.js" "groups.js" "group.js" "brokers.js" "login.js"
+    "queues.js" "queue.js" "letters.js" "message.js" "redrive.js" "states.js"
 };
 
 pub(crate) fn routes() -> Router {

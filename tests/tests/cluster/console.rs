@@ -89,6 +89,11 @@ async fn changes_arrive_exactly_and_only_from_the_own_page() -> Result<()> {
 }
 
 #[tokio::test]
+async fn dead_letter_is_found_and_redriven_by_keyboard() -> Result<()> {
+    run("queues", Cluster::start(1).await?).await
+}
+
+#[tokio::test]
 async fn login_gives_a_users_rights_and_no_more() -> Result<()> {
     run("login", secure::start(3, &[]).await?).await
 }

@@ -1,0 +1,95 @@
+// Where is my message? One record's state in a queue, with its content.
+
+/** @import { Failure, Fields, Page, Position, Status } from './states.js' */
+
+import { form, h, link } from './dom.js';
+import { part, value } from './record.js';
+import { place, stateText } from './states.js';
+import { clock, count, sentence } from './text.js';
+
+const MAX_HEADERS = 200;
+const POSITION = /^(?:([^:]+):)?(\d+):(\d+)$/;
+
+/** @type {(position: Position) => Node} */
+const recordLink = (position) =>
+  link(['topics', position.topic, position.partition, position.offset], place(position));
+
+/**
+ * Draws a record's history and content.
+ * @type {(status: Status) => unknown[]}
+ */
+export const message = (status) => {
+  const { state, record, time } = status;
+  const timeName = { acquired: 'Locked until', delayed: 'Delayed until' }[state] ?? 'Since';
+  const headers = record?.headers ?? [];
+  const lines = [
+    ['Record', recordLink(status)],
+    ['State', stateText(state)],
+    [timeName, time && clock(time, true)],
+    ['Worker', status.worker],
+    ['Deliveries', status.deliveries > 0 && count(status.deliveries)],
+    ['First delivery', status.first_delivery && clock(status.first_delivery, true)],
+    ['Reason', status.reason],
+    ['Copy', status.dead_letter?.topic && recordLink(status.dead_letter)],
+    ['Key', record && part(record, 'key', 4096)],
+    ...headers
+      .slice(0, MAX_HEADERS)
+      .map((one) => ['Header', [part(one, 'key', 300), ': ', part(one, 'value', 4096)]]),
+  ];
+  const isMissing = !record && !['not_written', 'deleted'].includes(state);
+  return [
+    h(
+      'dl',
+      { class: 'mono' },
+      lines.map(([name, text]) => text && [h('dt', {}, name), h('dd', {}, text)]),
+    ),
+    record && h('pre', { tabindex: 0, role: 'region', 'aria-label': 'Value' }, value(record)),
+    h(
+      'p',
+      { class: 'quiet full' },
+      (status.value_cut || headers.length > MAX_HEADERS) &&
+        'Only a part is shown. Open the record for the rest.',
+      isMissing && 'The content is deleted or unreadable, or you may not read it.',
+    ),
+  ];
+};
+
+/**
+ * The form that finds a record by its position. The position is part of the page's address.
+ * @param {Page} page
+ * @param {string} name
+ */
+export const finder = (page, name) => ({
+  /** @returns {Promise<{status?: Status, problem?: string}>} */
+  async load() {
+    if (!page.query.find) return {};
+    const [whole, topic, partition, offset] = page.query.find.match(POSITION) ?? [];
+    if (!whole)
+      return { problem: 'A position is PARTITION:OFFSET, such as 2:41, or TOPIC:PARTITION:OFFSET.' };
+    return page.get(['queues', name, 'messages', partition, offset], { topic }).then(
+      (status) => ({ status }),
+      (/** @type {Failure} */ failure) => ({ problem: sentence(failure.message) }),
+    );
+  },
+  /** @param {{status?: Status, problem?: string}} result */
+  draw({ status, problem }) {
+    /** @type {(fields: Fields) => void} */
+    const find = ({ position }) => {
+      page.remember({ find: position.value.trim() });
+      page.refresh();
+    };
+    const input = h('input', {
+      type: 'search',
+      name: 'position',
+      placeholder: 'partition:offset',
+      autocomplete: 'off',
+      value: page.query.find,
+    });
+    return [
+      form({ class: 'bar' }, find, h('label', {}, 'Find a message', input), h('button', {}, 'Find')),
+      h('p', { class: 'bad', role: 'alert' }, problem),
+      h('p', { class: 'unseen', role: 'status' }, status && `The message is ${stateText(status.state)}.`),
+      status && h('section', { class: 'open single', 'aria-label': 'Message' }, message(status)),
+    ];
+  },
+});

@@ -1,0 +1,95 @@
+// Which queues have a backlog, dead letters or no workers?
+
+/** @import { Fields, Page, Queue } from './states.js' */
+
+import { call } from './api.js';
+import { button, field, h, link, quiet } from './dom.js';
+import { deadOf } from './states.js';
+import { dialog, lag, listing, table } from './table.js';
+import { count, duration } from './text.js';
+
+/** @type {(page: Page) => void} */
+const createQueue = (page) => {
+  /** @type {(fields: Fields) => Promise<void>} */
+  const create = async ({ queue, topics, lock, attempts, letters, beginning }) => {
+    /** @type {(input: HTMLInputElement) => string | undefined} */
+    const given = ({ value }) => value.trim() || undefined;
+    const name = queue.value.trim();
+    const body = {
+      name,
+      topics: topics.value.split(/[\s,]+/).filter(Boolean),
+      lock: given(lock),
+      attempts: given(attempts),
+      dead_letters: given(letters),
+      from: beginning.checked ? 'beginning' : undefined,
+    };
+    await call('POST', ['queues'], { body });
+    page.go(['queues', name]);
+  };
+  dialog(
+    'New queue',
+    'Create the queue',
+    create,
+    field('Name', { name: 'queue', required: true }),
+    field('Topics, separated by commas', { name: 'topics', required: true }),
+    field('Lock, such as 2m, or empty for the default', { name: 'lock' }),
+    field('Attempts, or empty for the default', { name: 'attempts' }),
+    field('Dead-letter topic, or empty to keep dead records in the queue', { name: 'letters' }),
+    h(
+      'label',
+      { class: 'tick' },
+      h('input', { type: 'checkbox', name: 'beginning' }),
+      'Include the records that the topics already have',
+    ),
+  );
+};
+
+/** @type {(queue: Queue) => unknown[]} */
+const row = (queue) => {
+  const dead = deadOf(queue);
+  return [
+    [link(['queues', queue.name], queue.name), queue.hindrance && h('span', { class: 'warn' }, ' held up')],
+    lag(queue.available),
+    count(queue.acquired),
+    count(queue.delayed),
+    dead ? link(['queues', queue.name, 'dead'], count(dead)) : quiet(count(dead)),
+    queue.oldest_timestamp === null ? quiet('–') : duration(Date.now() - queue.oldest_timestamp),
+    count(queue.worker_count),
+  ];
+};
+
+/** @param {Page} page */
+export const queues = (page) => {
+  const list = listing(page, 'queues', '-available');
+  const columns = () => [
+    list.column('Queue', '', 'name'),
+    list.column('Available', 'n', '-available'),
+    list.column('Acquired', 'n wide', '-acquired'),
+    list.column('Delayed', 'n wide', '-delayed'),
+    list.column('Dead', 'n', '-dead'),
+    list.column('Oldest', 'n wide', '-age'),
+    list.column('Workers', 'n', '-workers'),
+  ];
+  /** @type {(find?: string) => Node} */
+  const none = (find) =>
+    h(
+      'p',
+      { class: 'quiet' },
+      find
+        ? `No queue has “${find}” in its name.`
+        : [
+            'There are no queues yet. This creates one: ',
+            h('code', {}, 'tidelog queue create NAME --topic TOPIC'),
+          ],
+    );
+  return {
+    load: list.load,
+    /** @param {{queues: Queue[], total: number, find?: string}} data */
+    draw: (data) => [
+      h('h1', {}, 'Queues'),
+      h('div', { class: 'bar' }, list.find(), page.mayChange && button('New queue', () => createQueue(page))),
+      data.total ? table('Queues', columns(), data.queues.map(row)) : none(data.find),
+      list.footer(data),
+    ],
+  };
+};

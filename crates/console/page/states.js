@@ -1,0 +1,64 @@
+// The states of a record in a queue, and the types that the screens of queues share.
+
+/**
+ * The object that `app.js` gives to a screen.
+ * @typedef {object} Page
+ * @property {boolean} mayChange
+ * @property {Record<string, string | undefined>} query
+ * @property {(path: (string | number)[], query?: object) => Promise<any>} get
+ * @property {(change: object) => void} remember
+ * @property {(...text: string[]) => void} say
+ * @property {(path: string[], ...text: string[]) => void} go
+ * @property {() => void} redraw
+ * @property {() => void} refresh
+ * @property {() => void} [onEscape]
+ */
+
+/** @typedef {Record<string, HTMLInputElement>} Fields */
+/** @typedef {{status?: number, message: string}} Failure */
+/** @typedef {{kind: string, message: string} | null} Hindrance */
+/** @typedef {Record<'available' | 'acquired' | 'delayed' | 'dead', number | null>} Counts */
+/** @typedef {{topic: string | null, partition: number, offset: number}} Position */
+
+/**
+ * @typedef {Counts & {
+ *   name: string, topics: string[], oldest_timestamp: number | null, worker_count: number,
+ *   hindrance: Hindrance, dead_letter_topic: string | null, dead_letters: number | null,
+ * }} Queue
+ */
+
+/**
+ * @typedef {Position & {
+ *   state: string, deliveries: number, first_delivery: number | null, time: number | null,
+ *   worker: string | null, reason: string | null, dead_letter: Position | null,
+ *   record: {headers: object[]} | null, value_cut: boolean,
+ * }} Status
+ */
+
+/** @type {Record<string, string | undefined>} */
+const STATES = {
+  not_written: 'not written yet',
+  not_scanned: 'not looked at yet',
+  available: 'available',
+  delayed: 'delayed',
+  acquired: 'acquired',
+  dead: 'dead',
+  dead_letter: 'dead, and copied to the dead-letter topic',
+  accepted: 'accepted',
+  discarded: 'discarded',
+  done: 'done',
+  before_start: "before the queue's start, or purged",
+  deleted: 'deleted from the topic',
+};
+
+/** @type {(state: string) => string} */
+export const stateText = (state) => STATES[state] ?? 'in an unknown state';
+
+/** @type {(position: Position) => string} */
+export const place = ({ topic, partition, offset }) => `${topic}:${partition}:${offset}`;
+
+/**
+ * Counts a queue's dead records, wherever they are kept.
+ * @type {(queue: Queue) => number | null}
+ */
+export const deadOf = (queue) => (queue.dead === null ? null : queue.dead + (queue.dead_letters ?? 0));
