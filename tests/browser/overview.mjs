@@ -37,6 +37,7 @@ shipping.kill('SIGKILL');
 
 await until('inventory to have read all', async () => (await api('groups/inventory')).lag === 0);
 await press(page, 'link', 'Topics');
+await page.getByRole('heading', { name: 'Topics', level: 1, exact: true }).waitFor();
 await audit(page, 'topics');
 await press(page, 'link', 'orders');
 await type(page, 'Find', 'key:order-1042\n');
@@ -69,6 +70,7 @@ await sees(page, 'Restart the broker.');
 assert.throws(() => tidelog('cluster health'), /broker 2 is down/);
 await audit(page, 'overview');
 await press(page, 'link', 'Brokers');
+await page.getByRole('heading', { name: 'Brokers', level: 1, exact: true }).waitFor();
 await sees(page, /down since/);
 await audit(page, 'brokers');
 await ask('start');
