@@ -40,6 +40,7 @@ async fn records_are_retried_delayed_and_put_aside() -> Result<()> {
         ("dead letters", dead_letter_topic(client).boxed_local()),
         ("times", times(client).boxed_local()),
         ("retention", retention_waits(client, &cluster).boxed_local()),
+        ("lost topics", lost_topics(client).boxed_local()),
         ("bad input", bad_input(client).boxed_local()),
     ];
     let results = join_all(stories.map(async |(name, story)| story.await.context(name))).await;
@@ -348,6 +349,36 @@ async fn retention_waits(client: &Client, cluster: &Cluster) -> Result<()> {
     until_empty(&holding).await?;
     assert_eq!(loose.poll().await?, []);
     Ok(())
+}
+
+/// A queue that has lost its topic or its dead-letter queue says so, and does not look empty.
+async fn lost_topics(client: &Client) -> Result<()> {
+    let queue = Queue::create(client, "lost", &[]).await?;
+    let admin = &queue.admin;
+    admin
+        .create_topic(NewTopic::new("lost-other").partitions(1))
+        .await?;
+    admin
+        .create_queue(NewQueue::new("lost-name", ["lost-other"]))
+        .await?;
+    let clash = NewQueue::new("lost-clash", ["lost"]).dead_letters("lost-name");
+    ensure!(code(admin.create_queue(clash).await) == Some(ErrorCode::InvalidConfig));
+    admin
+        .alter_queue("lost", QueueChange::default().dead_letters("lost-dead"))
+        .await?;
+    admin.delete_queue("lost-dead").await?;
+    admin.delete_topic_at_once("lost").await?;
+    wait::until("the queue to tell of its losses", TIMEOUT, async || {
+        let listed = admin.list_dead_letters("lost", None).await;
+        ensure!(code(listed) == Some(ErrorCode::InvalidRequest));
+        let polled = admin.receive("lost", &ReceiveOptions::default()).await?.hindrance;
+        let described = admin.describe_queue("lost").await?.summary.hindrance;
+        for hindrance in [polled, described] {
+            ensure!(hindrance.is_some_and(|it| it.message.contains("deleted permanently")));
+        }
+        Ok(())
+    })
+    .await
 }
 
 async fn bad_input(client: &Client) -> Result<()> {

@@ -112,12 +112,17 @@ impl QueueService {
         limit: u32,
     ) -> Result<(Page, Option<Cursor>), Refusal> {
         let letters = dead_letter_queue(image, queue);
+        let letter_topic = queue
+            .settings
+            .dead_letter_topic
+            .as_ref()
+            .and_then(|name| image.topic_by_name(name));
         let (partition, from, end) = match cursor {
             Cursor::InQueue(from) => {
                 let dead = self.records(queue.id, Request::ListDead { from, limit }).await?;
                 let next = match dead.last().filter(|_| dead.len() >= limit as usize) {
                     Some(last) => Some(Cursor::InQueue(Some((last.partition, last.offset.next())))),
-                    None => letters.map(|_| Cursor::letters(0)),
+                    None => letter_topic.map(|_| Cursor::letters(0)),
                 };
                 if !dead.is_empty() || next.is_none() {
                     return Ok((Page::InQueue(dead), next));
@@ -126,6 +131,13 @@ impl QueueService {
             }
             Cursor::Letters { partition, from, end } => (partition, from, end),
         };
+        if letter_topic.is_some() && letters.is_none() {
+            return Err(invalid(format!(
+                "the dead letters of queue {} cannot be listed or redriven, because no queue with the dead-letter \
+                 topic's name reads that topic; create one that starts at its beginning",
+                queue.name
+            )));
+        }
         let Some((letters, topic)) = letters.filter(|(_, topic)| topic.partition(partition).is_some()) else {
             return Ok((Page::InQueue(Vec::new()), None));
         };

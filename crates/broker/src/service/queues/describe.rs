@@ -245,7 +245,8 @@ impl QueueService {
             oldest_ms: ages.into_iter().flatten().min(),
             obstacle: error
                 .map(Obstacle::unavailable)
-                .or_else(|| partitions.iter().find_map(|one| one.obstacle.clone())),
+                .or_else(|| partitions.iter().find_map(|one| one.obstacle.clone()))
+                .or_else(|| Obstacle::of_lost_topic(image, queue)),
             dead_letter_topic,
             dead_letters,
             totals: report.totals,

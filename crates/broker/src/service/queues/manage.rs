@@ -230,17 +230,29 @@ impl QueueService {
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
         let left = || deadline.saturating_duration_since(Instant::now());
-        if self.image().topic_by_name(name).is_none() {
+        let (image, queue) = (self.image(), name.as_str().parse().map_err(|_| unexpected())?);
+        caller.authorize_group(Operation::Describe, &queue)?;
+        match (image.queue_by_name(&queue), image.topic_by_name(name)) {
+            (Some(known), Some(topic)) if known.has_topic(topic.id) => return Ok(()),
+            (Some(_), _) => {
+                let text = format!(
+                    "queue {name} cannot hold the dead letters, because it reads another topic than the present \
+                     {name}; delete that queue, or choose another name"
+                );
+                return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            }
+            (None, _) => {
+                caller.authorize_group(Operation::AlterConfigs, &queue)?;
+                self.check_new_name(&queue).await?;
+            }
+        }
+        if image.topic_by_name(name).is_none() {
             let made = self
                 .shared
                 .topics
                 .create(caller, dead_letter_topic(name, topics), left())
                 .await;
             tolerate(made, ErrorCode::TopicAlreadyExists)?;
-        }
-        let queue: GroupId = name.as_str().parse().map_err(|_| unexpected())?;
-        if self.image().queue_by_name(&queue).is_some() {
-            return Ok(());
         }
         // A dead letter must wait for its redrive, however often someone looks at it.
         let configs = [
@@ -326,6 +338,13 @@ impl QueueService {
     pub async fn purge(&self, caller: &Caller, name: &GroupId, is_preview: bool) -> Result<u64, Refusal> {
         let (image, queue) = self.find(caller, Operation::Delete, name)?;
         authorize_topics(caller, Operation::Describe, &image, &queue)?;
+        if let Some(topic) = topics_of(&image, &queue).find(|topic| topic.deletion.is_some()) {
+            let text = format!(
+                "queue {name} was not purged, because its topic {} is deleted; restore the topic, or delete the queue",
+                topic.name
+            );
+            return Err(invalid(text));
+        }
         let readable = self.readable(&image, &[&queue], PATIENCE).await;
         if let Some(partition) = unanswered(&image, &queue, &readable) {
             let text = format!(

@@ -83,6 +83,18 @@ impl Obstacle {
         }
     }
 
+    /// Returns an obstacle if a topic of the queue is deleted and cannot be restored. The queue's
+    /// coordinator has dropped all about it.
+    fn of_lost_topic(image: &ClusterImage, queue: &QueueImage) -> Option<Self> {
+        let has_lost = topics_of(image, queue).count() < queue.topics.len().max(1);
+        (has_lost && !queue.follows_members).then(|| Self {
+            kind: Hindrance::TopicDeleted.name(),
+            message: "a topic of the queue was deleted permanently, and a new topic of that name does not replace it; \
+                      delete the queue, and create it again"
+                .to_owned(),
+        })
+    }
+
     /// Returns the obstacle that an error is, if the call is repeated.
     pub fn unavailable(error: Refusal) -> Self {
         Self {

@@ -266,6 +266,8 @@ impl Worker {
             let obstacle = handout
                 .hindrance
                 .map(|(partition, why)| Obstacle::of(&image, partition, &why));
+            let queue = self.current(&image)?;
+            let obstacle = obstacle.or_else(|| Obstacle::of_lost_topic(&image, queue));
             return Ok((nothing(image, obstacle), false));
         }
         let read = self.session.read(&handout, max_bytes).await;
