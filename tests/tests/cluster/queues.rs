@@ -5,6 +5,7 @@ mod command_line;
 mod faults;
 mod library;
 mod orders;
+mod protocols;
 
 use std::time::Duration;
 
