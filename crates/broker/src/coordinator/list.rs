@@ -47,6 +47,12 @@ impl Coordinators {
             runtime: runtime.clone(),
             view,
         }));
+        // The replicas own this list, and a kind may own the replicas. Emptying it lets both go.
+        let (kinds, stop) = (Arc::clone(&self.kinds), host.stop.clone());
+        host.tasks.spawn(async move {
+            stop.cancelled().await;
+            kinds.write().clear();
+        });
         runtime
     }
 
