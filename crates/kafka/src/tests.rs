@@ -23,8 +23,8 @@ struct Writer<'a> {
     version: i16,
     is_compact: bool,
     choices: &'a [u8],
-    /// Fixed list lengths, from the outermost to the innermost list. If `None`, they come from
-    /// `choices`.
+    /// Fixed list lengths, from the outermost list inwards; the last is for all deeper ones. If
+    /// `None`, they come from `choices`.
     entries: Option<[usize; 3]>,
     depth: usize,
 }
@@ -116,7 +116,7 @@ impl<'a> Writer<'a> {
 
     fn count(&mut self, below: u8) -> usize {
         let count = match self.entries {
-            Some(entries) => entries[self.depth],
+            Some(entries) => entries[self.depth.min(entries.len() - 1)],
             None => usize::from(self.choose(below)),
         };
         if self.is_compact {
@@ -278,9 +278,9 @@ fn memory_estimate_covers_decoded_request() {
                 continue;
             }
             let known = (before - walk.budget()) as u64;
-            let mut body = written.clone();
+            let mut body = known_body(api, version, written.clone()).expect("a valid body");
             let used = allocation_counter::measure(|| {
-                RequestKind::decode(api.key, &mut body, version).expect("a request");
+                RequestKind::decode(api.key, &mut body, known_version(api.key, version)).expect("a request");
             });
             assert!(
                 used.bytes_max <= known + BESIDES,
