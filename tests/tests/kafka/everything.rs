@@ -26,7 +26,7 @@ use kafka_protocol::protocol::StrBytes;
 use tidelog_record::Compression;
 use tidelog_tests::kafka::KafkaClient;
 
-use super::{batch, members, offsets, polled, produce_to, serve, tools, topic};
+use super::{batch, members, offsets, polled, produce_to, serve, share, tools, topic};
 
 /// A topic that exists, and one that does not.
 const TOPICS: [&str; 2] = ["t", "missing"];
@@ -144,6 +144,13 @@ async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result
         | ApiKey::DescribeConfigs
         | ApiKey::AlterConfigs
         | ApiKey::IncrementalAlterConfigs => administer(client, key, version).await?,
+        ApiKey::ShareGroupHeartbeat
+        | ApiKey::ShareGroupDescribe
+        | ApiKey::ShareFetch
+        | ApiKey::ShareAcknowledge
+        | ApiKey::DescribeShareGroupOffsets
+        | ApiKey::AlterShareGroupOffsets
+        | ApiKey::DeleteShareGroupOffsets => share::exercise(client, key, version).await?,
         _ => tools::exercise(client, key, version).await?,
     }
     Ok(())

@@ -13,6 +13,7 @@ mod order;
 mod polled;
 mod produce;
 mod security;
+mod share;
 mod starting;
 mod tools;
 
