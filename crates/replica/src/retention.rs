@@ -124,23 +124,25 @@ impl NextCheck {
 
 /// Decides which part of a log to delete at `moment`. `bounds` must have been read before `log`.
 pub fn plan(log: &LogIntervals, bounds: LeaderProgress, policy: Policy, moment: Moment) -> Plan {
-    plan_with_hold(log, bounds, policy, moment, || Offset::MAX)
+    plan_with_hold(log, bounds, policy, moment, |_| Offset::MAX)
 }
 
 /// Like [`plan`], but `retention.ms` keeps the records from the offset that `hold` returns.
-/// `retention.bytes` does not wait. `hold` is called only if there are records to delete by age.
+/// `retention.bytes` does not wait. `hold` is called only if there are records to delete by age,
+/// and gets the offset after the last of them.
 pub fn plan_with_hold(
     log: &LogIntervals,
     bounds: LeaderProgress,
     policy: Policy,
     moment: Moment,
-    hold: impl FnOnce() -> Offset,
+    hold: impl FnOnce(Offset) -> Offset,
 ) -> Plan {
     let mut aged = policy
         .ms
         .map_or(Deletion::NOTHING, |ms| expired_by_time(log, ms, moment));
-    if cut(log, bounds, aged).0 > bounds.log_start {
-        aged = aged.below(log, bounds.high_watermark, hold());
+    let aged_until = cut(log, bounds, aged).0;
+    if aged_until > bounds.log_start {
+        aged = aged.below(log, bounds.high_watermark, hold(aged_until));
     }
     let surplus = policy.bytes.map_or(Deletion::NOTHING, |bytes| {
         expired_by_size(log, bytes, bounds.high_watermark)

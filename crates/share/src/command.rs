@@ -54,7 +54,8 @@ pub enum Request {
     /// Replies with [`Reply::Acknowledged`]. Each entry succeeds or fails by itself.
     Acknowledge(Vec<Acknowledgement>),
     /// Ends the session `old` and its wait. With `new`, that session gets the records in `held`,
-    /// and the others were never seen (S5). Without it, all are released. Replies with
+    /// and the others were never seen (S5). Without it, all are released. If `new` is a
+    /// [`SessionId::successor`], the sessions of earlier attempts end too. Replies with
     /// [`Reply::Changed`].
     Resume {
         old: SessionId,
@@ -74,8 +75,9 @@ pub enum Request {
     Dead(DeadAction, Option<Vec<(TopicIdPartition, Span)>>),
     /// Opens finished records again, for a redrive. Replies with [`Reply::Acknowledged`].
     Reopen(Vec<(TopicIdPartition, Offset)>),
-    /// Asks for the lowest offset that retention must keep. Replies with [`Reply::Hold`].
-    Hold(TopicIdPartition),
+    /// Asks whether retention may delete the records below this offset. [`Reply::Hold`] has the
+    /// lowest offset that it must keep. The records below that cannot be opened again.
+    Hold(TopicIdPartition, Offset),
     /// Replies with [`Reply::Queue`].
     Describe,
     /// Replies with one record in [`Reply::Records`].

@@ -1,13 +1,13 @@
 //! Retention that waits for queues (Q12).
 //!
 //! Before a leader deletes records by age, it asks each queue that holds the topic for the lowest
-//! offset that it needs. An answer serves one deletion. It is void if a queue may have come to need
-//! a lower offset since the question: by a redrive, a new start, or because it is new.
+//! offset that it needs. A queue gives up the records below its answer, so a redrive cannot race with
+//! their deletion. An answer serves one deletion. It is void if a queue may have come to need a
+//! lower offset since the question: by a new start, or because it is new.
 
 use std::collections::BTreeMap;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicId, TopicIdPartition};
 
 /// Returns the queues for which a topic's `retention.ms` waits.
@@ -69,12 +69,9 @@ impl Holds {
         }
     }
 
-    /// Makes earlier questions void. The leader calls this before it confirms to a queue that it
-    /// has a record.
+    /// Makes earlier questions void. The leader calls this when a queue gets a start.
     pub fn discard(&mut self, partition: TopicIdPartition) {
-        if !mutant::is_on(Mutant::KeepOldHold) {
-            self.questions.remove(&partition);
-        }
+        self.questions.remove(&partition);
     }
 
     /// Uses up the answer of these queues, and returns the offset below which records may be

@@ -1,6 +1,10 @@
 //! Ids and ranges.
 
+use std::ops::RangeInclusive;
+
 use tidelog_types::{Offset, QueueId, TopicIdPartition};
+
+use crate::limits::MAX_RESUME_ATTEMPTS;
 
 /// Names one hand-out of records. The dispatcher draws it at random (S2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -9,6 +13,24 @@ pub struct Grant(pub u64);
 /// The owner of locks: one poll, or one stream of a worker (S3). The dispatcher draws it at random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
+
+impl SessionId {
+    /// Returns the session of an attempt to resume this one. Attempts count from 1.
+    ///
+    /// A worker may miss the answer to an attempt, whose session then has its records. So the
+    /// sessions of attempts follow each other, and each takes over from all before it.
+    pub fn successor(self, attempt: u32) -> Option<Self> {
+        let next = self.0.checked_add(attempt.into()).map(Self);
+        next.filter(|_| (1..=MAX_RESUME_ATTEMPTS).contains(&attempt))
+    }
+
+    /// Returns the sessions that end when `new` resumes this one.
+    pub(crate) fn ended_by(self, new: Option<Self>) -> RangeInclusive<Self> {
+        let attempt = new.and_then(|new| u32::try_from(new.0.checked_sub(self.0)?).ok());
+        let successor = attempt.and_then(|attempt| self.successor(attempt));
+        self..=successor.map_or(self, |new| Self(new.0 - 1))
+    }
+}
 
 /// Matches a reply to its request. The driver must not use a number twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

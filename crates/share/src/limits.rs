@@ -16,6 +16,8 @@ pub const MAX_HELD_RECEIPTS: usize = 4000;
 pub const MAX_REASON_BYTES: usize = 256;
 /// Time for which the records of a broken stream stay with their worker.
 pub const RESUME_WINDOW: Duration = Duration::from_secs(5);
+/// Maximum number of attempts to resume one session.
+pub const MAX_RESUME_ATTEMPTS: u32 = 65_535;
 /// Largest difference between two brokers' clocks that locks allow for (S6), in milliseconds.
 pub const CLOCK_SKEW_MS: i64 = 120_000;
 /// Time for which a partition is passed over after a failed read (S10).

@@ -1,6 +1,7 @@
 //! The open records of one partition, with indexes by state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tidelog_coordinator::Now;
@@ -130,14 +131,19 @@ impl List {
         self.index.timers.first().map(|(at, _)| *at)
     }
 
-    /// Returns the entries that a session got and has not given back, of one grant or of all.
-    pub(crate) fn held_by(
+    /// Returns the entries that a session got with one grant, and has not given back.
+    pub(crate) fn held_by(&self, session: SessionId, grant: Grant) -> impl Iterator<Item = (Span, &State)> {
+        let keys = (session, grant, Offset::ZERO)..=(session, grant, Offset::MAX);
+        self.index.holders.range(keys).map(|(_, _, last)| self.get(*last))
+    }
+
+    /// Returns the entries that any of these sessions got and has not given back.
+    pub(crate) fn held_by_any(
         &self,
-        session: SessionId,
-        grant: Option<Grant>,
+        sessions: RangeInclusive<SessionId>,
     ) -> impl Iterator<Item = (Span, &State)> {
-        let (low, high) = grant.map_or((Grant(0), Grant(u64::MAX)), |grant| (grant, grant));
-        let keys = (session, low, Offset::ZERO)..=(session, high, Offset::MAX);
+        let (first, last) = sessions.into_inner();
+        let keys = (first, Grant(0), Offset::ZERO)..=(last, Grant(u64::MAX), Offset::MAX);
         self.index.holders.range(keys).map(|(_, _, last)| self.get(*last))
     }
 

@@ -107,7 +107,7 @@ impl Queue {
     /// Returns the number of records on which a session holds a running lock.
     pub(crate) fn acquired_by(&self, session: SessionId, now: Duration) -> u64 {
         let lists = self.partitions.values().map(|partition| &partition.list);
-        let held = lists.flat_map(|list| list.held_by(session, None));
+        let held = lists.flat_map(|list| list.held_by_any(session..=session));
         let running = held.filter(|(_, state)| state.is_acquired(now));
         running.map(|(span, _)| span.count()).sum()
     }

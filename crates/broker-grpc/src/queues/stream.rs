@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, Stream, StreamExt as _, iter};
 use prost::Message as _;
 use tidelog_broker::service::Caller;
-use tidelog_broker::service::queues::work::Worker;
+use tidelog_broker::service::queues::work::{Resumption, Worker};
 use tidelog_broker::service::queues::{Demand, Obstacle, QueueService};
 use tidelog_proto::v1;
 use tidelog_proto::v1::work_event::Event;
@@ -100,7 +100,11 @@ impl WorkStream {
         let options = decode::options(&start.queue, start.lock_ms, start.worker)?;
         let old = match start.old_session {
             0 => None,
-            session => Some((SessionId(session), decode::receipts(&start.held_receipts)?)),
+            session => Some(Resumption {
+                old: SessionId(session),
+                attempt: start.attempt,
+                held: decode::receipts(&start.held_receipts)?,
+            }),
         };
         let queue = options.queue.clone();
         let mut worker = self.service.open_stream(&self.caller, options, old).await?;

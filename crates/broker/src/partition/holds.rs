@@ -16,6 +16,8 @@ const MAX_UNASKED: usize = 4096;
 #[derive(Debug)]
 pub struct HoldQuestion {
     pub partition: TopicIdPartition,
+    /// The records below this offset are older than `retention.ms`.
+    pub until: Offset,
     pub queues: Vec<QueueId>,
     pub(super) number: u64,
 }
@@ -41,6 +43,7 @@ impl RetentionHolds {
         answers: &mut MutexGuard<'_, Holds>,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
+        until: Offset,
     ) -> Offset {
         let Some((images, questions)) = self.queues.get() else {
             return Offset::MAX;
@@ -53,6 +56,7 @@ impl RetentionHolds {
             let number = answers.ask(partition, epoch, queues.clone());
             let _ = questions.try_send(HoldQuestion {
                 partition,
+                until,
                 queues,
                 number,
             });

@@ -192,7 +192,7 @@ impl Partition {
         let log = log.map_err(|error| Refusal::new(ErrorCode::StorageError, error.to_string()))?;
         let holds = &self.context.retention.holds;
         let mut answers = holds.answers.lock();
-        let hold = || holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch);
+        let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);
         let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
         if let Some(expired) = plan.expired {
             self.trim(bounds.leader_epoch, expired.log_start)?;

@@ -154,6 +154,15 @@ pub struct Messages {
     pub failure: Option<(TopicIdPartition, Refusal)>,
 }
 
+/// A worker's request to go on with the records of a broken stream.
+pub struct Resumption<T> {
+    pub old: SessionId,
+    /// See [`SessionId::successor`]. With 0, the new session is a random one.
+    pub attempt: u32,
+    /// The records that the worker still holds.
+    pub held: Vec<T>,
+}
+
 /// The owner of locks (S3). Dropping it gives back the records that were acquired and not read.
 pub struct Session {
     dispatcher: Dispatcher,
@@ -178,11 +187,12 @@ impl Session {
     /// earlier one.
     pub async fn begin_stream(
         &mut self,
-        old: Option<(SessionId, Vec<(TopicIdPartition, Offset)>)>,
+        old: Option<Resumption<(TopicIdPartition, Offset)>>,
         patience: Duration,
     ) -> Result<(), Refusal> {
         self.is_stream = true;
-        if let Some((old, held)) = old {
+        if let Some(Resumption { old, attempt, held }) = old {
+            self.id = old.successor(attempt).unwrap_or(self.id);
             let new = Some(self.id);
             let coordinators = self.dispatcher.coordinators();
             coordinators

@@ -25,7 +25,13 @@ pub(super) async fn answer(
 ) {
     let (coordinators, replicas) = (&coordinators, &replicas);
     let answer_one = |question: HoldQuestion| async move {
-        let ask = |queue: &_| coordinators.decide(*queue, Request::Hold(question.partition), PATIENCE);
+        let ask = |queue: &_| {
+            coordinators.decide(
+                *queue,
+                Request::Hold(question.partition, question.until),
+                PATIENCE,
+            )
+        };
         let replies = join_all(question.queues.iter().map(ask)).await;
         let offsets = replies.into_iter().map(|reply| match reply {
             Ok(Reply::Hold(offset)) => Some(offset),

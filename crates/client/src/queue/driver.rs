@@ -37,6 +37,8 @@ pub(super) struct Driver {
     name: String,
     /// The session of the newest stream, unless that was closed.
     session: Option<u64>,
+    /// Number of attempts to resume that session.
+    attempts: u32,
     /// True once the stream that received messages is closed.
     is_closed: bool,
     last_warning: Option<Instant>,
@@ -56,6 +58,7 @@ impl Driver {
             settings,
             name,
             session: None,
+            attempts: 0,
             is_closed: false,
             last_warning: None,
         }
@@ -63,11 +66,13 @@ impl Driver {
 
     /// Opens a stream at the next broker, and resumes the last session there.
     pub(super) async fn open(&mut self, timeout: Duration) -> Result<Stream> {
+        self.attempts = self.attempts.saturating_add(1);
         let start = WorkStart {
             queue: self.shared.queue.clone(),
             lock: self.settings.lock,
             worker: self.name.clone(),
-            resume: (self.session).map(|session| (session, self.shared.ledger.lock().receipts())),
+            resume: (self.session)
+                .map(|session| (session, self.attempts, self.shared.ledger.lock().receipts())),
         };
         let channel = self.client.inner.any_channel()?;
         let (requests, later) = mpsc::channel(MAX_UNSENT);
@@ -83,7 +88,7 @@ impl Driver {
         };
         let opened = tokio::time::timeout(timeout, opening).await;
         let (session, events) = opened.unwrap_or_else(|_| Err(unanswered("the worker's start", timeout)))?;
-        self.session = Some(session);
+        (self.session, self.attempts) = (Some(session), 0);
         Ok(Stream {
             requests,
             events,

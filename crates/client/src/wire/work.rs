@@ -19,8 +19,8 @@ pub(crate) struct WorkStart {
     pub(crate) queue: String,
     pub(crate) lock: Option<Duration>,
     pub(crate) worker: String,
-    /// The session of a broken stream, and the receipts to take over from it.
-    pub(crate) resume: Option<(u64, Vec<String>)>,
+    /// The session of a broken stream, the number of this attempt, and the receipts to take over.
+    pub(crate) resume: Option<(u64, u32, Vec<String>)>,
 }
 
 /// A later request of a stream.
@@ -73,7 +73,7 @@ pub(crate) async fn open(
     start: WorkStart,
     later: mpsc::Receiver<WorkRequest>,
 ) -> Result<WorkEvents> {
-    let (old_session, held_receipts) = start.resume.unwrap_or_default();
+    let (old_session, attempt, held_receipts) = start.resume.unwrap_or_default();
     let first = v1::WorkRequest {
         start: Some(v1::WorkStart {
             queue: start.queue,
@@ -81,6 +81,7 @@ pub(crate) async fn open(
             worker: start.worker,
             old_session,
             held_receipts,
+            attempt,
         }),
         ..Default::default()
     };

@@ -352,7 +352,10 @@ fn reschedule_during_check_is_kept() {
 fn hold_limits_deletion_by_age_only() {
     let log = log(&[9, 8, 8], 8);
     let start = |policy, kept| {
-        let plan = plan_with_hold(&log, bounds(0, 33), policy, at(NOW_MS), || Offset(kept));
+        let plan = plan_with_hold(&log, bounds(0, 33), policy, at(NOW_MS), |until| {
+            assert_eq!(until, Offset(33));
+            Offset(kept)
+        });
         (
             plan.expired.map(|expired| expired.log_start.0),
             plan.next.is_some(),
@@ -363,7 +366,7 @@ fn hold_limits_deletion_by_age_only() {
     assert_eq!(start(days(7), 32), (Some(30), true));
     assert_eq!(start(days(7), 33), (Some(33), false));
     assert_eq!(start(bytes(MIB), 0).0, Some(20));
-    let unasked = plan_with_hold(&log, bounds(0, 33), days(30), at(NOW_MS), || {
+    let unasked = plan_with_hold(&log, bounds(0, 33), days(30), at(NOW_MS), |_| {
         panic!("nothing is old")
     });
     assert_eq!(unasked.expired, None);

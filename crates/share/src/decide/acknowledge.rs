@@ -86,7 +86,7 @@ impl Builder<'_> {
                 return self.list(partition).set(span, None);
             }
             Outcome::Release { delay, reason } => {
-                self.totals.released += span.count();
+                self.totals.released += state.holder.map_or(0, |_| span.count());
                 give_back(&mut state, reason.as_ref());
                 if settings
                     .delivery_limit
@@ -147,14 +147,14 @@ impl Builder<'_> {
         let is_namesake = |session: &SessionId| queue.names.get(session) == queue.names.get(&old);
         let namesakes = queue.names.keys().copied().filter(is_namesake);
         let sessions: Vec<_> = if new.is_none() && mutant::is_on(Mutant::ReleaseByMember) {
-            namesakes.collect()
+            namesakes.map(|session| session..=session).collect()
         } else {
-            vec![old]
+            vec![old.ended_by(new)]
         };
         let entries = queue.partitions.iter().flat_map(|(id, partition)| {
             let entries = sessions
                 .iter()
-                .flat_map(|session| partition.list.held_by(*session, None));
+                .flat_map(|sessions| partition.list.held_by_any(sessions.clone()));
             entries.map(|(span, state)| (*id, span, state))
         });
         let mut entries = entries.peekable();
@@ -206,6 +206,14 @@ fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool
         ));
     }
     match (&one.outcome, state.holder, state.dead) {
+        // The session's end may have released the record, and knew of no delay.
+        (
+            Outcome::Release {
+                delay: Some(delay), ..
+            },
+            None,
+            None,
+        ) if !delay.is_zero() => Ok(true),
         (Outcome::Release { .. }, None, None | Some(DeadCause::DeliveryLimit | DeadCause::Expired))
         | (Outcome::Reject { .. }, None, Some(DeadCause::Rejected)) => Ok(false),
         (_, None, _) => Err(stale(span.first, "was already released or rejected")),

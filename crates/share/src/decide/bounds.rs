@@ -1,6 +1,7 @@
 //! Moves a partition's bounds. That takes one record, however long the list is. The entries that it
 //! makes void are removed afterwards, in steps.
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
 use super::decision::{Builder, PartitionNote};
@@ -93,15 +94,22 @@ impl<'a> Builder<'a> {
         Ok(starts.len() as u64)
     }
 
-    /// Returns the lowest offset that is open or not scanned. It writes the bounds again, so that a
-    /// deposed coordinator cannot answer.
-    pub(super) fn hold(&mut self, id: TopicIdPartition) -> Result<Offset, Refusal> {
-        let (partition, bounds) = self.started(id)?;
-        self.set_bounds(id, bounds);
+    /// Lets retention delete the finished records below `until`, and returns the lowest offset that
+    /// it must keep. The start moves there, so that no redrive opens a record that a leader may
+    /// delete (Q12). The bounds are written in any case, so that a deposed coordinator cannot
+    /// answer.
+    pub(super) fn hold(&mut self, id: TopicIdPartition, until: Offset) -> Result<Offset, Refusal> {
+        let (partition, mut bounds) = self.started(id)?;
         let first = partition.list.entries().range(bounds.start..).next();
-        Ok(first.map_or(bounds.end, |(_, entry)| {
+        let needed = first.map_or(bounds.end, |(_, entry)| {
             entry.first.clamp(bounds.start, bounds.end)
-        }))
+        });
+        let kept = needed.min(until.max(bounds.start));
+        if !mutant::is_on(Mutant::KeepOldHold) {
+            bounds.start = kept;
+        }
+        self.set_bounds(id, bounds);
+        Ok(kept)
     }
 
     pub(super) fn drop_partition(&mut self, id: TopicIdPartition) {

@@ -123,7 +123,7 @@ impl<'a> Builder<'a> {
         for (id, partition) in &self.context.queue.partitions {
             let bounds = partition.bounds.filter(|bounds| bounds.start < bounds.end);
             let valid = bounds.map(|bounds| Span::new(bounds.start, bounds.end - 1));
-            let held = partition.list.held_by(acquire.session, Some(acquire.grant));
+            let held = partition.list.held_by(acquire.session, acquire.grant);
             for (span, state) in held.filter_map(|(span, state)| Some((span.overlap(valid?)?, state))) {
                 if lock.monotonic > state.visible.monotonic {
                     let visible = lock;

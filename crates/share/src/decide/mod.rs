@@ -81,7 +81,7 @@ fn respond<'a>(
         Request::SetStart(starts) => Reply::Changed(builder.set_start(starts)?),
         Request::Dead(action, only) => Reply::Changed(builder.change_dead(*action, only.as_deref())),
         Request::Reopen(records) => Reply::Acknowledged(builder.reopen(records)),
-        Request::Hold(partition) => Reply::Hold(builder.hold(*partition)?),
+        Request::Hold(partition, until) => Reply::Hold(builder.hold(*partition, *until)?),
         Request::Describe => Reply::Queue(Box::new(describe::queue(builder.context, settings))),
         Request::Inspect(partition, offset) => {
             Reply::Records(vec![describe::record(builder.context, *partition, *offset)])

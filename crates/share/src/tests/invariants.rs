@@ -127,6 +127,40 @@ fn q3_late_end_of_a_session_spares_its_successor() {
 }
 
 #[test]
+fn q3_resumption_survives_lost_and_late_attempts() {
+    let mut rig = rig(2);
+    let old = SessionId(100);
+    rig.receive(old.0, 2);
+    let resume = |rig: &mut Rig, attempt| {
+        let held = [0, 1].map(|at| (place().partition, Offset(at))).to_vec();
+        let new = old.successor(attempt);
+        rig.call(Request::Resume { old, new, held })
+    };
+    // The worker does not get the first answer. Its second attempt arrives after the third.
+    assert_eq!(resume(&mut rig, 1), Reply::Changed(2));
+    assert_eq!(resume(&mut rig, 3), Reply::Changed(2));
+    assert_eq!(resume(&mut rig, 2), Reply::Changed(0));
+    for old in (100..103).map(SessionId) {
+        let (new, held) = (None, Vec::new());
+        rig.call(Request::Resume { old, new, held });
+    }
+    assert_eq!(rig.counts(), [0, 2, 0, 0]);
+}
+
+#[test]
+fn q6_release_keeps_its_delay_after_the_session_has_ended() {
+    let mut rig = rig(1);
+    let got = rig.receive(1, 1);
+    let (old, new, held) = (SessionId(1), None, Vec::new());
+    rig.call(Request::Resume { old, new, held });
+    let (delay, reason) = (Some(LOCK), None);
+    assert!(rig.ack(&got, 0, Outcome::Release { delay, reason }));
+    assert_eq!(rig.counts(), [0, 0, 1, 0]);
+    rig.pass(LOCK);
+    assert_eq!(rig.receive(2, 1).records(), [(0, 2)]);
+}
+
+#[test]
 fn q3_deposed_coordinator_confirms_no_resumption() {
     let mut rig = rig(1);
     rig.replicates = false;
@@ -279,28 +313,35 @@ fn q11_waiting_worker_gets_a_record_whose_lock_ends() {
 }
 
 #[test]
-fn q12_answer_from_before_a_redrive_is_void() {
-    let (mut rig, mut holds) = (rig(2), Holds::default());
-    let (partition, queues, epoch) = (place().partition, [place().queue], LeaderEpoch(0));
-    let got = rig.receive(1, 1);
-    assert!(rig.ack(&got, 0, Outcome::Accept));
-    let ask = |rig: &mut Rig, holds: &mut Holds| {
-        let number = holds.ask(partition, epoch, queues.to_vec());
-        let Reply::Hold(lowest) = rig.call(Request::Hold(partition)) else {
-            panic!("another reply")
-        };
-        holds.answer(partition, number, Some(lowest));
-        lowest
+fn q12_redrive_opens_no_record_that_retention_may_delete() {
+    let (mut rig, partition) = (rig(4), place().partition);
+    let got = rig.receive(1, 3);
+    assert!((0..3).all(|offset| rig.ack(&got, offset, Outcome::Accept)));
+    let hold = |rig: &mut Rig, until| rig.call(Request::Hold(partition, Offset(until)));
+    let reopens = |rig: &mut Rig, offset| {
+        rig.call(Request::Reopen(vec![(partition, Offset(offset))])) == Reply::Acknowledged(Vec::new())
     };
-    assert_eq!(ask(&mut rig, &mut holds), Offset(1));
-    assert_eq!(
-        rig.call(Request::Reopen(vec![(partition, Offset(0))])),
-        Reply::Acknowledged(Vec::new())
-    );
+    assert_eq!(hold(&mut rig, 1), Reply::Hold(Offset(1)));
+    rig.fail_over(0);
+    assert!(!reopens(&mut rig, 0));
+    assert!(reopens(&mut rig, 2));
+    assert_eq!(hold(&mut rig, 4), Reply::Hold(Offset(2)));
+    assert_eq!(rig.receive(1, 3).records(), [(2, 1), (3, 1)]);
+}
+
+#[test]
+fn q12_answer_serves_once_and_not_after_a_new_start() {
+    let mut holds = Holds::default();
+    let (partition, queues, epoch) = (place().partition, [place().queue], LeaderEpoch(0));
+    let ask = |holds: &mut Holds| {
+        let number = holds.ask(partition, epoch, queues.to_vec());
+        holds.answer(partition, number, Some(Offset(1)));
+    };
+    ask(&mut holds);
     holds.discard(partition);
     assert_eq!(holds.take(partition, epoch, &queues), None);
-    ask(&mut rig, &mut holds);
-    assert_eq!(holds.take(partition, epoch, &queues), Some(Offset(0)));
+    ask(&mut holds);
+    assert_eq!(holds.take(partition, epoch, &queues), Some(Offset(1)));
     assert_eq!(holds.take(partition, epoch, &queues), None);
 }
 
@@ -352,7 +393,10 @@ fn each_mutant_fails_its_test() {
             Mutant::ForgetToWake,
             q11_waiting_worker_gets_a_record_whose_lock_ends,
         ),
-        (Mutant::KeepOldHold, q12_answer_from_before_a_redrive_is_void),
+        (
+            Mutant::KeepOldHold,
+            q12_redrive_opens_no_record_that_retention_may_delete,
+        ),
     ];
     for (mutant, test) in tests {
         test();

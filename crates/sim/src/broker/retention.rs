@@ -51,7 +51,7 @@ impl Process {
             return Some(NextCheck::NEVER);
         }
         let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
-        let hold = || self.held_from(id, bounds.leader_epoch, context);
+        let hold = |until| self.held_from(id, bounds.leader_epoch, until, context);
         let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
         let Some(expired) = plan.expired else {
             return plan.next;

@@ -19,6 +19,7 @@ use crate::partition::FetchPermit;
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
 use crate::service::{Caller, client_id};
+pub use crate::share::dispatcher::Resumption;
 use crate::share::dispatcher::Session;
 
 /// Longest wait of a poll.
@@ -137,20 +138,23 @@ impl QueueService {
         }
     }
 
-    /// Begins a stream. `old` is the session of a broken stream, with the receipts that the worker
-    /// still holds.
+    /// Begins a stream, or resumes a broken one.
     pub async fn open_stream(
         &self,
         caller: &Caller,
         options: WorkerOptions,
-        old: Option<(SessionId, Vec<Receipt>)>,
+        old: Option<Resumption<Receipt>>,
     ) -> Result<Worker, Refusal> {
         let mut worker = self.worker(caller, options)?;
         self.check_current()?;
         let image = self.image();
         authorize_topics(caller, Operation::Read, &image, worker.current(&image)?)?;
         let old = match old {
-            Some((session, held)) => Some((session, worker.positions(&held)?)),
+            Some(Resumption { old, attempt, held }) => Some(Resumption {
+                old,
+                attempt,
+                held: worker.positions(&held)?,
+            }),
             None => None,
         };
         worker.session.begin_stream(old, PATIENCE).await?;

@@ -8,9 +8,7 @@ use tidelog_share::command::{Acknowledgement, Acquire, DeadAction, Outcome};
 use tidelog_share::{Grant, Request, SessionId};
 use tidelog_types::LeaderEpoch;
 
-use super::parts::{
-    duration, ms, partition_from, partition_to, position_from, position_to, range_from, range_to,
-};
+use super::parts::{duration, ms, position_from, position_to, range_from, range_to};
 
 fn list_to<T>(all: Vec<T>, convert: fn(T) -> ShareRange) -> ShareRanges {
     ShareRanges {
@@ -50,7 +48,7 @@ pub(super) fn to(request: Request) -> Wire {
             only: only.map(|only| list_to(only, range_to)),
         }),
         Request::Reopen(records) => Wire::Reopen(list_to(records, position_to)),
-        Request::Hold(partition) => Wire::Hold(partition_to(partition)),
+        Request::Hold(partition, until) => Wire::Hold(position_to((partition, until))),
         Request::Describe => Wire::Describe(true),
         Request::Inspect(partition, offset) => Wire::Inspect(position_to((partition, offset))),
         Request::ListDead { from, limit } => Wire::ListDead(peer::ShareList {
@@ -93,7 +91,7 @@ pub(super) fn from(request: Wire) -> Option<Request> {
             }
         }
         Wire::Reopen(records) => Request::Reopen(list_from(&records, position_from)?),
-        Wire::Hold(partition) => Request::Hold(partition_from(&partition)?),
+        Wire::Hold(at) => position_from(&at).map(|(partition, until)| Request::Hold(partition, until))?,
         Wire::Describe(_) => Request::Describe,
         Wire::Inspect(at) => {
             position_from(&at).map(|(partition, offset)| Request::Inspect(partition, offset))?

@@ -69,7 +69,7 @@ fn requests() -> Vec<Request> {
         Request::Dead(DeadAction::Redrive, None),
         Request::Dead(DeadAction::Discard, Some(vec![(partition(), SPAN)])),
         Request::Reopen(vec![at]),
-        Request::Hold(partition()),
+        Request::Hold(at.0, at.1),
         Request::Describe,
         Request::Inspect(at.0, at.1),
         Request::ListDead { from: None, limit: 7 },

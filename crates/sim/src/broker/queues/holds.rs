@@ -16,6 +16,7 @@ impl Process {
         &mut self,
         partition: TopicIdPartition,
         leader_epoch: LeaderEpoch,
+        until: Offset,
         context: &mut Context,
     ) -> Offset {
         let image = self.manager.applied.image();
@@ -32,7 +33,7 @@ impl Process {
         let state = context.config.queues().queue(queue).state_partition();
         if let Some((coordinator, _)) = self.leader_of(state) {
             let number = self.queues.holds.ask(partition, leader_epoch, queues);
-            let call = QueueCall::Decide(queue, Request::Hold(partition));
+            let call = QueueCall::Decide(queue, Request::Hold(partition, until));
             let purpose = Purpose::Hold(partition, number);
             self.queues
                 .call((self.address, coordinator), call, purpose, context);

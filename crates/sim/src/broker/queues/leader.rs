@@ -209,14 +209,8 @@ impl Process {
     }
 
     /// Confirms for a redrive that the log still has a record.
-    fn confirm(
-        &mut self,
-        epoch: LeaderEpoch,
-        place: Place,
-        context: &Context,
-    ) -> Result<QueueAnswer, Refusal> {
+    fn confirm(&self, epoch: LeaderEpoch, place: Place, context: &Context) -> Result<QueueAnswer, Refusal> {
         let log_start = self.leading(place.partition, epoch, context)?.log().log_start();
-        self.queues.holds.discard(place.partition);
         Ok(QueueAnswer::HasRecord(place.offset >= log_start))
     }
 }

@@ -169,7 +169,12 @@ impl Dispatcher {
     /// Releases the records of a broken stream at the given time.
     pub(super) fn end_session(&mut self, old: SessionId, at: Duration) {
         let (new, held) = (None, Vec::new());
-        self.add(Request::Resume { old, new, held }, Purpose::Own, at);
+        self.submit_unanswered(Request::Resume { old, new, held }, at);
+    }
+
+    /// Makes a request at the given time, whose reply the client does not get.
+    pub(super) fn submit_unanswered(&mut self, request: Request, at: Duration) {
+        self.add(request, Purpose::Own, at);
     }
 
     pub(super) fn submit(&mut self, request: Request) {

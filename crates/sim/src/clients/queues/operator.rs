@@ -1,10 +1,9 @@
 //! The operator of a queue. It learns where the queue starts, and redrives dead records in place.
 //! It also works off the dead letters, and redrives many of them:
 //!
-//! 1. The leader confirms that it has the original, and discards its answers about holds.
-//! 2. The coordinator opens the original again.
-//! 3. The leader confirms and discards again.
-//! 4. The dead letter is accepted.
+//! 1. The leader confirms that it has the original.
+//! 2. The coordinator opens the original again, unless it has let retention delete it.
+//! 3. The dead letter is accepted.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -40,7 +39,6 @@ pub(in crate::clients) struct Operator {
 enum Step {
     Confirm,
     Reopen(event::Request),
-    ConfirmAgain(event::Request),
 }
 
 impl Operator {
@@ -141,12 +139,12 @@ impl Operator {
                 self.work
                     .submit(Request::Dead(DeadAction::Redrive, Some(spans.collect())));
             }
-            (Reply::Acknowledged(failures), Step::Reopen(redrive)) => {
+            (Reply::Acknowledged(failures), Step::Reopen(request)) => {
                 if failures.is_empty() {
-                    self.step = Step::ConfirmAgain(redrive);
-                } else {
-                    self.accept_letter(context);
+                    context.history.stats.redrives += 1;
+                    self.work.record(QueueEvent::Redriven { request }, context);
                 }
+                self.accept_letter(context);
             }
             _ => {}
         }
@@ -213,11 +211,6 @@ impl Operator {
                 self.step = Step::Reopen(self.begin_redrive(place, context));
                 self.work
                     .submit(Request::Reopen(vec![(place.partition, place.offset)]));
-            }
-            (Ok(QueueAnswer::HasRecord(true)), Step::ConfirmAgain(request)) => {
-                context.history.stats.redrives += 1;
-                self.work.record(QueueEvent::Redriven { request }, context);
-                self.accept_letter(context);
             }
             // A real redrive leaves the letter of a deleted record. Here it would come for ever.
             (Ok(_), _) => self.accept_letter(context),

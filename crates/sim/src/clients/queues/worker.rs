@@ -49,7 +49,8 @@ impl Stream {
     fn new(context: &mut Context) -> Self {
         let id = context.fresh();
         Self {
-            session: SessionId(id),
+            // Its successors must meet no other session.
+            session: SessionId(id << 32),
             known_as: Session(id),
             unsettled: BTreeMap::new(),
             resume_at: None,
@@ -102,23 +103,39 @@ impl Worker {
             .filter_map(|(_, delivery)| self.judge(delivery, context));
         let verdicts = verdicts.collect();
         self.dispatcher.acknowledge(verdicts, context);
-        if let Some(stream) = &mut self.stream
-            && stream.resume_at.take_if(|at| *at <= now).is_some()
-        {
-            let new = SessionId(context.fresh());
-            let held = stream
-                .unsettled
-                .keys()
-                .map(|place| (place.partition, place.offset));
-            self.dispatcher.submit(Request::Resume {
-                old: std::mem::replace(&mut stream.session, new),
-                new: Some(new),
-                held: held.collect(),
-            });
-        }
+        self.resume(context);
         if self.is_connected() && !self.dispatcher.is_fetching() {
             self.ask(context);
         }
+    }
+
+    /// Resumes a broken stream, if it is time. A first attempt may lose its answer, and may reach the
+    /// coordinator after the second.
+    fn resume(&mut self, context: &mut Context) {
+        let (Some(stream), now) = (&mut self.stream, context.now) else {
+            return;
+        };
+        if stream.resume_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let (old, places) = (stream.session, stream.unsettled.keys());
+        let held: Vec<_> = places.map(|place| (place.partition, place.offset)).collect();
+        let mut attempt = |number| {
+            let (new, held) = (old.successor(number), held.clone());
+            stream.session = new.expect("sessions lie far apart");
+            (stream.session, Request::Resume { old, new, held })
+        };
+        if context.random.per_mille(300) {
+            let (session, request) = attempt(1);
+            let at = now
+                + context
+                    .random
+                    .pick(&[0, 0, 300])
+                    .map_or(Duration::ZERO, Duration::from_millis);
+            self.dispatcher.submit_unanswered(request, at);
+            self.dispatcher.end_session(session, at + RESUME_WINDOW);
+        }
+        self.dispatcher.submit(attempt(2).1);
     }
 
     fn is_connected(&self) -> bool {
