@@ -53,6 +53,7 @@ await press(page, 'button', 'Discard');
 await sees(page, 'This queue has no dead letters.');
 
 await press(page, 'link', 'Activity');
+await sees(page, 'Backlog');
 await type(page, 'Find a message', '0:1\n');
 await sees(page, 'Locked until');
 await audit(page, 'queue');
@@ -71,6 +72,18 @@ await press(page, 'button', 'Purge queue');
 await sees(page, 'It has 2 unfinished records.');
 await press(page, 'button', 'Purge the queue');
 await sees(page, '2 records purged.');
+
+produce('orders', [
+  { value: 'wanted', headers: { 'tidelog.message-id': 'order.1+' } },
+  { value: 'similar', headers: { 'tidelog.message-id': 'order-11' } },
+]);
+await press(page, 'link', 'Activity');
+await type(page, 'Find a message', 'order.1+\n');
+await sees(page, 'wanted');
+await page.getByLabel('Find a message').fill('');
+await type(page, 'Find a message', 'order.2\n');
+await sees(page, 'No record of the last hour has this tidelog.message-id.');
+await press(page, 'link', 'Configs');
 await press(page, 'button', 'Delete queue');
 await press(page, 'button', 'Delete the queue');
 await sees(page, 'payment was deleted.');

@@ -216,6 +216,7 @@ impl Queues for QueuesApi {
             error: None,
             changed: step.changed,
             gone: step.gone,
+            held: step.held,
             next_token: step.next.map(|cursor| cursor.to_string()).unwrap_or_default(),
         })))
     }

@@ -8,6 +8,9 @@ import { place, stateText } from './states.js';
 import { clock, count, sentence } from './text.js';
 
 const MAX_HEADERS = 200;
+const ID_HEADER = 'tidelog.message-id';
+/** Maximum number of requests with which one topic is searched. */
+const MAX_STEPS = 20;
 const POSITION = /^(?:([^:]+):)?(\d+):(\d+)$/;
 
 /** @type {(position: Position) => Node} */
@@ -55,7 +58,33 @@ export const message = (status) => {
 };
 
 /**
- * The form that finds a record by its position. The position is part of the page's address.
+ * Searches the last hour of these topics, and returns the position of the newest record with this id.
+ * @type {(page: Page, topics: string[], id: string) => Promise<string>}
+ */
+const search = async (page, topics, id) => {
+  const pattern = id.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
+  const wish = { filter_header: `${ID_HEADER}=^${pattern}$`, from: '-1h', order: 'newest', limit: 1 };
+  /** @type {{position: string, timestamp: number} | undefined} */
+  let newest;
+  let isWhole = true;
+  for (const topic of topics) {
+    /** @type {{records: (Position & {timestamp: number})[], more: boolean, before?: string, partitions_missing?: number[]}} */
+    let answer = { records: [], more: true };
+    for (let step = 0; step < MAX_STEPS && answer.more && !answer.records.length; step++) {
+      answer = await page.get(['topics', topic, 'records'], { ...wish, before: answer.before });
+    }
+    const [found] = answer.records;
+    isWhole &&= !answer.more && !answer.partitions_missing;
+    if (found && found.timestamp >= (newest?.timestamp ?? -Infinity))
+      newest = { position: `${topic}:${found.partition}:${found.offset}`, timestamp: found.timestamp };
+  }
+  if (newest) return newest.position;
+  const searched = isWhole ? 'no record of the last hour' : 'the search ended early, and no record so far';
+  throw { message: `${searched} has this ${ID_HEADER}. To search further, use the topic's page` };
+};
+
+/**
+ * The form that finds a record by its position or id. The position is part of the page's address.
  * @param {Page} page
  * @param {string} name
  */
@@ -71,17 +100,31 @@ export const finder = (page, name) => ({
       (/** @type {Failure} */ failure) => ({ problem: sentence(failure.message) }),
     );
   },
-  /** @param {{status?: Status, problem?: string}} result */
-  draw({ status, problem }) {
-    /** @type {(fields: Fields) => void} */
-    const find = ({ position }) => {
-      page.remember({ find: position.value.trim() });
+  /**
+   * @param {{status?: Status, problem?: string}} result
+   * @param {string[]} topics
+   */
+  draw({ status, problem }, topics) {
+    /** @type {(fields: Fields) => Promise<void>} */
+    const find = async ({ position }) => {
+      let text = position.value.trim();
+      try {
+        if (text && !POSITION.test(text)) {
+          page.say('Searching for the message id.');
+          text = await search(page, topics, text);
+        }
+        page.say();
+      } catch (failure) {
+        page.say(sentence(/** @type {Failure} */ (failure).message));
+        text = '';
+      }
+      page.remember({ find: text });
       page.refresh();
     };
     const input = h('input', {
       type: 'search',
       name: 'position',
-      placeholder: 'partition:offset',
+      placeholder: 'partition:offset, or a message id',
       autocomplete: 'off',
       value: page.query.find,
     });

@@ -3,6 +3,7 @@
 /** @import { Counts, Failure, Fields, Hindrance, Page, Queue, Status } from './states.js' */
 
 import { call } from './api.js';
+import { chart, span } from './chart.js';
 import { button, field, h, href, link, quiet } from './dom.js';
 import { letters } from './letters.js';
 import { finder } from './message.js';
@@ -69,6 +70,10 @@ const partitionRow = (one) => [
   count(one.dead),
 ];
 
+/** @type {(queue: Queue) => number | undefined} */
+const backlogOf = ({ available, acquired, delayed }) =>
+  available === null ? undefined : available + (acquired ?? 0) + (delayed ?? 0);
+
 /** @type {(page: Page, name: string) => Tab} */
 const activity = (page, name) => {
   const find = finder(page, name);
@@ -80,9 +85,11 @@ const activity = (page, name) => {
     ['Dead in place', 'n wide'],
   ];
   return {
-    load: find.load,
-    draw: (/** @type {{status?: Status, problem?: string}} */ found, queue) => [
-      h('div', {}, find.draw(found)),
+    load: () => Promise.all([find.load(), page.get(['history', 'queues', name], span(page))]),
+    /** @param {[{status?: Status, problem?: string}, {backlog: unknown}]} own */
+    draw: ([found, { backlog }], queue) => [
+      h('div', {}, find.draw(found, queue.topics)),
+      h('div', {}, chart(page, 'Backlog', [['unfinished records', backlog]], { now: backlogOf(queue) })),
       h('h2', {}, 'Workers'),
       workers(queue),
       h('h2', {}, 'Partitions'),

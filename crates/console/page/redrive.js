@@ -7,15 +7,16 @@ import { h } from './dom.js';
 import { dialog } from './table.js';
 import { count, counted, sentence } from './text.js';
 
-/** @typedef {{changed: number, gone: number}} Total */
+/** @typedef {{changed: number, gone: number, held: number}} Total */
 /** @typedef {{discard: boolean, only?: string[]}} Choice */
 
 /** @type {(number: number) => string} */
 const letters = (number) => counted(number, 'dead letter');
 
 /** @type {(total: Total) => string} */
-const rest = ({ gone }) =>
-  gone ? ` The original is deleted or purged for ${letters(gone)}, which cannot be redriven.` : '';
+const rest = ({ gone, held }) =>
+  (gone ? ` The original is deleted or purged for ${letters(gone)}, which cannot be redriven.` : '') +
+  (held ? ` A worker holds or has delayed ${letters(held)}; try again later.` : '');
 
 /**
  * Opens the dialog. Closing it stops the work after the current request. `onChange` is called
@@ -32,7 +33,7 @@ export const redrive = (page, name, choice, onChange) => {
 
   /** @type {(options: object, report: (total: Total) => void) => Promise<Total & {isWhole: boolean}>} */
   const steps = async (options, report) => {
-    const total = { changed: 0, gone: 0 };
+    const total = { changed: 0, gone: 0, held: 0 };
     let after = null;
     do {
       /** @type {Total & {next: string | null}} */
@@ -41,6 +42,7 @@ export const redrive = (page, name, choice, onChange) => {
       });
       total.changed += step.changed;
       total.gone += step.gone;
+      total.held += step.held;
       after = step.next;
       report(total);
     } while (after && box.open);

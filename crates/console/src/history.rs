@@ -44,11 +44,17 @@ impl Histories {
         )
     }
 
-    /// Returns the lag of the first group in the query.
-    pub(crate) fn lag(&self, brokers: usize) -> Series {
-        let lengths: Vec<_> = self.0.iter().map(|history| history.length).collect();
-        self.sum(|history| history.groups.first())
-            .measured(&lengths, brokers)
+    /// Returns the lag of one group, or the backlog of one queue.
+    pub(crate) async fn lag(admin: &Admin, snapshot: &Snapshot, name: String, day: bool) -> Series {
+        let query = HistoryQuery {
+            day,
+            topics: Vec::new(),
+            groups: vec![name],
+        };
+        let all = Self::fetch(admin, snapshot, query).await;
+        let lengths: Vec<_> = all.0.iter().map(|history| history.length).collect();
+        all.sum(|history| history.groups.first())
+            .measured(&lengths, snapshot.cluster.brokers.len())
     }
 
     /// Returns the sum of one series over the brokers.

@@ -1,9 +1,9 @@
 //! Retention that waits for queues (Q12).
 //!
 //! Before a leader deletes records by age, it asks each queue that holds the topic for the lowest
-//! offset that it needs. A queue gives up the records below its answer, so a redrive cannot race with
-//! their deletion. An answer serves one deletion. It is void if a queue may have come to need a
-//! lower offset since the question: by a new start, or because it is new.
+//! offset that it needs. A queue gives up the records below its answer, so a redrive cannot race
+//! with their deletion. An answer serves one deletion. It is void if a queue may have come to need
+//! a lower offset since the question: by a new start, or because it is new.
 
 use std::collections::BTreeMap;
 

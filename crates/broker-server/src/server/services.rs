@@ -82,7 +82,6 @@ impl Components<'_> {
             leaders.clone(),
             Arc::clone(metrics),
         );
-        self.tasks.spawn(Arc::clone(&load).record(self.stop.clone()));
         let authorizer = Authorizer::new(config.security.clone(), metadata.subscribe(), Arc::clone(metrics));
         let settings = TopicSettings {
             defaults: config.topic_defaults,
@@ -92,14 +91,17 @@ impl Components<'_> {
         let is_caught_up = self.watch_catching_up();
         let images = metadata.clone();
         let topics = TopicService::new(metadata.clone(), leaders.clone(), settings.clone());
+        let queues = QueueService::new(
+            metadata.clone(),
+            Arc::clone(replicas),
+            dispatcher,
+            (topics.clone(), leaders),
+        );
+        self.tasks
+            .spawn(Arc::clone(&load).record(queues.clone(), self.stop.clone()));
         let services = Services {
             log,
-            queues: QueueService::new(
-                metadata.clone(),
-                Arc::clone(replicas),
-                dispatcher,
-                (topics.clone(), leaders),
-            ),
+            queues,
             topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
             groups: GroupService::new(groups, Arc::new(move || images.image())),

@@ -20,7 +20,8 @@ const MAX_SERIES: usize = 8192;
 pub enum Subject {
     /// Records per second in the partitions that this broker leads.
     Topic(TopicId),
-    /// The lag in one topic of a group that this broker coordinates.
+    /// The lag in one topic of a group that this broker coordinates, or the backlog of such a
+    /// queue.
     Lag(GroupId, TopicName),
     /// Bytes per second from clients.
     Produced,

@@ -24,6 +24,7 @@ use crate::partition::ReplicaManager;
 use crate::service::Caller;
 use crate::service::access::Operation;
 use crate::service::log::leaders::Leaders;
+use crate::service::queues::QueueService;
 use crate::ticks;
 
 /// Time for which the groups' figures are cached.
@@ -247,11 +248,11 @@ impl LoadService {
     }
 
     /// Takes samples and notes the deaths of brokers, until `stop` is cancelled.
-    pub async fn record(self: Arc<Self>, stop: CancellationToken) {
+    pub async fn record(self: Arc<Self>, queues: QueueService, stop: CancellationToken) {
         let sampling = async {
             let mut ticks = ticks::every(STEP);
             loop {
-                self.take_sample().await;
+                self.take_sample(&queues).await;
                 ticks.tick().await;
             }
         };
@@ -283,7 +284,7 @@ impl LoadService {
         }
     }
 
-    async fn take_sample(&self) {
+    async fn take_sample(&self, queues: &QueueService) {
         let previous = self.past.lock().samples[1].clone();
         let topics = self.topics(previous.as_deref());
         let ends = self.replicas.partitions().into_iter().filter_map(|partition| {
@@ -300,7 +301,7 @@ impl LoadService {
         let now_ms = machine_ms();
         self.past.lock().samples = [previous.clone(), Some(Arc::clone(&sample))];
         let Some(previous) = previous else { return };
-        let stats = self.group_stats().await;
+        let (stats, backlogs) = tokio::join!(self.group_stats(), queues.backlogs());
         let seconds = (sample.at - previous.at).as_secs_f32().max(1.0);
         let traffic = [
             (
@@ -316,13 +317,16 @@ impl LoadService {
             let topics = topics.into_iter();
             topics.map(|(name, topic)| (Subject::Lag(group.clone(), name.clone()), topic.lag as f32))
         });
+        let backlogs = backlogs
+            .into_iter()
+            .map(|((queue, topic), count)| (Subject::Lag(queue, topic), count as f32));
         let rates = topics
             .into_iter()
             .map(|(id, load)| (Subject::Topic(id), load.records_per_second as f32));
-        self.past
-            .lock()
-            .history
-            .add(now_ms, traffic.into_iter().chain(lags).chain(rates));
+        self.past.lock().history.add(
+            now_ms,
+            traffic.into_iter().chain(lags).chain(rates).chain(backlogs),
+        );
     }
 
     /// Returns the sample from which current rates are counted.

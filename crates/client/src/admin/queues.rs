@@ -89,8 +89,7 @@ impl Admin {
         let (mut total, mut token) = (RedriveCounts::default(), None);
         loop {
             let step = self.redrive_step(queue, redrive, token.as_deref()).await?;
-            total.changed += step.counts.changed;
-            total.gone += step.counts.gone;
+            total += step.counts;
             progress(total);
             if step.next_token.is_none() {
                 return Ok(total);

@@ -76,7 +76,7 @@ pub struct HistoryQuery {
     pub day: bool,
     /// At most 1,000 topics.
     pub topics: Vec<String>,
-    /// At most 1,000 groups.
+    /// At most 1,000 groups or queues.
     pub groups: Vec<String>,
 }
 
@@ -93,7 +93,8 @@ pub struct LoadHistory {
     pub length: usize,
     /// Records per second, in the order of the query.
     pub topics: Vec<Vec<f32>>,
-    /// The lag, in the order of the query.
+    /// The lag, in the order of the query. For a queue, its available, acquired and delayed
+    /// records.
     pub groups: Vec<Vec<f32>>,
     /// Bytes per second that clients produced.
     pub produced: Vec<f32>,

@@ -283,6 +283,17 @@ pub struct RedriveCounts {
     pub changed: u64,
     /// Dead letters that stay, because their originals are deleted or purged.
     pub gone: u64,
+    /// Dead letters that stay, because a worker of the dead-letter queue holds them or has delayed
+    /// them.
+    pub held: u64,
+}
+
+impl std::ops::AddAssign for RedriveCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.changed += other.changed;
+        self.gone += other.gone;
+        self.held += other.held;
+    }
 }
 
 /// The result of one step of a redrive.

@@ -146,6 +146,7 @@ pub(crate) async fn redrive(
         counts: RedriveCounts {
             changed: response.changed,
             gone: response.gone,
+            held: response.held,
         },
         next_token: unless_empty(response.next_token),
     })

@@ -195,17 +195,6 @@ pub(super) async fn history(session: Session, PathParts(name): PathParts<String>
     if !snapshot.groups.iter().any(|group| group.group_id == name) {
         find(&session, &name).await?;
     }
-    let histories = Histories::fetch(
-        &session.admin(),
-        &snapshot,
-        HistoryQuery {
-            day,
-            topics: Vec::new(),
-            groups: vec![name],
-        },
-    )
-    .await;
-    Ok(Json(
-        json!({"lag": histories.lag(snapshot.cluster.brokers.len())}),
-    ))
+    let lag = Histories::lag(&session.admin(), &snapshot, name, day).await;
+    Ok(Json(json!({ "lag": lag })))
 }

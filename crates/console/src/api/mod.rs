@@ -58,6 +58,7 @@ fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/history/cluster", get(cluster::history)),
         ("/history/topics/{topic}", get(topics::history)),
         ("/history/groups/{group}", get(groups::history)),
+        ("/history/queues/{queue}", get(manage::history)),
         ("/topics", get(topics::list).post(topics::create)),
         (
             "/topics/{topic}",

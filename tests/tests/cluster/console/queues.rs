@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::secure;
 
 const RECEIVE: &str = "queues/q/receive";
 const ACK: &str = "queues/q/ack";
@@ -164,4 +165,59 @@ fn redrive(api: &Api, mut body: Value) -> Result<u64> {
         }
         body["after"] = step["next"].clone();
     }
+}
+
+#[tokio::test]
+async fn each_call_needs_its_rights_at_a_secure_broker() -> Result<()> {
+    let cluster = secure::start(1, &[]).await?;
+    let admin = secure::admin(&cluster);
+    let run = |line: &str| admin.ok(&line.split(' ').collect::<Vec<_>>());
+    run("topic create t -p 1")?;
+    run("queue create q --topic t")?;
+    assert!(
+        admin
+            .run_with_input(&["produce", "t"], "secret\n")?
+            .status
+            .success()
+    );
+    run("user create ada")?;
+    let token = run("token create ada")?;
+    let api = Api::of(&cluster.brokers()[0]).with_token(token.trim());
+    let status = |method, path, body: &str| anyhow::Ok(api.call(method, path, body.as_bytes())?.status);
+    let looks = [
+        "queues/q",
+        "queues/q/messages/0/0",
+        "queues/q/messages?state=dead",
+        "history/queues/q",
+    ];
+    let changes = [
+        ("POST", "queues", r#"{"name":"r","topics":["t"]}"#),
+        ("PATCH", "queues/q", r#"{"lock":"1m"}"#),
+        ("POST", "queues/q/purge", "{}"),
+        ("DELETE", "queues/q", ""),
+    ];
+    for path in looks {
+        assert_eq!(status("GET", path, "")?, 403, "{path}");
+    }
+    assert_eq!(api.get("queues")?["queues"], json!([]));
+
+    run("acl add ada describe topic:t group:q")?;
+    for path in looks {
+        assert!(api.get(path)?.get("record").is_none_or(Value::is_null), "{path}");
+    }
+    for path in [RECEIVE, REDRIVE] {
+        assert_eq!(status("POST", path, "{}")?, 403, "{path}");
+    }
+
+    run("acl add ada read topic:t group:q")?;
+    let message = &api.post(RECEIVE, &json!({"wait": "25s"}))?["messages"][0];
+    assert_eq!(message["value"], "secret");
+    for (method, path, body) in changes {
+        assert_eq!(status(method, path, body)?, 403, "{method} {path}");
+    }
+    // A receipt is no right.
+    run("acl remove ada read topic:t")?;
+    let accept = json!({"receipts": [message["receipt"]], "outcome": "accept"});
+    assert_eq!(status("POST", ACK, &accept.to_string())?, 403);
+    Ok(())
 }

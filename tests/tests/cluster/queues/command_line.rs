@@ -64,8 +64,15 @@ fn by_hand(tidelog: &Program) -> Result<()> {
     refused(&run("queue alter out")?, 2, &["no change"])?;
     json("queue alter out --attempts 2 --no-hold")?;
     produce(tidelog, "produce mail --deliver-at +1h", "later\n")?;
-    produce(tidelog, "produce mail -k ada", "now\n")?;
+    produce(
+        tidelog,
+        "produce mail -k ada --header tidelog.message-id=m-1",
+        "now\n",
+    )?;
 
+    assert_eq!(json("queue inspect out --id m-1")?["offset"], 1);
+    refused(&run("queue inspect out --id m-2")?, 4, &["2 records", "--from"])?;
+    refused(&run("queue inspect out --id m-1 --from 2")?, 4, &["0 records"])?;
     let message = json("queue receive out -n 5")?;
     assert_eq!(
         (&message["value"], &message["delivery"]),

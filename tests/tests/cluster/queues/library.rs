@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, ensure};
 use futures::future::{FutureExt, join_all, try_join_all};
 use tidelog_client::{
-    Acknowledgement, Client, ConfigChange, ErrorCode, NewQueue, NewTopic, Outcome, QueueChange,
-    ReceiveOptions, Record, RecordState, Redrive,
+    Acknowledgement, Client, ConfigChange, ErrorCode, HistoryQuery, NewQueue, NewTopic, Outcome, QueueChange,
+    ReceiveOptions, Record, RecordPosition, RecordState, Redrive,
 };
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
@@ -41,6 +41,7 @@ async fn records_are_retried_delayed_and_put_aside() -> Result<()> {
         ("times", times(client).boxed_local()),
         ("retention", retention_waits(client, &cluster).boxed_local()),
         ("lost topics", lost_topics(client).boxed_local()),
+        ("history", history(client, &cluster).boxed_local()),
         ("bad input", bad_input(client).boxed_local()),
     ];
     let results = join_all(stories.map(async |(name, story)| story.await.context(name))).await;
@@ -259,6 +260,27 @@ async fn dead_letter_topic(client: &Client) -> Result<()> {
         let found = String::from_utf8_lossy(copy.header(key).unwrap_or_default());
         ensure!(found.ends_with(value), "{key}: {copy:?}");
     }
+    let held = Redrive {
+        only: vec![RecordPosition {
+            topic: None,
+            partition: 0,
+            offset: offset.parse()?,
+        }],
+        ..Redrive::default()
+    };
+    for preview in [true, false] {
+        let counts = admin
+            .redrive(
+                "cards",
+                &Redrive {
+                    preview,
+                    ..held.clone()
+                },
+                drop,
+            )
+            .await?;
+        assert_eq!((counts.changed, counts.gone, counts.held), (0, 0, 1));
+    }
     copy.release_unused().await?;
     reader.close(TIMEOUT).await?;
 
@@ -278,6 +300,26 @@ async fn dead_letter_topic(client: &Client) -> Result<()> {
     ensure!((republished.offset, republished.value.as_deref()) == (2, Some(&b"trimmed"[..])));
     assert_eq!(admin.describe_queue("cards").await?.summary.dead_letters, Some(0));
     Ok(())
+}
+
+async fn history(client: &Client, cluster: &Cluster) -> Result<()> {
+    let queue = Queue::create(client, "chart", &[]).await?;
+    queue.send(&["a", "b", "c"]).await?;
+    queue.next(HOUR).await?;
+    let query = HistoryQuery {
+        groups: vec!["chart".to_owned()],
+        ..HistoryQuery::default()
+    };
+    wait::until("a sample of the backlog", 2 * TIMEOUT, async || {
+        let mut newest = Vec::new();
+        for broker in cluster.bootstrap() {
+            let history = queue.admin.describe_history(&broker, query.clone()).await?;
+            newest.extend(history.groups[0].last().map(|count| *count as u64));
+        }
+        ensure!(newest.iter().sum::<u64>() == 3, "{newest:?}");
+        Ok(())
+    })
+    .await
 }
 
 async fn times(client: &Client) -> Result<()> {

@@ -128,13 +128,30 @@ impl QueueService {
         ))
     }
 
-    /// Returns the metrics of the queues that this broker coordinates.
-    pub async fn stats(&self) -> QueueStats {
+    /// Describes the queues that this broker coordinates.
+    async fn describe_own(&self) -> Vec<QueueDescription> {
         let (image, local) = (self.image(), self.shared.metadata.broker());
         let is_own = |queue: &&Arc<QueueImage>| {
             QueueCoordinators::of(&image, &queue.name).is_some_and(|(broker, _)| broker == local)
         };
         let queues: Vec<_> = image.queues.values().filter(is_own).collect();
+        self.describe_all(None, &image, &queues, OLDEST_TTL).await
+    }
+
+    /// Returns the available, acquired and delayed records of this broker's queues, by topic.
+    pub(in crate::service) async fn backlogs(&self) -> BTreeMap<(GroupId, TopicName), u64> {
+        let mut backlogs = BTreeMap::new();
+        for one in self.describe_own().await {
+            for PartitionDescription { topic, counts, .. } in one.partitions {
+                *backlogs.entry((one.queue.name.clone(), topic)).or_default() +=
+                    counts.available + counts.acquired + counts.delayed;
+            }
+        }
+        backlogs
+    }
+
+    /// Returns the metrics of the queues that this broker coordinates.
+    pub async fn stats(&self) -> QueueStats {
         let now_ms = self.shared.replicas.clock().stamp_ms();
         let stat = |one: QueueDescription| {
             let is_full = |partition: &PartitionDescription| {
@@ -155,8 +172,7 @@ impl QueueService {
                 is_list_full: one.partitions.iter().any(is_full),
             })
         };
-        let all = self.describe_all(None, &image, &queues, OLDEST_TTL).await;
-        QueueStats(all.into_iter().filter_map(stat).collect())
+        QueueStats(self.describe_own().await.into_iter().filter_map(stat).collect())
     }
 
     /// Without a caller, nothing is left out.

@@ -4,9 +4,8 @@
 //! of the dead-letter queue:
 //!
 //! 1. The original's leader confirms that it has the record.
-//! 2. The coordinator opens its offset again.
-//! 3. The leader confirms once more, and forgets what it was allowed to delete before (Q12).
-//! 4. The dead letter is accepted. A failure before this step leaves it for the next redrive.
+//! 2. The coordinator opens its offset again, unless it has let retention delete it (Q12).
+//! 3. The dead letter is accepted. A failure before this step leaves it for the next redrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -57,6 +56,8 @@ pub struct RedriveStep {
     pub changed: u64,
     /// Number of dead letters that stay, because their originals are gone.
     pub gone: u64,
+    /// Number of dead letters that stay, because another worker holds them or has delayed them.
+    pub held: u64,
     /// `None` after the last step.
     pub next: Option<Cursor>,
 }
@@ -100,6 +101,7 @@ impl QueueService {
         let mut step = RedriveStep {
             changed: 0,
             gone: 0,
+            held: 0,
             next,
         };
         match page {
@@ -129,12 +131,15 @@ impl QueueService {
                     queue: &queue,
                     request: &request,
                 };
+                let chosen = letters.len() as u64;
                 if request.is_preview {
+                    letters.retain(|letter| !matches!(letter.report.phase, Phase::Acquired | Phase::Delayed));
                     step.changed = run.preview(&letters).await?;
                     step.gone = letters.len() as u64 - step.changed;
                 } else {
                     (step.changed, step.gone) = run.work(letter_queue, letters).await?;
                 }
+                step.held = chosen - step.changed - step.gone;
             }
         }
         if step.changed > 0 && !request.is_preview {
@@ -265,7 +270,7 @@ impl Run<'_> {
         };
         let is_open = |index: &u32| failures.iter().all(|(failed, _)| failed != index);
         let open = (0..).zip(present).filter(|(index, _)| is_open(index));
-        self.confirm(open.map(|(_, one)| one).collect()).await
+        Ok(open.map(|(_, one)| one).collect())
     }
 
     /// Returns the originals that their leaders have.
@@ -291,7 +296,6 @@ impl Run<'_> {
             offsets.retain(|offset| log.contains(offset));
             let read = Read {
                 content: Content::Nothing,
-                discards_holds: !self.request.is_preview,
                 ..Read::new(partition, spans(offsets.into_iter()), usize::MAX)
             };
             let records = self.service.shared.dispatcher.leaders().read_all(read).await?;

@@ -3,10 +3,12 @@
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::{RecordPosition, RecordState, RecordStatus};
+use tidelog_toolkit::position::Position;
 use tidelog_toolkit::queue::json::ShownStatus;
 use tidelog_toolkit::queue::record_position;
 
 use super::cells::content;
+use super::search;
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, moment};
 use crate::suggest::for_queue;
@@ -17,8 +19,20 @@ pub(crate) struct Flags {
     /// Queue name
     queue: String,
     /// The record, as PARTITION:OFFSET; as TOPIC:PARTITION:OFFSET if the queue has several topics
-    #[arg(value_parser = record_position)]
-    record: RecordPosition,
+    #[arg(value_parser = record_position, required_unless_present = "id")]
+    record: Option<RecordPosition>,
+    /// Search for the newest record whose header tidelog.message-id has this value
+    #[arg(long, conflicts_with = "record")]
+    id: Option<String>,
+    /// Start of that search: `beginning`, a time, or an age such as -2d
+    #[arg(
+        long,
+        value_name = "WHERE",
+        default_value = "-1h",
+        allow_hyphen_values = true,
+        conflicts_with = "record"
+    )]
+    from: Position,
     #[command(flatten)]
     output: OutputFlag,
     #[command(flatten)]
@@ -28,7 +42,14 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let status = admin.inspect_record(&flags.queue, &flags.record).await;
+    let position = if let Some(position) = &flags.record {
+        position.clone()
+    } else {
+        let queue = for_queue(&admin, &flags.queue, admin.describe_queue(&flags.queue).await).await?;
+        let id = flags.id.as_deref().unwrap_or_default();
+        search::by_id(&admin, &queue.summary.topics, id, flags.from).await?
+    };
+    let status = admin.inspect_record(&flags.queue, &position).await;
     let status = for_queue(&admin, &flags.queue, status).await?;
     output::show(flags.output.output, &ShownStatus::from(&status), |wide| {
         columns(&status, wide)
@@ -88,7 +109,7 @@ fn explain(state: RecordState) -> &'static str {
         RecordState::Accepted => "accepted",
         RecordState::Discarded => "discarded",
         RecordState::Done => "done; details forgotten",
-        RecordState::BeforeStart => "before the queue's start, or purged",
+        RecordState::BeforeStart => "before the queue's start, purged, or done and past retention.ms",
         RecordState::Deleted => "deleted by retention or a trim",
         _ => "unknown to this version of tidelog",
     }

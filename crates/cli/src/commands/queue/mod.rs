@@ -13,6 +13,7 @@ mod options;
 mod purge;
 mod receive;
 mod redrive;
+mod search;
 mod work;
 
 use anyhow::Result;

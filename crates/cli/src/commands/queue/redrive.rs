@@ -50,6 +50,8 @@ struct RedriveOutput<'a> {
     changed: u64,
     /// Dead letters that stay, because their originals are deleted or purged.
     gone: u64,
+    /// Dead letters that stay, because a worker holds them or has delayed them.
+    held: u64,
 }
 
 /// Runs the command.
@@ -68,7 +70,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         }
     }
     let progress_word = if flags.dry_run { "counted" } else { done };
-    let RedriveCounts { changed, gone } = steps(&admin, flags, flags.dry_run, progress_word).await?;
+    let RedriveCounts { changed, gone, held } = steps(&admin, flags, flags.dry_run, progress_word).await?;
     let letters = plural(changed, "dead letter");
     let sentence = if flags.dry_run {
         format!("{letters} of queue {name} would be {done} (dry run)")
@@ -80,21 +82,33 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         dry_run: flags.dry_run,
         changed,
         gone,
+        held,
     };
     output::done(flags.output.output, &shown, &sentence)?;
-    if gone == 0 {
-        return Ok(());
-    }
-    let text = format!(
-        "{} cannot be redriven, because the original records are deleted or purged; use --republish or \
-         --discard",
-        plural(gone, "dead letter")
-    );
-    if flags.dry_run {
+    let reasons = [
+        (
+            gone,
+            "the original records are deleted or purged; use --republish or --discard",
+        ),
+        (
+            held,
+            "a worker of the dead-letter queue holds them or has delayed them; try again later",
+        ),
+    ];
+    let reasons = reasons.iter().filter(|(count, _)| *count > 0);
+    let mut texts: Vec<_> = reasons
+        .map(|(count, why)| {
+            format!(
+                "{} cannot be {done}, because {why}",
+                plural(*count, "dead letter")
+            )
+        })
+        .collect();
+    let error = texts.pop_if(|_| !flags.dry_run);
+    for text in texts {
         report!("tidelog: warning: {text}");
-        return Ok(());
     }
-    Err(Failure::new(Exit::Failed, text).into())
+    error.map_or(Ok(()), |text| Err(Failure::new(Exit::Failed, text).into()))
 }
 
 /// Does all steps, and reports their progress once a second.

@@ -17,6 +17,7 @@ use crate::api::input::{Object, PathParts, Query};
 use crate::api::records::now_ms;
 use crate::error::ApiError;
 use crate::guard::may_change;
+use crate::history::Histories;
 use crate::sessions::Session;
 use crate::state::Console;
 
@@ -60,6 +61,19 @@ pub(in crate::api) async fn describe(
     query.allow(&[])?;
     let queue = for_queue(&session, &name, session.admin().describe_queue(&name).await).await?;
     Ok(Json(json!(ShownDescription::from(&queue))))
+}
+
+pub(in crate::api) async fn history(
+    session: Session,
+    PathParts(name): PathParts<String>,
+    query: Query,
+) -> Answer {
+    let (day, snapshot) = (query.is_day()?, session.snapshot().await?);
+    if !session.queues().await?.iter().any(|queue| queue.name == name) {
+        for_queue(&session, &name, session.admin().describe_queue(&name).await).await?;
+    }
+    let backlog = Histories::lag(&session.admin(), &snapshot, name, day).await;
+    Ok(Json(json!({ "backlog": backlog })))
 }
 
 /// The body that creates or changes a queue. Only a creation has a name and topics.

@@ -187,8 +187,7 @@ pub(in crate::api) async fn redrive(
             break;
         }
         let step = for_queue(&session, &name, step).await?;
-        total.changed += step.counts.changed;
-        total.gone += step.counts.gone;
+        total += step.counts;
         (next, is_first) = (step.next_token, false);
     }
     Ok(Json(json!({
@@ -196,6 +195,7 @@ pub(in crate::api) async fn redrive(
         "preview": request.preview,
         "changed": total.changed,
         "gone": total.gone,
+        "held": total.held,
         "next": next,
     })))
 }

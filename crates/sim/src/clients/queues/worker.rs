@@ -109,8 +109,8 @@ impl Worker {
         }
     }
 
-    /// Resumes a broken stream, if it is time. A first attempt may lose its answer, and may reach the
-    /// coordinator after the second.
+    /// Resumes a broken stream, if it is time. A first attempt may lose its answer, and may reach
+    /// the coordinator after the second.
     fn resume(&mut self, context: &mut Context) {
         let (Some(stream), now) = (&mut self.stream, context.now) else {
             return;
