@@ -292,19 +292,34 @@ mod tests {
         );
     }
 
-    #[test]
-    fn client_text_cannot_steer_a_terminal() {
-        let act = || {
-            let group = "g\nforged\x1b[31m";
-            tracing::warn!(%group, "{group} is refused");
-        };
+    fn logged_on_terminal(act: impl FnOnce()) -> Vec<u8> {
         let kept = LogBuffer::default();
         let writer = kept.clone();
         let broker = tracing_subscriber::fmt()
             .with_ansi(false)
             .fmt_fields(printable_fields());
         tracing::subscriber::with_default(broker.with_writer(move || writer.clone()).finish(), act);
-        let logged = kept.0.lock().unwrap().clone();
+        kept.0.lock().unwrap().clone()
+    }
+
+    #[test]
+    fn terminal_line_separates_message_and_fields() {
+        let error = "the disk is full";
+        let logged = logged_on_terminal(|| tracing::warn!(%error, broker = 2, "a write failed"));
+        let text = String::from_utf8(logged).unwrap();
+        assert!(
+            text.ends_with("a write failed | error=the disk is full | broker=2\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn client_text_cannot_steer_a_terminal() {
+        let act = || {
+            let group = "g\nforged\x1b[31m";
+            tracing::warn!(%group, "{group} is refused");
+        };
+        let logged = logged_on_terminal(act);
         for text in [logged, shown(act).into(), text_line("g\nforged\x1b[31m")] {
             let text = String::from_utf8(text).unwrap();
             assert!(

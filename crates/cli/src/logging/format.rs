@@ -45,6 +45,7 @@ where
 }
 
 /// Formats fields for a terminal. Any of them may hold a client's text, so all are escaped.
+/// Messages and values contain spaces, so a bar marks where each ends.
 pub(super) fn printable_fields() -> impl for<'a> FormatFields<'a> + Send + Sync {
     let field = |writer: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug| {
         let value = format!("{value:?}");
@@ -53,5 +54,5 @@ pub(super) fn printable_fields() -> impl for<'a> FormatFields<'a> + Send + Sync 
             name => write!(writer, "{name}={}", Printable(&value)),
         }
     };
-    debug_fn(field).delimited(" ")
+    debug_fn(field).delimited(" | ")
 }
