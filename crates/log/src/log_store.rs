@@ -391,10 +391,9 @@ impl StoreError {
                 cause,
                 "check the disk and its free space, then restart the broker",
             ),
-            Self::Corrupt { .. } => format!(
-                "{self}; check the disk. If the other replicas are intact, restart this broker on an \
-                 empty data directory"
-            ),
+            Self::Corrupt { .. } => {
+                format!("{self}; check the disk, and see \"Damaged data\" in docs/troubleshooting.md")
+            }
             Self::Bug { .. } | Self::AlreadyExists { .. } => {
                 with_advice(&self.to_string(), "restart the broker, and report this bug")
             }

@@ -74,8 +74,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 pub enum FormError {
     /// This broker's data directory has been replaced in the cluster by another data directory.
     #[error(
-        "the data directory of broker {broker} has been replaced by a newer directory. Start the broker \
-         on the newer one, or on an empty one"
+        "the data directory of broker {broker} has been replaced by a newer directory; start the broker on \
+         the newer one, or on an empty one"
     )]
     Replaced {
         broker: BrokerId,
@@ -227,8 +227,8 @@ impl Bootstrap {
                 if let Err(error) = self.raft.initialize(nodes).await {
                     tracing::warn!(
                         error = error.to_string(),
-                        "this broker did not form a new cluster, probably because one exists already; no \
-                         action is needed, because the broker joins an existing cluster automatically"
+                        "this broker did not form a new cluster, probably because one already exists; no \
+                         action is needed, as the broker joins that cluster automatically"
                     );
                 }
             }
@@ -446,8 +446,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
         })
     } else {
         Step::Blocked(
-            "this broker's data directory may be outdated, because a voter has a newer directory on \
-             record for this broker; start all other voters, so that a majority can decide"
+            "this broker's data directory may be outdated, because another voter knows of a newer one; \
+             start all voters, so that a majority can decide"
                 .to_owned(),
         )
     })

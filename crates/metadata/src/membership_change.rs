@@ -162,8 +162,8 @@ async fn others_are_gone(
     let registered = image.broker(broker).filter(|broker| !broker.fenced);
     if registered.is_some_and(|registered| RaftNodeId::new(broker, registered.directory) != node) {
         return Err(Status::failed_precondition(format!(
-            "another process with broker id {broker} still has a session; if that process has just \
-             stopped, wait a few seconds. Otherwise stop it, or give this broker another id"
+            "another process with broker id {broker} is still registered; stop it or give this broker \
+             another id. If it has just stopped, wait a few seconds"
         )));
     }
     let place = metadata.peers().address(broker).unwrap_or_default();
@@ -171,12 +171,12 @@ async fn others_are_gone(
         Ok(found) if found == node => Ok(()),
         Ok(found) if others.contains(&found.0) => Err(alive(&format!("is running at {place}"))),
         Ok(_) => Err(Status::failed_precondition(format!(
-            "another process responds at {place}, which is the address of this broker (broker {broker}); \
+            "another process responds at {place}, the address configured for this broker (id {broker}); \
              stop that process, or correct the address in --cluster"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "the metadata leader cannot reach this broker at {place} ({why}); check the address of this \
-             broker (broker {broker}) in --cluster"
+            "the metadata leader cannot reach this broker (id {broker}) at {place} ({why}); check that \
+             address in --cluster"
         ))),
     }
 }

@@ -265,8 +265,8 @@ impl Metadata {
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {} is registered with a different data directory than this one (id {}); \
-                     start it on that directory, or on an empty one",
+                    "the cluster knows broker {} by a different data directory than its current one \
+                     (directory id {}); start the broker on its previous directory, or on an empty one",
                     register.broker, register.directory
                 ),
             )),

@@ -182,7 +182,7 @@ impl Elections {
             tracing::warn!(
                 error = error.to_string(),
                 "this broker cannot start a metadata leader election, because its metadata service has \
-                 stopped; unless the broker is shutting down, see the earlier errors"
+                 stopped; this is normal during shutdown, otherwise see the earlier errors"
             );
         }
         // Measure how long the node takes to sync its own vote: this no-op call queues behind that

@@ -270,7 +270,7 @@ impl raft_server::Raft for RaftCalls {
         if self.metadata.peers().has_certificate() && request.extensions().get::<CertifiedBroker>().is_none()
         {
             return Err(Status::permission_denied(format!(
-                "the cluster requires a certificate from broker {from} (this broker); create one with \
+                "this broker (id {from}) has no certificate, but the cluster requires one; create it with \
                  `tidelog cert`, and restart this broker with --certs"
             )));
         }

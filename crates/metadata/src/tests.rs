@@ -359,14 +359,20 @@ async fn m30_directory_that_lost_metadata_never_votes() {
     };
     let error = refusal(other_half).await;
     assert!(matches!(error, DbError::Foreign { .. }), "{error}");
-    assert!(error.to_string().contains("on an empty one"), "{error}");
+    assert!(
+        error.to_string().contains("replace the data directory"),
+        "{error}"
+    );
 
     // First delete only the metadata database, then the whole metadata folder.
     std::fs::remove_dir_all(part_of_it.path.join("db")).unwrap();
     for _ in 0..2 {
         let error = refusal(part_of_it.clone()).await;
         assert!(matches!(error, DbError::Lost { .. }), "{error}");
-        assert!(error.to_string().contains("on an empty one"), "{error}");
+        assert!(
+            error.to_string().contains("replace the data directory"),
+            "{error}"
+        );
     }
     std::fs::remove_dir_all(&part_of_it.path).unwrap();
     for _ in 0..2 {

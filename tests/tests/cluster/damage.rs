@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// The exit code that means that restarting will not help.
 const UNUSABLE: i32 = 7;
 /// The remedy in the error message for a damaged directory.
-const REMEDY: &str = "move the directory aside and start with an empty one";
+const REMEDY: &str = "replace the data directory";
 
 fn value(number: u64) -> Vec<u8> {
     let mut bytes = vec![(number % 251) as u8; VALUE_BYTES];

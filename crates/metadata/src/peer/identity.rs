@@ -99,16 +99,16 @@ impl Interceptor for IdentityCheck {
         let to = broker(metadata, TO)?;
         if to != self.me {
             return Err(Status::failed_precondition(format!(
-                "the address that this broker (broker {from}) has for broker {to} leads to broker {} \
-                 instead; check the addresses in --cluster",
+                "this broker (id {from}) tried to reach broker {to}, but broker {} answered at that \
+                 address; check the addresses in --cluster",
                 self.me
             )));
         }
         let theirs = cluster(metadata)?;
         if let (None, Some(ours), true) = (theirs, self.cluster_id.get(), self.for_members) {
             return Err(Status::failed_precondition(format!(
-                "this broker (broker {from}) is still joining and so sent no cluster id, which broker {} \
-                 of cluster {ours} requires; no action is needed",
+                "broker {} of cluster {ours} rejected a request, because this broker (id {from}) has not \
+                 finished joining; no action is needed",
                 self.me
             )));
         }
@@ -116,8 +116,8 @@ impl Interceptor for IdentityCheck {
             && theirs != *ours
         {
             let mut refusal = Status::failed_precondition(format!(
-                "this broker (broker {from}) belongs to a different cluster (id {theirs}) than broker {} \
-                 (id {ours}); check the addresses in --cluster and both brokers' data directories",
+                "this broker (id {from}) belongs to a different cluster ({theirs}) than broker {} \
+                 ({ours}); check the addresses in --cluster and both brokers' data directories",
                 self.me
             ));
             refusal
@@ -196,7 +196,7 @@ mod tests {
         let wrong_broker = call(2, None, 3, None).unwrap_err();
         assert_eq!(wrong_broker.code(), tonic::Code::FailedPrecondition);
         assert!(
-            wrong_broker.message().contains("leads to broker 3"),
+            wrong_broker.message().contains("broker 3 answered"),
             "{wrong_broker}"
         );
         let wrong_cluster = call(2, Some(1), 2, Some(2)).unwrap_err();
@@ -222,7 +222,10 @@ mod tests {
             check.call(sender.call(Request::new(())).unwrap())
         };
         let stranger = call(None, Some(1)).unwrap_err();
-        assert!(stranger.message().contains("sent no cluster id"), "{stranger}");
+        assert!(
+            stranger.message().contains("has not finished joining"),
+            "{stranger}"
+        );
         assert!(!is_of_other_cluster(&stranger), "it may only have to ask again");
         for (theirs, ours) in [(Some(1), Some(1)), (None, None), (Some(1), None)] {
             call(theirs, ours).unwrap();

@@ -43,15 +43,14 @@ const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
-pub(super) const REMEDY: &str =
-    "move this broker's data directory aside and start on an empty one while most voters are running";
+pub(super) const REMEDY: &str = "replace the data directory (steps in docs/troubleshooting.md)";
 
 /// Returns the advice to append to `error`. The error for a newer format has its advice already.
 fn decode_advice(error: &DecodeError) -> String {
     if matches!(error, DecodeError::Version(_)) {
         String::new()
     } else {
-        format!(". To recover, {REMEDY}")
+        format!("; {REMEDY}")
     }
 }
 
@@ -65,7 +64,7 @@ pub enum DbError {
     #[error("metadata database: {0}{advice}", advice = decode_advice(.0))]
     Decode(#[from] DecodeError),
     /// A file system operation failed.
-    #[error("metadata database: {what}: {source}")]
+    #[error("{what} failed in the metadata database: {source}")]
     Io {
         /// The failed operation.
         what: &'static str,
@@ -78,8 +77,9 @@ pub enum DbError {
     /// The metadata database belongs to a different broker or data directory than the record
     /// database next to it.
     #[error(
-        "metadata database {path} {found}, but the rest of the data directory belongs to broker \
-         {broker} with directory id {directory}; restore the whole directory from one backup, or {REMEDY}"
+        "metadata database {path} does not match the rest of the data directory; restore both from one \
+         backup, or {REMEDY}. Details: the database {found}, and the rest belongs to broker {broker} with \
+         directory id {directory}"
     )]
     Foreign {
         /// The metadata folder.
@@ -101,8 +101,8 @@ pub enum DbError {
     },
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
-        "metadata database {path} lost synced writes: it ends at sequence {found}, but writes up to \
-         sequence {marked} were synced to disk; check the disk. To recover, {REMEDY}"
+        "metadata database {path} lost synced writes: it has {found} writes, but {marked} were synced to \
+         disk; check the disk, then {REMEDY}"
     )]
     LostWrites {
         /// The metadata folder.
@@ -114,14 +114,14 @@ pub enum DbError {
     },
     /// The sync mark file is missing.
     #[error(
-        "metadata database {0}: the file `mark` is missing, so the broker cannot check for lost writes; \
-         restore the file, or {REMEDY}"
+        "metadata database {0} is missing its file `mark`, which is needed to detect lost writes; restore \
+         the file, or {REMEDY}"
     )]
     NoMark(PathBuf),
     /// Raft log entries are missing, although later entries exist or the missing entries are
     /// recorded as committed.
     #[error(
-        "metadata database {path}: log entries {from} to {to} are missing; check the disk. To recover, \
+        "metadata database {path} is damaged: log entries {from} to {to} are missing; check the disk, then \
          {REMEDY}"
     )]
     Gap {
@@ -135,8 +135,8 @@ pub enum DbError {
     /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
         "metadata log diverged at index {index} (term {own} here, {other} on the leader), because most \
-         voters were started from old backups; restore newer backups on those voters. To accept the old \
-         metadata instead, {REMEDY}"
+         voters were started from old backups; see \"Volumes were restored from snapshots\" in \
+         docs/troubleshooting.md"
     )]
     Contradicted {
         index: u64,
@@ -347,7 +347,9 @@ impl Writer {
             let waiting = self.waits.write();
             let marked = self.mark.record(self.synced);
             drop(waiting);
-            marked.map_err(|error| format!("writing the file `metadata/mark` failed: {error}"))?;
+            marked.map_err(|error| {
+                format!("writing the sync checkpoint file `metadata/mark` failed: {error}")
+            })?;
             self.marked_at = Instant::now();
             point("crash:metadata/mark/recorded");
         }
@@ -375,7 +377,7 @@ fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
     if !Db::is_in(folder) {
         return Err(DbError::Lost {
             path: folder.to_owned(),
-            why: "its file `mark` shows that the database once held data".to_owned(),
+            why: "it held data before, according to its file `mark`".to_owned(),
         });
     }
     let found = open_unchanged(&folder.join(DATABASE), families())?.latest_sequence_number();

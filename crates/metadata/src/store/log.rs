@@ -66,8 +66,8 @@ impl LogStore {
         });
         let never = |why: String| {
             DbError::Snapshot(format!(
-                "{index} was not written ({why}); check the disk and any earlier errors, then restart \
-                 the broker"
+                "{index} was not written ({why}); fix any earlier errors in this log, then restart the \
+                 broker"
             ))
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, covers).await {

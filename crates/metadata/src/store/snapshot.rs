@@ -126,9 +126,7 @@ fn push(bytes: &mut Vec<u8>, value: &[u8]) {
 
 fn damaged(what: &str) -> DbError {
     let remedy = super::db::REMEDY;
-    DbError::Snapshot(format!(
-        "is damaged: {what}; check the disk. To recover, {remedy}"
-    ))
+    DbError::Snapshot(format!("is damaged: {what}; check the disk, then {remedy}"))
 }
 
 fn pull(rest: &mut &[u8]) -> Result<Value, DbError> {

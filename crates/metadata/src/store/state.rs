@@ -266,8 +266,7 @@ async fn blocking<T: Send + 'static>(
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) => Err(DbError::Snapshot(format!(
-            "could not be written, because its background task ended early ({error}); restart the \
-             broker, and report this if it repeats"
+            "could not be written ({error}); restart the broker, and report this if it repeats"
         ))),
     }
 }

@@ -242,7 +242,7 @@ async fn m30_duplicate_broker_id_cannot_replace_member() {
     // The first process is gone, but the second is not at the broker's configured address.
     group.stop(follower).await;
     let second = second_process(&group, follower).await;
-    second.waits_for(follower, "cannot reach this broker at").await;
+    second.waits_for(follower, "cannot reach this broker").await;
     second.shutdown().await;
     group.start(follower).await;
     formed(&group, follower).await.unwrap();
@@ -278,7 +278,7 @@ async fn m30_directory_with_session_is_not_replaced() {
     group.stop(victim).await;
     group.empty(victim);
     group.start(victim).await;
-    group.waits_for(victim, "still has a session").await;
+    group.waits_for(victim, "is still registered").await;
     let fenced = group
         .node(leader)
         .propose(Command::FenceBroker(incarnation), PROPOSE)

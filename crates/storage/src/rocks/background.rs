@@ -40,7 +40,7 @@ impl BackgroundWatch {
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {
             return Err(format!(
-                "RocksDB reported {}; fix the cause that {}/LOG shows, then restart the broker",
+                "RocksDB reported {}; find the cause in {}/LOG and fix it, then restart the broker",
                 plural(errors, "background error"),
                 db.path().display()
             ));
@@ -55,8 +55,8 @@ impl BackgroundWatch {
         {
             let waited = MAX_WRITE_STOP.as_secs();
             return Err(format!(
-                "RocksDB has refused writes for {waited} s; fix the cause that its file LOG shows, then \
-                 restart the broker"
+                "RocksDB has refused writes for {waited} s; find the cause in RocksDB's LOG file and fix \
+                 it, then restart the broker"
             ));
         }
         let changed = std::fs::metadata(db.path())

@@ -81,15 +81,15 @@ impl Ballast {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 kept_bytes = self.size_bytes,
-                "the disk is full, so the broker deleted its reserve file `ballast` to start; delete \
-                 topics, or free disk space"
+                "the disk is full, so the broker deleted its placeholder file `ballast` to get room to \
+                 start; delete topics, or free disk space"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 tracing::error!(
                     %error,
-                    "the disk is full, and the broker cannot delete its reserve file `ballast`; delete \
-                     that file by hand"
+                    "the disk is full, and the broker cannot delete its placeholder file `ballast` to get \
+                     room; delete that file by hand"
                 );
             }
         }
@@ -104,15 +104,15 @@ impl Ballast {
         match std::fs::remove_dir_all(&self.folder) {
             Ok(()) => tracing::warn!(
                 free_files,
-                "the disk is almost out of inodes, so the broker deleted its reserve files in \
-                 `{FOLDER}` to start; free more inodes (see `df -i`)"
+                "the disk is almost out of inodes, so the broker deleted its placeholder files in \
+                 `{FOLDER}` to be able to start; free more inodes (see `df -i`)"
             ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 tracing::error!(
                     %error,
-                    "the disk is out of inodes, and the broker cannot delete the folder `{FOLDER}`, \
-                     which reserves spare inodes; delete that folder by hand"
+                    "the disk is out of inodes, and the broker cannot delete its placeholder files in \
+                     `{FOLDER}`; delete that folder by hand"
                 );
             }
         }

@@ -19,8 +19,8 @@ pub(crate) enum DecodeError {
     #[error("the database entry for the {what} is empty")]
     Empty { what: &'static str },
     #[error(
-        "the database entry for the {what} has version {found}, but this build supports version \
-         {VERSION}; if a newer Tidelog version wrote it, run that version"
+        "the database entry for the {what} has version {found}, but this build supports version {VERSION}; \
+         run the Tidelog version that wrote it"
     )]
     Version { what: &'static str, found: u8 },
     #[error("the database entry for the {what} is damaged ({detail})")]

@@ -40,34 +40,31 @@ pub struct DirectoryMeta {
 }
 
 /// The remedy that error messages suggest for a damaged directory.
-const REMEDY: &str = "move the directory aside and start with an empty one, which the broker refills from the other \
-     replicas";
+const REMEDY: &str = "replace the data directory (steps in docs/troubleshooting.md)";
 
 /// The remedy for a data directory on a read-only filesystem.
-pub const READ_ONLY_REMEDY: &str = "remount the filesystem read-write; if the kernel made it read-only after errors (`dmesg`), check the \
-     disk first";
+pub const READ_ONLY_REMEDY: &str = "check `dmesg` for disk errors, then remount the filesystem read-write";
 
 /// Returns the advice for an error of RocksDB or of the operating system. Replacing the data
 /// directory is advised only if its data is damaged or unreadable.
 fn remedy(detail: &str) -> String {
     if is_damage(detail) || detail.contains("the database entry") {
-        return format!("check the disk (`dmesg`). To recover, {REMEDY}");
+        return format!("check the disk (`dmesg`), then {REMEDY}");
     }
     let advice = [
         (
             "No space left on device",
-            "free up space (`df -h`) or inodes (`df -i`) on this filesystem, then try again; the \
-             directory is intact",
+            "the directory is intact, so free up space (`df -h`) or inodes (`df -i`) and try again",
         ),
         (
             "Disk quota exceeded",
-            "raise the disk quota of the broker's user (`quota -s`), then try again; the directory is \
-             intact",
+            "the directory is intact, so raise the disk quota of the broker's user (`quota -s`) and try \
+             again",
         ),
         ("Read-only file system", READ_ONLY_REMEDY),
         (
             "Permission denied",
-            "run as the broker's user, and give that user read and write access to the whole directory",
+            "run as the broker's user, who needs read and write access to the whole directory",
         ),
     ];
     let advice = advice.iter().find(|(error, _)| detail.contains(error));
@@ -137,10 +134,7 @@ pub enum OpenError {
     #[error("{dir} is not a broker's data directory")]
     Missing { dir: PathBuf },
     /// Some of the directory's files are missing.
-    #[error(
-        "{dir} is incomplete or damaged: {what}. If files were moved or deleted, put them back; \
-         otherwise {REMEDY}"
-    )]
+    #[error("{dir} is incomplete or damaged: {what}; put back any moved or deleted files, or {REMEDY}")]
     Incomplete {
         dir: PathBuf,
         /// Description of what is missing.
@@ -148,8 +142,8 @@ pub enum OpenError {
     },
     /// The disk lost writes that it had reported to be on stable storage.
     #[error(
-        "{dir} lost synced writes: its database ends at sequence {found}, but writes up to sequence \
-         {marked} were synced to disk; check the disk. To recover, {REMEDY}"
+        "{dir} lost synced writes: its database has {found} writes, but {marked} were synced to disk; \
+         check the disk, then {REMEDY}"
     )]
     LostWrites {
         dir: PathBuf,
@@ -159,7 +153,7 @@ pub enum OpenError {
         marked: u64,
     },
     /// Frames that were synced are missing from the log files, or damaged.
-    #[error("{dir} lost synced writes: {what}; check the disk. To recover, {REMEDY}")]
+    #[error("{dir} lost synced writes: {what}; check the disk, then {REMEDY}")]
     LostFrames {
         dir: PathBuf,
         /// Description of where the log ends.
@@ -167,8 +161,8 @@ pub enum OpenError {
     },
     /// A partition's log has a hole or a damaged batch at its end, or its state cannot be read.
     #[error(
-        "{dir} is damaged in partition {} of the topic with id {}, at offset {offset}: {what}; check \
-         the disk. To recover, {REMEDY}",
+        "{dir} is damaged in partition {} of the topic with id {}, at offset {offset}: {what}; check the \
+         disk, then {REMEDY}",
         .partition.partition,
         .partition.topic_id
     )]

@@ -68,8 +68,8 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
                 error = without_advice(&error.to_string()),
-                "cannot erase deleted records, so they are still on the disk; retrying automatically. If \
-                 this repeats, check the disk and its free space"
+                "cannot erase deleted records from the disk yet; retrying automatically. If this repeats, \
+                 check the disk and its free space"
             ),
         }
     }
@@ -229,9 +229,7 @@ impl Eraser<'_> {
             left.retain(|file| Some(file.number) <= newest);
             if left.len() == files.len() {
                 return Err(StoreError::Failed(
-                    "RocksDB has not removed its oldest data file yet; no action is needed unless this \
-                     repeats"
-                        .to_owned(),
+                    "RocksDB has not removed its oldest data file yet".to_owned(),
                 ));
             }
             self.rest(size(&files) - size(&left) + deleted_ranges::key_bytes(db))?;

@@ -77,8 +77,8 @@ impl GradualDeleter {
         if let Err(error) = std::fs::create_dir_all(&names) {
             tracing::warn!(
                 error = error.to_string(),
-                "cannot create the folder `deleted` in the data directory, so old log files are deleted \
-                 at full speed, which may delay writes; check the disk and the permissions"
+                "cannot create the folder `deleted` in the data directory, so deleting old log files is \
+                 not throttled and may delay writes; check the disk and the permissions"
             );
         }
         Self {
@@ -142,8 +142,8 @@ impl GradualDeleter {
             Err(error) => is_whole().then(|| {
                 tracing::warn!(
                     error = error.to_string(),
-                    "throttled deletion of old files failed, so for one minute they are deleted at full \
-                     speed, which may delay writes; if this repeats, check the disk"
+                    "throttled deletion of old files failed, so deletion runs unthrottled for one minute \
+                     and may delay writes; if this repeats, check the disk"
                 );
                 self.remove(|_| true);
                 self.forget();

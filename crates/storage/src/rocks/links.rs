@@ -51,7 +51,7 @@ impl Links {
             }
         }
         Err(io::Error::other(
-            "the files change too fast; try again when the broker is less busy",
+            "the files changed too often to be read; try again when the broker is less busy",
         ))
     }
 

@@ -181,11 +181,11 @@ impl RocksStore {
         if !layout.mark().exists() && layout.has_database_files() {
             return Err(OpenError::Incomplete {
                 dir: dir.to_owned(),
-                what: "the file `mark` is missing, so the broker cannot check for lost writes".to_owned(),
+                what: "the file `mark`, which is needed to detect lost writes, is missing".to_owned(),
             });
         }
-        let mut mark =
-            SyncMark::open(&layout.mark()).map_err(|error| layout.io("reading the file `mark`", error))?;
+        let mut mark = SyncMark::open(&layout.mark())
+            .map_err(|error| layout.io("reading the sync checkpoint file `mark`", error))?;
         let checked = recovery::check_before_opening(&layout, &mark, &options)?;
 
         layout.make_database_folder()?;
@@ -209,7 +209,7 @@ impl RocksStore {
         let sequence = engine.sequence();
         engine.sync().map_err(|error| layout.store_error(error))?;
         mark.record(sequence)
-            .map_err(|error| layout.io("writing the file `mark`", error))?;
+            .map_err(|error| layout.io("writing the sync checkpoint file `mark`", error))?;
 
         let erasures = Erasures::load(&engine.db).map_err(|error| layout.store_error(error))?;
         let tickets = Arc::new(Tickets::default());
@@ -365,7 +365,7 @@ impl RocksStore {
             Some(journal) => journal.keep_mark(&engine.waits),
             None => mark.record(engine.sequence()),
         };
-        marked.map_err(|error| io_failed("writing the file `mark`", &error))
+        marked.map_err(|error| io_failed("writing the sync checkpoint file `mark`", &error))
     }
 
     /// Stops the threads once all queued commands are written and synced. Returns the sync mark for

@@ -87,8 +87,8 @@ impl ReadOnlyStore {
             let unmarked = marked.err().filter(|_| is_still);
             damage = flaw.or(in_log.map(str::to_owned)).or(unmarked.map(|error| {
                 format!(
-                    "cannot read `batches/mark`, which shows whether the newest records are all \
-                     present: {error}"
+                    "the newest records may be missing, because the sync checkpoint file `batches/mark` \
+                     cannot be read: {error}"
                 )
             }));
             if scan.later_frames().next().is_some() {

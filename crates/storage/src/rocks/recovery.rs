@@ -122,7 +122,7 @@ pub(crate) fn check_before_opening(
         .then(|| SyncMark::open(&layout.log_mark()));
     let log_mark = log_mark
         .transpose()
-        .map_err(|error| layout.io("reading the file `batches/mark`", error))?;
+        .map_err(|error| layout.io("reading the sync checkpoint file `batches/mark`", error))?;
     let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
     // If nothing was ever synced, missing database files only mean that the directory's creation
     // was interrupted.
@@ -180,7 +180,7 @@ pub(crate) fn check_before_opening(
     let Some(DirectoryMeta { directory, .. }) = meta.filter(|meta| meta.format_version > FORMAT_WAL) else {
         if marked_frame > 0 {
             return Err(lost(
-                "the database in `db` is older than the log files in `batches`",
+                "its database (folder `db`) is older than its log files (folder `batches`)",
             ));
         }
         return find_partitions(layout, &db).map(CheckResult::Wal);
@@ -295,7 +295,7 @@ fn registered(layout: &Layout, db: &Db) -> Result<Vec<(LocalPartition, TopicIdPa
             Some((local, keys::StateId::Partition)) => (local, codec::decode_partition(value)),
             Some(_) => {
                 return Err(incomplete(
-                    "the database holds state of a partition that it does not list".to_owned(),
+                    "the database has leftover state of an unknown partition".to_owned(),
                 ));
             }
             None => {

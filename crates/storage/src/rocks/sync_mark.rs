@@ -119,9 +119,8 @@ impl SyncMark {
         let Some((counter, sequence)) = newest else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the record of how much data was synced to disk is damaged; check the disk. To recover, \
-                 move the whole data directory aside and start with an empty one, which the broker \
-                 refills from the other replicas",
+                "the file that records how much data was synced to disk is damaged; check the disk, then \
+                 replace the data directory (steps in docs/troubleshooting.md)",
             ));
         };
         Ok(Self {

@@ -30,7 +30,7 @@ pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
         });
         let done = checked.map_err(StoreError::Failed).and_then(|()| {
             keep_marks(shared, &mut mark)
-                .map_err(|error| io_failed("writing the file `mark` in the data directory", &error))
+                .map_err(|error| io_failed("writing the sync checkpoint file `mark`", &error))
         });
         if let Err(error) = done {
             shared.health.poison(error);

@@ -175,7 +175,7 @@ impl Template {
             Err(error) => {
                 let message = error.to_string();
                 assert!(
-                    message.contains("move the directory aside"),
+                    message.contains("replace the data directory"),
                     "no remedy: {message}"
                 );
                 outcomes.refused += 1;

@@ -376,7 +376,7 @@ fn io_error_at_start_advises_replacing_directory() {
     files::BAD_FILES.lock().push(log_file(copy.path(), 1));
     let error = refusal(copy.path(), options());
     assert!(
-        error.is_lasting() && error.to_string().contains("move the directory aside"),
+        error.is_lasting() && error.to_string().contains("replace the data directory"),
         "{error}"
     );
 }

@@ -194,7 +194,10 @@ fn refused_directory_is_unchanged() {
     );
     let error = refusal(dir.path(), options());
     assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
-    assert!(error.to_string().contains("start with an empty one"), "{error}");
+    assert!(
+        error.to_string().contains("replace the data directory"),
+        "{error}"
+    );
     assert!(contents(dir.path()) == before, "a hole");
 
     let other = RocksOptions {
@@ -217,6 +220,6 @@ fn refused_directory_is_unchanged() {
 fn corruption_at_startup_is_lasting_error() {
     let failed = |what: &str| Layout::new(Path::new("data")).store_error(StoreError::Failed(what.to_owned()));
     let damaged = failed("reading the timestamp index failed: Corruption: block checksum mismatch");
-    assert!(damaged.is_lasting() && damaged.to_string().contains("move the directory aside"));
+    assert!(damaged.is_lasting() && damaged.to_string().contains("replace the data directory"));
     assert!(!failed("reading the timestamp index failed: IO error: Too many open files").is_lasting());
 }
