@@ -58,7 +58,7 @@ assert.deepEqual(await statuses(`Bearer ${tokens[1]}`), [200, 200, 200]);
 
 // Brokers would see the console's address, so a rule that names an address must not be judged there.
 tidelog('acl add ada read topic:payroll --host 127.0.0.1');
-assert.match((await api('topics/payroll/records', { headers: { authorization: basic(changed) } })).error.message, /has an ACL rule that is limited to certain hosts/);
+assert.match((await api('topics/payroll/records', { headers: { authorization: basic(changed) } })).error.message, /cannot enforce the host restriction/);
 
 // A browser with a certificate needs no form, and its login ends with the certificate.
 const origin = `https://localhost:${site.http[0].split(':')[1]}`, folder = `${site.certs}/admin`;

@@ -154,8 +154,8 @@ impl Gate {
         tracing::warn!(
             listener = open.counts.listener(),
             bytes = held(&open),
-            "too much memory is held by incomplete requests, so the connection that holds the most was \
-             closed; if this repeats, look for slow or stalled clients"
+            "closed the connection with the most buffered data, because half-received requests use too \
+             much memory; if this repeats, look for slow or stalled clients"
         );
         let (gone, _) = oneshot::channel();
         let _ = open.evict.send(gone);

@@ -20,14 +20,13 @@ use crate::http::HttpConnection;
 #[derive(Debug, thiserror::Error)]
 pub enum HeaderLoginError {
     #[error(
-        "this cluster requires authentication; with the tidelog command, use a user certificate \
-         (TIDELOG_CERTS), a token (TIDELOG_TOKEN) or a password (TIDELOG_USER, TIDELOG_PASSWORD). From \
-         your own gRPC or HTTP client, send a Bearer or Basic authorization header"
+        "this cluster requires authentication; set TIDELOG_CERTS, TIDELOG_TOKEN, or TIDELOG_USER and \
+         TIDELOG_PASSWORD. Your own gRPC or HTTP client must send a Bearer or Basic authorization header"
     )]
     Missing,
     #[error(
-        "a password or token was sent in plain text from another host; connect with TLS, and change that \
-         password or token because it may have been exposed"
+        "a password or token was sent unencrypted over the network, so it may have been exposed; change \
+         it, and connect with TLS"
     )]
     PlainText,
     #[error(transparent)]

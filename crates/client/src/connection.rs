@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidelog_proto::framing::SplitPrefixBody;
 use tidelog_proto::keys;
+use tidelog_types::advice::with_advice;
 use tidelog_types::{BrokerId, ClusterId, HostPort};
 use tokio::time::Instant;
 use tonic::Status;
@@ -139,7 +140,7 @@ impl Connections {
     /// may know the right address.
     fn endpoint(&self, address: &str) -> Result<Endpoint> {
         let bad = |error: &dyn fmt::Display| {
-            let cause = format!("{error}; correct the broker's configuration");
+            let cause = with_advice(&error.to_string(), "correct the broker's configuration");
             let now = Instant::now();
             let notices = self.reachability.lock().failed(&address.into(), &cause, now, now);
             log_notices(&notices);

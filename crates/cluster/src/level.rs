@@ -129,8 +129,8 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
         return Ok(());
     }
     let text = format!(
-        "the cluster stays at feature level {at} because a topic is named {name}, which level {FOURTH} \
-         reserves; delete that topic. To keep its records, restore it afterwards under another name"
+        "the cluster stays at feature level {at}, because level {FOURTH} reserves the name of your topic \
+         {name}; delete that topic (you can restore it under another name afterwards)"
     );
     Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
 }
@@ -151,8 +151,8 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
     Err(Refusal::new(
         ErrorCode::UnsupportedVersion,
         format!(
-            "{what} needs feature level {needed}, but the cluster is at level {at}. The level rises one \
-             hour after the last broker is upgraded; to skip that hour, finalize the upgrade"
+            "{what} needs feature level {needed}, but the cluster is at level {at}; upgrade all brokers, \
+             then finalize the upgrade or wait one hour"
         ),
     ))
 }
@@ -236,7 +236,7 @@ fn level_of_config(name: &str, value: &str) -> FeatureLevel {
 fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLevel) -> Result<(), Refusal> {
     let refused = |why: String| {
         let text = format!(
-            "the cluster stays at feature level {}: {why}",
+            "the cluster stays at feature level {}, because {why}",
             image.feature_level
         );
         Err(Refusal::new(ErrorCode::UnsupportedVersion, text))

@@ -21,7 +21,7 @@ pub enum BatchError {
         actual: usize,
     },
     #[error(
-        "record batch has unsupported magic {magic}; only RecordBatch v2 (magic 2) is supported. Use a \
+        "record batch has unsupported magic {magic}, but only RecordBatch v2 (magic 2) is supported; use a \
          client for Kafka 0.11 or later"
     )]
     Magic {

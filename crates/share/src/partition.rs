@@ -137,7 +137,7 @@ impl Partition {
                 self.scan.error.clone().map(Hindrance::Unreadable)
             }
             Source::Present { .. } if self.unread_until.is_some() => Some(Hindrance::Unreadable(
-                "its leader did not return the records; retrying".into(),
+                "the partition's leader did not return the records; retrying".into(),
             )),
             Source::Present { .. } if counts.acquired >= settings.max_locks.into() => {
                 Some(Hindrance::LockLimit(settings.max_locks))

@@ -14,7 +14,7 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
         ),
         NotServed::TooLarge(why) => Refusal::new(
             ErrorCode::InvalidRequest,
-            format!("the request changes too much of the queue at once ({why}); split the request"),
+            format!("the request changes too many of the queue's records at once ({why}); split the request"),
         ),
         NotServed::Log(error) => match error.code {
             ErrorCode::NotLeaderOrFollower
@@ -29,7 +29,7 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
 
 fn unwritable(code: ErrorCode, error: &Refusal) -> Refusal {
     let text = format!(
-        "the queue's state cannot be written to __share_group_state: {}",
+        "cannot save the queue's state in the internal topic __share_group_state: {}",
         error.message
     );
     Refusal::new(code, text)
@@ -42,7 +42,8 @@ pub(crate) fn moved() -> Refusal {
 
 /// The dispatcher knows the queue, so one of the two brokers has old metadata.
 pub(crate) fn unknown_queue() -> Refusal {
-    let text = "the queue's coordinator does not know the queue, which was just created or deleted; retry";
+    let text =
+        "the queue was just created or deleted, and the brokers' metadata has not caught up yet; retry";
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
 }
 
@@ -52,31 +53,32 @@ pub(crate) fn not_started() -> Refusal {
 }
 
 pub(crate) fn cannot_lock() -> Refusal {
-    let text = "the queue cannot hand out records, because its locks cannot be written to \
-                __share_group_state; check the cluster's health and free disk space";
+    let text = "the queue cannot deliver records, because writes to the internal topic __share_group_state \
+                fail; check the cluster's health and free disk space";
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
 }
 
 pub(crate) fn too_many_waiters(limit: usize) -> Refusal {
-    let text = format!("{limit} workers already wait at this queue, which is the limit; use fewer workers");
+    let text = format!("the queue has reached its limit of {limit} waiting workers; use fewer workers");
     Refusal::new(ErrorCode::GroupMaxSizeReached, text)
 }
 
 pub(crate) fn resumed() -> Refusal {
-    let text = "the worker has resumed this stream on another connection; use that one";
+    let text =
+        "this stream was closed, because the worker has reconnected on a newer stream; use the newer stream";
     Refusal::new(ErrorCode::UnknownMemberId, text)
 }
 
 pub(crate) fn bad_range() -> Refusal {
     let text = format!(
-        "the range of offsets is reversed, or takes the request beyond {MAX_ACKNOWLEDGED_RECORDS} records; \
-         correct the range, or split the request"
+        "an acknowledged offset range ends before it starts, or the request covers more than \
+         {MAX_ACKNOWLEDGED_RECORDS} records; correct the range, or split the request"
     );
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
 /// `why` completes "the record at offset N".
 pub(crate) fn stale(offset: Offset, why: &str) -> Refusal {
-    let text = format!("the receipt is no longer valid: the record at offset {offset} {why}");
+    let text = format!("cannot acknowledge the record at offset {offset}, because it {why}");
     Refusal::new(ErrorCode::InvalidRecordState, text)
 }

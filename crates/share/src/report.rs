@@ -109,23 +109,23 @@ impl fmt::Display for Hindrance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TopicDeleted => write!(f, "the topic is deleted; restore it to continue"),
-            Self::NoLeader => write!(f, "the partition has no leader; check the cluster's health"),
-            Self::Unreadable(error) => write!(f, "the partition cannot be read: {error}"),
+            Self::NoLeader => write!(f, "no broker is the leader; check the cluster's health"),
+            Self::Unreadable(error) => write!(f, "records cannot be read: {error}"),
             Self::LockLimit(limit) => write!(
                 f,
-                "workers hold {limit} records, the limit per partition; acknowledge some, or raise \
-                 share.partition.max.record.locks"
+                "workers have locked {limit} records, which is the limit; acknowledge records sooner, or \
+                 raise share.partition.max.record.locks"
             ),
             Self::ListFull(counts) => write!(
                 f,
-                "the queue tracks too many unfinished records ({} delayed, {} dead, {} acquired), so newer \
-                 records wait; redrive or discard dead records, or wait for the delayed ones",
+                "the queue has too many unfinished records ({} delayed, {} dead, {} locked by workers) to \
+                 deliver newer ones; redrive or discard the dead records, or wait for the delayed ones",
                 counts.delayed, counts.dead, counts.acquired
             ),
             Self::DeadLettersStuck(error) => {
                 write!(
                     f,
-                    "dead records cannot be copied to the dead-letter topic: {error}"
+                    "dead records cannot be copied to the dead-letter topic, because {error}"
                 )
             }
         }

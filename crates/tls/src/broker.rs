@@ -210,9 +210,8 @@ impl BrokerCerts {
         *logged = Some(Instant::now());
         match failure {
             TlsFailure::Hangup => tracing::warn!(
-                "broker {broker} closed the connection during the TLS handshake, so it may be running \
-                 without TLS; if so, restart broker {broker} with --certs, or start this broker with \
-                 --allow-open-network"
+                "broker {broker} closed the connection during the TLS handshake, and may be running \
+                 without TLS; restart it with --certs, or start this broker with --allow-open-network"
             ),
             TlsFailure::Refusal(_) => {
                 tracing::warn!(

@@ -37,8 +37,8 @@ pub(crate) fn foreign_fault(bad: &CertificateError) -> Option<String> {
         CertificateError::Other(other) => other.0.downcast_ref::<WrongRole>().map(ToString::to_string),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
-            "chain uses an unsupported signature algorithm (such as SHA-1, P-521, or ECDSA with SHA-512). \
-             Supported are: ECDSA P-256 or P-384 with SHA-256 or SHA-384; Ed25519; RSA with SHA-2"
+            "chain uses an unsupported signature algorithm (such as SHA-1, P-521, or ECDSA with SHA-512); \
+             sign it with RSA and SHA-2, Ed25519, or ECDSA P-256 or P-384 with SHA-256 or SHA-384"
                 .to_owned(),
         ),
         _ => None,

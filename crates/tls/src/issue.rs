@@ -114,8 +114,8 @@ impl Authority {
             return Err(CertsError::new(
                 path,
                 format!(
-                    "user name {name:?} cannot be used as a folder name here: broker-N, {CA_FILE}, \
-                     {CA_KEY_FILE} and names that start with a dot are reserved; choose another name"
+                    "user name {name:?} is reserved, because its folder could clash with broker-N, \
+                     {CA_FILE}, {CA_KEY_FILE} or a hidden file; choose another name"
                 ),
             ));
         }

@@ -44,8 +44,8 @@ pub(crate) fn certified(
     };
     if let Some(at) = (1..chain.len()).find(|at| pair(&chain[*at..]).is_ok()) {
         return Err(format!(
-            "the certificates in tls.crt are in the wrong order: this key belongs to certificate {}; put \
-             that certificate first, followed by its issuers",
+            "the certificates in tls.crt are in the wrong order; move certificate {}, which matches this \
+             key, to the top, followed by its issuers",
             at + 1
         ));
     }

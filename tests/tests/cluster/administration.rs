@@ -101,10 +101,10 @@ fn creates_and_alters(program: &Program) -> Result<()> {
     refused(
         &fixed,
         1,
-        &["cannot be changed afterwards", "create another topic"],
+        &["is not a topic config", "only when a topic is created"],
     )?;
     let fixed = program.run(&["topic", "alter", "orders", "-c", "replication.factor=2"])?;
-    refused(&fixed, 1, &["cannot be changed afterwards"])?;
+    refused(&fixed, 1, &["only when a topic is created"])?;
     Ok(())
 }
 

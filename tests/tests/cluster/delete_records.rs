@@ -102,7 +102,7 @@ async fn topic_is_trimmed_from_command_line() -> Result<()> {
 
     let beyond = ["topic", "trim", TOPIC, "--to", "6"];
     let output = program.run(&beyond)?;
-    refused(&output, 1, &["orders-0 ends at offset 5", "trimmed to offset 6"])?;
+    refused(&output, 1, &["orders-0 ends at offset 5", "requested offset 6"])?;
     ensure!(log_start(&client, &partition).await? == 0, "{}", stderr(&output));
 
     let trimmed = program.json(&["topic", "trim", TOPIC, "--to", "3", "-o", "json"])?;

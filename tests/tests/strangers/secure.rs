@@ -121,7 +121,7 @@ async fn migrating_broker_takes_no_secret_in_plain_text_from_another_host() -> R
     let mut response = String::new();
     socket.read_to_string(&mut response).await?;
     ensure!(
-        response.contains(" 401 ") && response.contains("in plain text from another host"),
+        response.contains(" 401 ") && response.contains("unencrypted over the network"),
         "{response}"
     );
 
@@ -139,7 +139,7 @@ async fn migrating_broker_takes_no_secret_in_plain_text_from_another_host() -> R
     );
     let refused = connected.unwrap_err();
     ensure!(
-        refused.message().contains("in plain text from another host"),
+        refused.message().contains("unencrypted over the network"),
         "{refused}"
     );
     Ok(())

@@ -237,8 +237,8 @@ pub(super) fn producer_identity(
         (id, _) => {
             let only = if id.is_some() { "id" } else { "epoch" };
             let text = format!(
-                "the InitProducer request sets only the producer {only}; set both id and epoch to bump the \
-                 epoch, or neither to get a new id"
+                "the InitProducer request has only the producer {only}; send both id and epoch (to bump \
+                 the epoch), or neither (to get a new id)"
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }

@@ -23,7 +23,10 @@ pub(super) fn invalid(text: impl Into<String>) -> Refusal {
 
 pub(super) fn name(text: &str) -> Result<GroupId, Refusal> {
     text.parse().map_err(|_| {
-        let text = format!("a queue's name cannot be {} bytes long; use 1 to 255", text.len());
+        let text = format!(
+            "the queue name has {} bytes; use a name of 1 to 255 bytes",
+            text.len()
+        );
         Refusal::new(ErrorCode::InvalidGroupId, text)
     })
 }
@@ -70,7 +73,8 @@ fn acknowledgement(one: &v1::Acknowledgement) -> DecodeResult<(QueueId, Acknowle
     let outcome = match one.outcome() {
         v1::Outcome::Unspecified => {
             return Err(invalid(
-                "the acknowledgement has no known outcome; use accept, release, reject, renew or unused",
+                "the acknowledgement's outcome is missing or unknown; use accept, release, reject, renew \
+                 or unused",
             ));
         }
         v1::Outcome::Release => Outcome::Release {
@@ -80,7 +84,8 @@ fn acknowledgement(one: &v1::Acknowledgement) -> DecodeResult<(QueueId, Acknowle
         v1::Outcome::Renew => Outcome::Renew { lock: duration },
         _ if duration.is_some() => {
             return Err(invalid(
-                "only a release or a renewal can have a duration; leave it out",
+                "the acknowledgement has a duration, which only the outcomes release and renew allow; omit \
+                 the duration",
             ));
         }
         v1::Outcome::Accept => Outcome::Accept,
@@ -116,7 +121,9 @@ pub(super) fn position(position: v1::RecordPosition) -> Position {
 
 pub(super) fn redrive(request: v1::RedriveRequest) -> Result<Redrive, Refusal> {
     if request.discard && request.republish {
-        return Err(invalid("a redrive cannot both discard and republish; choose one"));
+        return Err(invalid(
+            "the request to redrive dead letters sets both `discard` and `republish`; set at most one",
+        ));
     }
     Ok(Redrive {
         action: if request.discard {

@@ -63,7 +63,7 @@ pub(super) fn serve(
             ended = stream.run(requests) => ended,
             () = stream.events.closed() => Ok(()),
             () = stop.cancelled() => {
-                let text = "the broker is stopping; resume the stream at another broker";
+                let text = "the broker is stopping; reconnect the worker to another broker";
                 Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
             }
         };
@@ -93,10 +93,9 @@ impl WorkStream {
     async fn run(&self, mut requests: Streaming<v1::WorkRequest>) -> Result<(), Refusal> {
         let first = timeout(IDLE_TIMEOUT, requests.message()).await;
         let mut first = first.ok().and_then(Result::ok).flatten().unwrap_or_default();
-        let start = first
-            .start
-            .take()
-            .ok_or_else(|| invalid("a stream must begin with a WorkStart; send that first"))?;
+        let start = first.start.take().ok_or_else(|| {
+            invalid("the queue worker's stream did not begin with a WorkStart message; send WorkStart first")
+        })?;
         let options = decode::options(&start.queue, start.lock_ms, start.worker)?;
         let old = match start.old_session {
             0 => None,
@@ -126,7 +125,8 @@ impl WorkStream {
                 };
                 if request.start.is_some() {
                     return Err(invalid(
-                        "a stream can have only one WorkStart; open another stream",
+                        "the queue worker sent a second WorkStart message on one stream; open a new stream \
+                         for it",
                     ));
                 }
                 answers.extend(request.acknowledge.map(|part| self.acknowledge(&queue, part)));

@@ -32,8 +32,8 @@ pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeReq
     for change in changes {
         let unknown = || {
             invalid(
-                "one of the requested security changes is empty or has a type that this broker does not \
-                 know; fill it in, or upgrade the broker",
+                "a requested security change is empty, or too new for this broker; check the request and \
+                 the broker's version",
             )
         };
         let request = match change.change.ok_or_else(unknown)? {

@@ -88,9 +88,8 @@ pub(super) fn page(
         }
         v1::SecurityKind::Unspecified => {
             return Err(invalid(
-                "the request's `kind` field is missing or unknown; use SECURITY_KIND_USERS, \
-                 SECURITY_KIND_TOKENS, SECURITY_KIND_RULES (ACLs), SECURITY_KIND_QUOTAS or \
-                 SECURITY_KIND_REVOKED_CERTIFICATES",
+                "the request's `kind` field is missing or unknown; set it to a SecurityKind value, such as \
+                 SECURITY_KIND_USERS",
             ));
         }
     }

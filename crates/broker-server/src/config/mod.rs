@@ -35,10 +35,10 @@ pub enum ConfigError {
     #[error("cannot read the configuration {path}: {source}; check --config")]
     Unreadable { path: PathBuf, source: std::io::Error },
     /// A key is unknown, or a value has the wrong type.
-    #[error("configuration: {0}")]
+    #[error("configuration error: {0}")]
     Malformed(String),
     /// A value failed validation.
-    #[error("configuration: {key}: {problem}")]
+    #[error("configuration error in {key}: {problem}")]
     Invalid {
         /// The key, "section.key".
         key: &'static str,

@@ -248,9 +248,9 @@ fn security(raw: &RawConfig) -> Result<SecuritySettings, ConfigError> {
         return Err(invalid(
             "security.allow_open_network",
             format!(
-                "{key} binds {address}, but authentication is off: any host that can connect would have \
-                 full access. Bind a loopback address, or turn authentication on with `tidelog cert` and \
-                 --certs. If the network is trusted, pass --allow-open-network instead"
+                "authentication is off, so any host could get full access through {key} = {address}; bind \
+                 a loopback address, or enable authentication with --certs (see `tidelog cert`). On a \
+                 trusted network, pass --allow-open-network"
             ),
         ));
     }
@@ -394,7 +394,7 @@ fn raft(raw: &RawConfig) -> Result<RaftTimes, ConfigError> {
         return Err(invalid(
             "raft.election_min_ms",
             format!(
-                "is {}, but must be at least twice raft.heartbeat_ms, which is {}. Both must be above 0",
+                "the value {} must be at least twice raft.heartbeat_ms ({}), and both must be above 0",
                 times.election_min_ms, times.heartbeat_ms
             ),
         ));

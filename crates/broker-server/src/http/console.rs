@@ -94,8 +94,8 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     if logins.depends_on_address(&login.user) {
         let text = format!(
-            "user {} has an ACL rule that is limited to certain hosts, which this console cannot \
-             enforce; run `tidelog console` on your own host",
+            "this console cannot enforce the host restriction in an ACL rule of user {}; run `tidelog \
+             console` on your own host",
             login.user
         );
         return Err(ApiRefusal(
@@ -143,8 +143,8 @@ fn pass_on(head: &mut Parts, logins: &Arc<Logins>, login: Login) -> Result<(), A
         .and_then(header_login::normalized)
     else {
         let text = format!(
-            "this API needs a token instead of a client certificate; get one with POST {LOGIN} (body \
-             {{}}), and send it as a Bearer token"
+            "this API does not accept a client certificate alone; get a token by posting {{}} to {LOGIN}, \
+             and send it as a Bearer token"
         );
         return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
     };

@@ -27,7 +27,7 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
         path: data_dir.to_owned(),
         source: match source.kind() {
             kind @ io::ErrorKind::ReadOnlyFilesystem => {
-                io::Error::new(kind, format!("{source}: {READ_ONLY_REMEDY}"))
+                io::Error::new(kind, format!("{source}; {READ_ONLY_REMEDY}"))
             }
             _ => source,
         },

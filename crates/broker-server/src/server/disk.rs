@@ -251,7 +251,9 @@ fn log_threshold(passed: usize, handle: &DiskHandle) {
     let (room_bytes, reserve_bytes) = (handle.room_bytes(), handle.reserve_bytes);
     let what = match handle.refusal() {
         Some(refusal) if passed > 0 => refusal,
-        _ => "free disk space is above broker.reserve again: produce requests are accepted".to_owned(),
+        _ => "this broker accepts produce requests again, because its free disk space is above \
+              broker.reserve"
+            .to_owned(),
     };
     tracing::warn!(room_bytes, reserve_bytes, "{what}");
 }

@@ -135,9 +135,8 @@ impl BringUp {
                 if !std::mem::replace(has_warned, true) {
                     tracing::warn!(
                         error = error.to_string(),
-                        "cannot upgrade the data directory to format 2; fix the error shown here (no \
-                         restart is needed). Until then this broker works normally, but with more disk \
-                         writes"
+                        "cannot upgrade the data directory to storage format 2, so this broker keeps \
+                         writing each record to disk twice; fix the error (no restart is needed)"
                     );
                 }
             }
@@ -152,7 +151,8 @@ impl BringUp {
         }
         match epoch {
             Some(epoch) => {
-                tracing::debug!(%epoch, "this broker's partitions now use its new broker epoch");
+                tracing::debug!(%epoch, "this broker's partitions now use the broker epoch of its latest \
+                                         registration");
                 self.replicas.registered(epoch);
             }
             None => {
@@ -162,9 +162,8 @@ impl BringUp {
                     );
                 } else {
                     tracing::warn!(
-                        "this broker lost its session with the metadata leader and has stopped serving \
-                         its partitions; rejoining automatically. If this repeats, check this broker's \
-                         network and disk"
+                        "this broker lost its session with the metadata leader, and serves no partitions \
+                         until it has rejoined; if this repeats, check its network and disk"
                     );
                 }
                 self.replicas.fence();

@@ -368,16 +368,16 @@ impl Server {
                 Some(Err(error)) => {
                     tracing::warn!(
                         error = without_advice(&error.to_string()),
-                        "cannot transfer partition leaderships before shutdown; stopping anyway, so these \
+                        "this broker is stopping without handing over its partition leaderships; those \
                          partitions are unavailable until they get new leaders"
                     );
                 }
                 None => {
                     is_led = false;
                     tracing::warn!(
-                        "cannot transfer partition leaderships before shutdown, because there is no \
-                         metadata leader; stopping anyway, so these partitions are unavailable until they \
-                         get new leaders"
+                        "this broker is stopping without handing over its partition leaderships, because \
+                         there is no metadata leader; those partitions are unavailable until they get new \
+                         leaders"
                     );
                 }
             }
@@ -437,7 +437,9 @@ impl Server {
             self.replicas.drained().await;
         };
         if tokio::time::timeout(CLOSE_TIMEOUT, settled).await.is_err() {
-            tracing::debug!("stopping without waiting longer for unfinished requests; no action is needed");
+            tracing::debug!(
+                "this broker is stopping although some requests are unfinished; no action is needed"
+            );
         }
         close_store(Arc::clone(&self.store)).await;
         tracing::info!("broker stopped");

@@ -161,8 +161,8 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
         Err(error) => {
             tracing::warn!(
                 error = without_advice(&error.to_string()),
-                "this broker's disk hangs, and the handover of its partitions failed, so they get new \
-                 leaders only after this broker's session times out; check the disk"
+                "this broker's disk hangs, and its partition leaderships could not be handed over; check \
+                 the disk. New leaders are elected when this broker's session times out"
             );
         }
     }

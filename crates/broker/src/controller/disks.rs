@@ -106,8 +106,8 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             tracing::warn!(
                 %broker,
                 error = without_advice(&error.to_string()),
-                "the disk of broker {broker} {state}, but the metadata leader (this broker) failed to \
-                 record that, so no partition leaderships move yet"
+                "the disk of broker {broker} {state}, but that could not be saved in the cluster metadata, \
+                 so no partition leaderships move yet"
             );
         }
     }

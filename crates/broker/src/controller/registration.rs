@@ -334,8 +334,8 @@ impl SessionTask {
                 Err(refusal) => {
                     tracing::error!(
                         refusal = refusal.to_string(),
-                        "this broker's registration was rejected by the metadata leader, so this broker \
-                         serves no partitions"
+                        "this broker's registration was rejected by the metadata leader; the broker serves \
+                         no partitions until that is fixed"
                     );
                     self.session.not_registered(now);
                 }
@@ -354,7 +354,7 @@ impl SessionTask {
                     tracing::warn!(
                         refusal = without_advice(&refusal.to_string()),
                         "the metadata leader refused to unfence this broker; no action is needed, because \
-                         this broker registers again unless it is stopping"
+                         a running broker registers again automatically"
                     );
                     return self.session.unfencing_refused(incarnation);
                 }
@@ -417,8 +417,8 @@ impl SessionTask {
     fn metadata_stopped(&self) {
         tracing::info!(
             epoch = self.session.epoch().map(|epoch| epoch.0),
-            "this broker left the cluster because its metadata service stopped; unless it is shutting \
-             down, see the earlier errors"
+            "this broker left the cluster, because its metadata service stopped; this is normal during \
+             shutdown, otherwise see the earlier errors"
         );
         self.fence.end();
         self.status.send_modify(|status| {

@@ -105,9 +105,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                         let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
                         tracing::error!(
                             %topic, %partition, %epoch, %error,
-                            "the {noun} coordinator cannot load its partition; the {noun}s stored there are \
-                             unavailable until you fix the error and restart this broker, or another \
-                             broker leads the partition"
+                            "the {noun} coordinator cannot load {topic}-{partition}, so the {noun}s stored \
+                             there are unavailable on this broker; fix the error, then restart the broker"
                         );
                         break;
                     }
@@ -140,9 +139,11 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             };
             let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
             if pause < MAX_PAUSE {
-                tracing::debug!(%topic, %partition, %epoch, %error, "the {noun} coordinator cannot load its partition yet; retrying");
+                tracing::debug!(%topic, %partition, %epoch, %error, "the {noun} coordinator cannot load \
+                                                                     {topic}-{partition} yet; retrying");
             } else {
-                tracing::warn!(%topic, %partition, %epoch, %error, "the {noun} coordinator still cannot load its partition; retrying");
+                tracing::warn!(%topic, %partition, %epoch, %error, "the {noun} coordinator still cannot \
+                                                                    load {topic}-{partition}; retrying");
             }
             tokio::time::sleep(pause).await;
         }
@@ -159,8 +160,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         } else {
             tracing::info!(
                 %topic, %partition, %epoch, coordinated, elapsed_ms,
-                "the {noun} coordinator took unusually long to load its partition, which has {coordinated} \
-                 {noun}s"
+                "the {noun} coordinator took unusually long to load {coordinated} {noun}s from \
+                 {topic}-{partition}"
             );
         }
         self.phase.set(Phase::Serving);
@@ -200,7 +201,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         };
         let cause = match &ended {
             Shutdown::Resigned => "this broker is stopping or no longer leads that partition",
-            Shutdown::Refused(_) => "the partition no longer accepts its writes",
+            Shutdown::Refused(_) => "writes to that partition fail",
         };
         let why = K::Machine::refusal(match ended {
             Shutdown::Resigned => NotServed::NotHere,
@@ -210,8 +211,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             %topic, %partition, %epoch,
             next = if reloads { "reload" } else { "stop serving" },
             %why,
-            "the {noun} coordinator unloaded {topic}-{partition}, because {cause}; waiting clients get the \
-             error shown"
+            "the {noun} coordinator unloaded {topic}-{partition}, because {cause}"
         );
         while let Ok(request) = self.requests.try_recv() {
             request.refuse(&mut replies, &why);
@@ -226,8 +226,8 @@ async fn await_cluster_time(log: &impl StateLog, noun: &str) {
     while !log.has_cluster_time() {
         if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!(
-                "this broker cannot coordinate {noun}s, because no majority of brokers agrees on the time; \
-                 check their time synchronization"
+                "this broker cannot coordinate {noun}s, because the brokers' clocks disagree; check time \
+                 synchronization (NTP) on all brokers"
             );
         }
         tokio::time::sleep(CLOCK_POLL).await;
@@ -378,7 +378,10 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
         match self.log.trim(partition, epoch, log_start) {
             Ok(()) => {
-                tracing::debug!(%topic, %partition, %log_start, "deleted old records that a snapshot has replaced");
+                tracing::debug!(%topic, %partition, %log_start, "deleted old records of \
+                                                                 {topic}-{partition}, because a newer \
+                                                                 snapshot of the coordinator's state \
+                                                                 replaces them");
             }
             Err(error) => {
                 tracing::debug!(%topic, %partition, %error, "skipped deleting old records from {topic}-{partition}; no action is needed");
@@ -394,12 +397,12 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         if self.executor.is_due() {
             tracing::warn!(
                 %topic, %partition, %epoch, %why,
-                "the {noun} coordinator cannot write a background update to its partition; retrying"
+                "the {noun} coordinator cannot write a background update to {topic}-{partition}; retrying"
             );
         } else {
             tracing::debug!(
                 %topic, %partition, %epoch, %why,
-                "the {noun} coordinator cannot write a request's changes to its partition"
+                "the {noun} coordinator cannot write a request's changes to {topic}-{partition}"
             );
         }
     }

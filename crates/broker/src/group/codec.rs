@@ -35,8 +35,8 @@ pub(super) enum CodecError {
     /// The value has a newer format version than this broker can read. Such a record must not be
     /// skipped.
     #[error(
-        "a newer Tidelog wrote a record of __consumer_offsets in format version {0}, but this broker \
-         supports only up to {VERSION}; upgrade the broker"
+        "a record of __consumer_offsets has format version {0}, but this broker supports only up to \
+         {VERSION}; upgrade this broker"
     )]
     Newer(u32),
 }

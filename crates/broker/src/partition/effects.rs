@@ -94,7 +94,8 @@ impl Partition {
                 state.trimmed();
             }
             Effect::ResetLog { start, producers } => {
-                tracing::debug!(partition = %self.name(), %start, "discarding this replica's log, and restarting it at a new offset");
+                tracing::debug!(partition = %self.name(), %start, "discarding this replica's log, which \
+                                                                   continues empty from a new start offset");
                 state.truncated(start);
                 store.reset_log(ResetLog {
                     partition: self.local,

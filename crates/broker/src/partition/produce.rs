@@ -106,8 +106,8 @@ impl Partition {
         // A duplicate batch needs no space, so a full disk is no reason to refuse it.
         if !disk.admits(produce.purpose, size_bytes) && !state.replica().is_duplicate(&request.batch) {
             let message = format!(
-                "the disk of broker {} is full (free space is below broker.reserve); permanently delete \
-                 topics, or enlarge the disk. Reads still work",
+                "the disk of broker {} is full (free space is below broker.reserve), so it serves only \
+                 reads; enlarge the disk, or permanently delete topics",
                 self.context.local
             );
             return Err(Refusal::new(ErrorCode::DiskFull, message));

@@ -279,8 +279,8 @@ impl Link {
                 partition = %partition.name(),
                 leader = %self.leader,
                 error = error.to_string(),
-                "this broker, a follower, rejected an invalid fetch response from the partition's leader; \
-                 fetching again"
+                "this follower received an invalid fetch response from the partition's leader; fetching \
+                 again"
             );
         }
         outcome

@@ -64,7 +64,7 @@ impl ReplicationService {
         let local = self.manager.local();
         if hello.leader_id != local.get() {
             let message = format!(
-                "the address that the follower has for broker {} leads to broker {local} instead; check \
+                "the follower tried to reach broker {}, but broker {local} answered at that address; check \
                  the advertised peer addresses",
                 hello.leader_id
             );

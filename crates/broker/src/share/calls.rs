@@ -124,7 +124,7 @@ impl QueueRecord {
 
 /// Returns the error for an answer that does not belong to its call.
 pub(crate) fn unexpected() -> Refusal {
-    let text = "another broker sent an unexpected answer about a queue; check that all brokers run the same \
-                version";
+    let text = "another broker sent an unexpected response to a queue request; check that all brokers run \
+                the same version";
     Refusal::new(ErrorCode::UnknownServerError, text)
 }

@@ -25,8 +25,8 @@ pub(super) enum CodecError {
     Damaged(String),
     /// Such a record must not be skipped.
     #[error(
-        "a newer Tidelog wrote a record of __share_group_state in format version {0}, but this broker \
-         supports only up to {VERSION}; upgrade the broker"
+        "a record of __share_group_state has format version {0}, but this broker supports only up to \
+         {VERSION}; upgrade this broker"
     )]
     Newer(u32),
 }

@@ -88,8 +88,8 @@ impl QueueCoordinators {
             (queue_partition(name), Self::of(&image, name))
         };
         let Some((broker, _)) = coordinator else {
-            let text = "the queue has no coordinator, because its partition of __share_group_state has no \
-                        leader; retry, and check the cluster's health";
+            let text = "the queue has no coordinator, because a partition of the internal topic \
+                        __share_group_state has no leader; retry, and check the cluster's health";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text));
         };
         let deciding = async {

@@ -106,8 +106,9 @@ fn copy_of(
 pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicImage) -> Result<bool, Refusal> {
     let (name, max_bytes) = (&topic.name, topic.configs.max_message_bytes());
     if record.key.is_none() && topic.is_compacted() {
-        let text =
-            format!("topic {name} is compacted, so it takes no record without a key; choose another topic");
+        let text = format!(
+            "topic {name} is compacted and rejects records without a key; use a topic that is not compacted"
+        );
         return Err(Refusal::new(ErrorCode::InvalidRecord, text));
     }
     let headers = record.headers.iter().map(|(key, value)| HeaderRef {
@@ -180,11 +181,17 @@ impl Progress {
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
         let target = image.topic_by_name(&job.topic).ok_or_else(|| {
-            let text = format!("topic {} does not exist; create it, or choose another", job.topic);
+            let text = format!(
+                "topic {} does not exist; create it, or choose another dead-letter topic",
+                job.topic
+            );
             Refusal::new(ErrorCode::InvalidConfig, text)
         })?;
         if source.0.has_topic(target.id) {
-            let text = format!("the queue itself reads topic {}; choose another", job.topic);
+            let text = format!(
+                "topic {} is also one of the queue's own topics; choose another dead-letter topic",
+                job.topic
+            );
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
         let mut letters = &job.letters[..];
@@ -201,7 +208,7 @@ impl Progress {
                 .take_while(|one| found.coverage.proves_missing(one.offset));
             let (now, later) = letters.split_at(covered.count());
             if now.is_empty() {
-                let text = "the partition's leader cannot return the dead records yet; retrying";
+                let text = "the partition's leader cannot read the dead records yet; retrying";
                 return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text));
             }
             let mut copies = Vec::new();

@@ -57,8 +57,9 @@ impl Jobs {
         let (queue, topic, partition) = (queue.name.as_str(), &topic.name, place.partition.partition);
         tracing::warn!(
             queue, %topic, %partition, records,
-            "retention or a trim deleted records of {topic}-{partition} that the queue had not finished; to \
-             prevent that, add workers, set share.retention.hold, or raise retention.bytes"
+            "queue \"{queue}\" lost unprocessed records of {topic}-{partition}, because retention or a \
+             trim deleted them; to prevent this, add workers, set share.retention.hold=true, or raise \
+             retention.bytes"
         );
     }
 }

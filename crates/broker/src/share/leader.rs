@@ -61,7 +61,7 @@ impl Leader {
         if self.metadata.applied_index() < scan.metadata_index {
             let applied = timeout(METADATA_WAIT, self.metadata.wait_for_index(scan.metadata_index));
             if applied.await != Ok(true) {
-                let text = "its leader has not received the newest metadata yet; check that broker's health";
+                let text = "the partition's leader has outdated metadata; check that broker's health";
                 return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
             }
         }
@@ -197,7 +197,7 @@ fn log_of(
     let high_watermark = partition.high_watermark(epoch)?;
     let end = partition.end_of_epoch(Some(epoch), since.unwrap_or(epoch))?;
     let (_, end_of_epoch) = end.ok_or_else(|| {
-        let text = "its leader has been replaced, and does not know that yet; retrying";
+        let text = "the partition's leader has just changed; retrying";
         Refusal::new(ErrorCode::UnknownLeaderEpoch, text)
     })?;
     Ok(LeaderLog {

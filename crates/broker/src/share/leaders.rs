@@ -77,7 +77,7 @@ impl PartitionLeaders {
                 .filter_map(|span| span.overlap(Span::new(covered, Offset::MAX)))
                 .collect();
             if !found.coverage.is_full && !read.spans.is_empty() {
-                let text = "the partition's leader cannot return all records yet; retry";
+                let text = "the partition's leader cannot serve all requested records yet; retry";
                 return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text));
             }
         }

@@ -86,7 +86,8 @@ impl Links {
         tokio::spawn(async move {
             if let Some(Err(status)) = stop.run_until_cancelled(own.run(&peers, broker, unsent)).await {
                 let error = status.message();
-                tracing::debug!(%broker, error, "the connection for queues to broker {broker} was lost; retrying");
+                tracing::debug!(%broker, error, "lost the connection that forwards queue requests to \
+                                                 broker {broker}; retrying");
             }
             *own.waiters.lock() = None;
         });

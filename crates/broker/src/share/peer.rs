@@ -82,11 +82,11 @@ impl ShareService {
                 Some(call) if running.len() < MAX_RUNNING_CALLS => self.begin(call).await,
                 Some(_) => refuse(
                     ErrorCode::CoordinatorNotAvailable,
-                    "has too many running calls; retry",
+                    "is overloaded with requests from other brokers; retry",
                 ),
                 None => refuse(
                     ErrorCode::InvalidRequest,
-                    "got a malformed call; check all brokers' versions",
+                    "could not parse a forwarded request; check that all brokers run the same version",
                 ),
             };
             let answers = answers.clone();
@@ -142,7 +142,7 @@ fn end_of_wait(session: SessionId) -> Decision {
 }
 
 fn refuse(code: ErrorCode, what: &str) -> BoxFuture<'static, Result<Answer, Refusal>> {
-    let text = format!("another broker that serves the queue {what}");
+    let text = format!("a broker that serves this queue {what}");
     std::future::ready(Err(Refusal::new(code, text))).boxed()
 }
 

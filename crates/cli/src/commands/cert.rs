@@ -129,8 +129,8 @@ fn refuse_verb(folder: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "the first argument of `tidelog cert` is a folder, not a subcommand: `tidelog cert CA_FOLDER --user \
-         NAME`. For a folder named {verb}, write ./{verb}"
+        "`tidelog cert` has no subcommand \"{verb}\"; its first argument is a folder, as in `tidelog cert \
+         CA_FOLDER --user NAME`. For a folder named {verb}, write ./{verb}"
     )))
 }
 

@@ -133,8 +133,8 @@ async fn start(config: Config) -> Result<Server> {
     match Server::start_with(config, console).await {
         Err(StartError::Bind { address, source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
             Err(anyhow::anyhow!(
-                "starting broker {id}: cannot listen on {address}: {source}; if `tidelog dev` is already \
-                 running, use that cluster, or choose other ports with --port"
+                "broker {id} cannot listen on {address}: {source}; stop the other `tidelog dev` if one is \
+                 running, or choose other ports with --port"
             ))
         }
         started => started.with_context(|| format!("starting broker {id}")),

@@ -330,8 +330,8 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     }
     if problems > 0 {
         let text = format!(
-            "found {} in {batches} batches of {}; move this directory aside and restart the broker on \
-             an empty one, which it refills from the other replicas",
+            "found {} in {batches} batches of {}; replace the data directory (steps in \
+             docs/troubleshooting.md)",
             plural(problems, "problem"),
             plural(partitions, "partition")
         );

@@ -256,9 +256,9 @@ impl Producer {
         let size = record.size_bytes();
         if size + HEADER_BYTES > max_request_size {
             let message = format!(
-                "a record of {size} bytes for topic {} exceeds max_request_size = {max_request_size}, \
-                 which must also cover a {HEADER_BYTES}-byte batch header; raise max_request_size and, if \
-                 necessary, the topic's max.message.bytes",
+                "a record of {size} bytes for topic {}, plus a {HEADER_BYTES}-byte batch header, exceeds \
+                 max_request_size = {max_request_size}; raise max_request_size, and check the topic's \
+                 max.message.bytes",
                 record.topic
             );
             return Err(Error::new(
@@ -347,8 +347,8 @@ impl Producer {
         Error::new(
             ErrorKind::BufferFull,
             format!(
-                "the producer's buffer is full of unacknowledged records (buffer_memory = {memory}) and \
-                 has no room for {charge} more bytes; send more slowly, raise buffer_memory, or check the \
+                "the producer's buffer (buffer_memory = {memory}) is full of unacknowledged records, so \
+                 {charge} more bytes do not fit; send more slowly, raise buffer_memory, or check the \
                  cluster's health"
             ),
         )

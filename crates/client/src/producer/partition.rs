@@ -509,8 +509,10 @@ fn with_size_advice(refusal: RefusalWithHint, record_count: u32) -> Error {
     match record_count {
         1 => error.context("the record is too large for the topic"),
         count => {
-            let advice =
-                format!("it holds {count} records, so lower the producer's batch_size, or raise the limit");
+            let advice = format!(
+                "the batch holds {count} records, so lower the producer's batch_size, or raise the topic's \
+                 max.message.bytes"
+            );
             Error::new(error.kind(), with_advice(error.message(), &advice))
         }
     }

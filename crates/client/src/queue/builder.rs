@@ -80,7 +80,9 @@ impl WorkerBuilder {
         let settings = self.settings;
         if settings.prefetch > MAX_PREFETCH {
             let prefetch = settings.prefetch;
-            let text = format!("a prefetch of {prefetch} is too large; use at most {MAX_PREFETCH}");
+            let text = format!(
+                "the worker's prefetch of {prefetch} messages is too large; use at most {MAX_PREFETCH}"
+            );
             return Err(Error::invalid(text));
         }
         let shared = Arc::new(Shared::new(self.queue, settings));

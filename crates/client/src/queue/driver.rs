@@ -118,7 +118,8 @@ impl Driver {
                 }
                 Err(error) => {
                     LagAllowance::default().check(&error)?;
-                    tracing::debug!(queue = self.shared.queue, %error, "worker's stream broke; resuming");
+                    tracing::debug!(queue = self.shared.queue, %error, "the queue worker lost its connection to \
+                                                                        the broker; reconnecting");
                     self.client.inner.metadata.request_refresh();
                     if began.elapsed() >= STEADY_AFTER {
                         pauses = crate::backoff::delays();
@@ -246,7 +247,7 @@ impl Driver {
             && let Some(hindrance) = hindrance
             && self.may_warn()
         {
-            tracing::warn!("queue {} is held up: {hindrance}", self.shared.queue);
+            tracing::warn!("queue \"{}\" is held up: {hindrance}", self.shared.queue);
         }
     }
 
@@ -256,7 +257,8 @@ impl Driver {
         {
             let messages = tidelog_types::plural(unreported.len(), "message");
             let queue = &self.shared.queue;
-            tracing::warn!(%error, "the worker could not acknowledge or renew {messages} of queue {queue}");
+            tracing::warn!(%error, "the worker could not acknowledge or renew {messages} of queue \
+                                    \"{queue}\"");
         }
     }
 
@@ -277,7 +279,10 @@ impl Drop for Driver {
 }
 
 fn ended_by_broker() -> Error {
-    Error::new(ErrorKind::Unreachable, "the broker ended the worker's stream")
+    Error::new(
+        ErrorKind::Unreachable,
+        "the broker closed the queue worker's stream",
+    )
 }
 
 fn unanswered(what: &str, timeout: Duration) -> Error {

@@ -305,8 +305,8 @@ impl Ledger {
         let deadline = entry.verdict.as_ref().map(|verdict| verdict.deadline);
         if deadline.is_some_and(|deadline| deadline <= now) {
             let text = format!(
-                "no broker confirmed the outcome within {:?}, so the record may be delivered again; check \
-                 the cluster's health",
+                "no broker confirmed the acknowledgement within {:?}, so the record may be delivered \
+                 again; check the cluster's health",
                 self.settings.timeout
             );
             let error = Error::new(ErrorKind::TimedOut, text);
@@ -377,9 +377,9 @@ impl Verdict {
             match self.outcome {
                 // An earlier attempt, or the end of the lock, has given the record back.
                 Outcome::Release { .. } | Outcome::Unused if may_be_own_doing => None,
-                Outcome::Reject { .. } if may_be_own_doing => {
-                    Some(error.with_advice("an earlier attempt of this rejection may have taken effect"))
-                }
+                Outcome::Reject { .. } if may_be_own_doing => Some(error.with_advice(
+                    "this request was retried, so its first attempt may already have rejected the record",
+                )),
                 _ => Some(error),
             }
         });

@@ -145,7 +145,7 @@ impl Future for Confirmation {
         let closed = |_| {
             Err(Error::new(
                 ErrorKind::Closed,
-                "the worker is closed; build a new one",
+                "the queue worker is closed; create a new one",
             ))
         };
         Pin::new(&mut self.0)

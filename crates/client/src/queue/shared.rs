@@ -33,7 +33,10 @@ impl Shared {
     }
 
     pub(super) fn closed_error(&self) -> Error {
-        let text = format!("the worker of queue {} is closed; build a new one", self.queue);
+        let text = format!(
+            "the worker for queue \"{}\" is closed; create a new one",
+            self.queue
+        );
         Error::new(ErrorKind::Closed, text)
     }
 

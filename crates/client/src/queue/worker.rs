@@ -125,7 +125,7 @@ impl Worker {
         let ended = tokio::time::timeout(timeout, end.wait_for(Option::is_some)).await;
         ended.ok().and_then(|end| end.ok()?.clone()).unwrap_or_else(|| {
             let text = format!(
-                "the worker of queue {} did not close within {timeout:?}, so its messages may be \
+                "closing the worker for queue \"{}\" timed out after {timeout:?}, so its messages may be \
                  delivered again; check the cluster's health",
                 shared.queue
             );

@@ -200,7 +200,7 @@ fn creation_parameters_are_refused_as_configs() {
         let refusal = check(key, "12").unwrap_err();
         assert_eq!(refusal.code, ErrorCode::InvalidConfig);
         assert!(
-            refusal.message.contains("cannot be changed afterwards"),
+            refusal.message.contains("only when a topic is created"),
             "{}",
             refusal.message
         );

@@ -240,7 +240,8 @@ fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is not allowed: {what} is not supported yet; omit {key}, or set it to {honoured}",
+            "{key} = {:?} is not allowed, because {what} is not supported yet; omit {key}, or set it to \
+             {honoured}",
             quoted(value)
         )))
     }
@@ -248,8 +249,7 @@ fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
 
 fn creation_only(key: &str, what: &str) -> Refusal {
     invalid(format!(
-        "{key} is not a topic config: the {what} is set when the topic is created, and cannot be changed \
-         afterwards with a config; for a different {what}, create another topic"
+        "{key} is not a topic config; the {what} can be chosen only when a topic is created"
     ))
 }
 

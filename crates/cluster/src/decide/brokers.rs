@@ -53,7 +53,8 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
     let id = register.broker;
     if image.broker(id).is_none() && image.brokers.len() >= MAX_BROKERS {
         return invalid(format!(
-            "broker {id} cannot register: the cluster has reached its limit of {MAX_BROKERS} brokers"
+            "broker {id} cannot register, because the cluster has reached its limit of {MAX_BROKERS} \
+             brokers"
         ));
     }
     if register.listeners.len() > MAX_LISTENERS {

@@ -14,7 +14,7 @@ use crate::queue::{MAX_QUEUE_TOPICS, MAX_QUEUES, QueueImage, QueueSettings, Queu
 
 /// Returns the error for creating a queue whose name is taken.
 pub fn queue_exists(name: &GroupId) -> Refusal {
-    let text = format!("queue {name} already exists; choose another name, or delete it first");
+    let text = format!("queue \"{name}\" already exists; choose another name, or delete it first");
     Refusal::new(ErrorCode::DuplicateResource, text)
 }
 
@@ -27,18 +27,21 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
         None => {}
     }
     if image.queues.contains_key(&create.queue_id) {
-        let text = format!("cannot create queue {name}: another queue has its id; choose a random id");
+        let text = format!(
+            "cannot create queue \"{name}\", because another queue already has the requested queue_id; \
+             send a new random id, or omit it"
+        );
         return refuse(ErrorCode::InvalidRequest, text);
     }
     if image.queues.len() >= MAX_QUEUES {
         let text = format!(
-            "cannot create queue {name}: the cluster has reached its limit of {MAX_QUEUES} queues; delete \
-             unused ones"
+            "cannot create queue \"{name}\", because the cluster has reached its limit of {MAX_QUEUES} \
+             queues; delete unused ones"
         );
         return refuse(ErrorCode::InvalidRequest, text);
     }
     if create.topics.is_empty() && !create.follows_members {
-        let text = format!("queue {name} has no topic; name at least one");
+        let text = format!("cannot create queue \"{name}\" without a topic; specify at least one");
         return refuse(ErrorCode::InvalidRequest, text);
     }
     let mut queue = QueueImage {
@@ -94,7 +97,7 @@ fn check_rights(old: &QueueImage, new: &QueueImage, alter: &AlterQueue) -> Resul
         return Ok(());
     }
     let text = format!(
-        "queue {} was not changed, because another request has just changed it; retry",
+        "queue \"{}\" was not changed, because another request changed it at the same time; retry",
         new.name
     );
     refuse(ErrorCode::CoordinatorNotAvailable, text)
@@ -111,7 +114,7 @@ fn add_topics(image: &ClusterImage, queue: &mut QueueImage, topics: &[TopicId]) 
         let first_partitions = user_topic(image, id, "have a queue")?.partitions.len() as u32;
         if queue.topics.len() >= MAX_QUEUE_TOPICS {
             let text = format!(
-                "queue {} cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues",
+                "queue \"{}\" cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues",
                 queue.name
             );
             return refuse(ErrorCode::InvalidRequest, text);
@@ -128,13 +131,15 @@ fn check_dead_letter_topic(image: &ClusterImage, queue: &QueueImage, is_new: boo
         return Ok(());
     };
     let why = match image.topic_by_name(name) {
-        _ if image.is_internal(name) => "it is an internal topic; choose another",
+        _ if image.is_internal(name) => "it is an internal topic; choose another topic",
         None if is_new => "it does not exist; create it first",
-        Some(topic) if queue.has_topic(topic.id) => "the queue itself reads it; choose another",
+        Some(topic) if queue.has_topic(topic.id) => {
+            "the queue already consumes from it; choose another topic"
+        }
         _ => return Ok(()),
     };
     let text = format!(
-        "topic {name} cannot take the dead letters of queue {}: {why}",
+        "topic {name} cannot be the dead-letter topic of queue \"{}\": {why}",
         queue.name
     );
     refuse(ErrorCode::InvalidConfig, text)

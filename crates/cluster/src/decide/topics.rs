@@ -149,8 +149,8 @@ fn check_partitions(image: &ClusterImage, create: &CreateTopic) -> Result<u32, R
         return refuse(
             ErrorCode::InvalidRequest,
             format!(
-                "cannot create topic {name}: the cluster has reached its limit of {MAX_TOPICS} topics \
-                 ({topics} live, {deleted} deleted but restorable); permanently delete unused topics"
+                "cannot create topic {name}, because the cluster has reached its limit of {MAX_TOPICS} \
+                 topics ({topics} live, {deleted} deleted but restorable); permanently delete unused topics"
             ),
         );
     }
@@ -167,9 +167,9 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
     refuse(
         ErrorCode::InvalidPartitions,
         format!(
-            "cannot add {} for topic {name}: the cluster limit is {MAX_PARTITIONS_PER_CLUSTER} \
-             partitions, and {present} exist, including {deleted} in deleted topics that can still be \
-             restored; permanently delete topics that you no longer need",
+            "cannot add {} for topic {name}, because the cluster already has {present} of at most \
+             {MAX_PARTITIONS_PER_CLUSTER} partitions ({deleted} in deleted but restorable topics); \
+             permanently delete unused topics",
             plural(more, "partition")
         ),
     )
@@ -232,8 +232,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         return refuse(
             ErrorCode::InvalidPartitions,
             format!(
-                "another request changed the partition count of topic {name}: it now has {} instead of \
-                 the expected {}; check the topic and retry",
+                "another request changed topic {name}, which now has {} instead of the expected {}; check \
+                 the topic and retry",
                 plural(present, "partition"),
                 add.expected
             ),

@@ -170,7 +170,7 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     let known = DEFAULTS.map(|(known, _)| known).join(", ");
-    let text = format!("queues have no config \"{name:.MAX_VALUE_BYTES$}\"; use one of {known}");
+    let text = format!("\"{name:.MAX_VALUE_BYTES$}\" is not a queue config; use one of {known}");
     Err(Refusal::new(ErrorCode::InvalidConfig, text))
 }
 

@@ -270,7 +270,7 @@ fn refusal_has_code_and_actionable_message() {
     let error = Refusal::from(refused(with(&small(1), craft::MAGIC, &[1])));
     assert_eq!(error.code, ErrorCode::CorruptMessage);
     assert!(
-        error.message.contains("Use a client for Kafka 0.11 or later"),
+        error.message.contains("use a client for Kafka 0.11 or later"),
         "{}",
         error.message
     );

@@ -45,7 +45,7 @@ impl Builder<'_> {
             .partition(one.partition)
             .and_then(|partition| partition.bounds);
         let Some(bounds) = bounds.filter(|bounds| one.span.last < bounds.end) else {
-            return Err(stale(one.span.last, "has not been handed out by this queue"));
+            return Err(stale(one.span.last, "was never delivered by this queue"));
         };
         let live = one.span.overlap(Span::new(bounds.start, Offset::MAX));
         let open = live
@@ -53,7 +53,7 @@ impl Builder<'_> {
             .unwrap_or_default();
         let finishes = matches!(one.outcome, Outcome::Accept | Outcome::Missing);
         if !finishes && open.iter().map(|(span, _)| span.count()).sum::<u64>() < one.span.count() {
-            return Err(stale(one.span.first, "is already finished or deleted"));
+            return Err(stale(one.span.first, "was already acknowledged or deleted"));
         }
         let mut changing = Vec::with_capacity(open.len());
         for (span, state) in open {
@@ -202,7 +202,7 @@ fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool
     if !is_own {
         return Err(stale(
             span.first,
-            "has since been given back or handed to another worker",
+            "has since been released, or delivered to another worker",
         ));
     }
     match (&one.outcome, state.holder, state.dead) {
@@ -218,7 +218,7 @@ fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool
         | (Outcome::Reject { .. }, None, Some(DeadCause::Rejected)) => Ok(false),
         (_, None, _) => Err(stale(span.first, "was already released or rejected")),
         (Outcome::Release { .. } | Outcome::Renew { .. }, Some(_), Some(_)) => {
-            Err(stale(span.first, "became a dead letter when its lock ended"))
+            Err(stale(span.first, "became a dead letter when its lock expired"))
         }
         _ => Ok(true),
     }

@@ -217,7 +217,7 @@ fn foreign_files_are_refused_with_their_cause() {
     for (files, cause) in [
         (
             with(&[&middle, &below], &below.key),
-            "wrong order: this key belongs to certificate 2",
+            "wrong order; move certificate 2",
         ),
         (with(&[&below], &below.key), "intermediate certificate is missing"),
         (

@@ -18,7 +18,7 @@ pub fn record_position(text: &str) -> Result<RecordPosition, String> {
     };
     parse().ok_or_else(|| {
         format!(
-            "{text:?} is not the place of a record; use PARTITION:OFFSET such as 2:41, or \
+            "{text:?} is not a valid record position; use PARTITION:OFFSET such as 2:41, or \
              TOPIC:PARTITION:OFFSET"
         )
     })

@@ -47,7 +47,9 @@ impl QueueOptions {
     pub fn change(&self, remove: &[String]) -> Result<QueueChange, String> {
         let configs = self.to_configs()?;
         if let Some(name) = remove.iter().find(|name| configs.contains_key(*name)) {
-            return Err(format!("{name} is both set and reset; choose one"));
+            return Err(format!(
+                "config {name} cannot be both set and reset in one request; choose one"
+            ));
         }
         let change = remove.iter().fold(QueueChange::default(), QueueChange::remove);
         let change = (configs.into_iter()).fold(change, |change, (name, value)| change.set(name, value));
@@ -89,14 +91,14 @@ impl QueueOptions {
         let mut configs = BTreeMap::new();
         for (option, text, name, parse) in options {
             if let Some(text) = text {
-                let value = parse(text).map_err(|error| format!("{option}: {error}"))?;
+                let value = parse(text).map_err(|error| format!("invalid `{option}` setting: {error}"))?;
                 configs.insert(name.to_owned(), value);
             }
         }
         for (name, value) in &self.configs {
             if configs.insert(name.clone(), without_unit(name, value)).is_some() {
                 return Err(format!(
-                    "{name} is set twice; set it once, by its option or by its name"
+                    "config {name} is given both as an option and as a config entry; remove one of them"
                 ));
             }
         }
@@ -126,7 +128,7 @@ fn attempts(text: &str) -> Result<String, String> {
         "unlimited" | "-1" => Ok("-1".to_owned()),
         _ if text.parse::<u32>().is_ok() => Ok(text.to_owned()),
         _ => Err(format!(
-            "{text:?} is not a number of deliveries; use 1 to 1000, or unlimited"
+            "{text:?} is not a valid number of delivery attempts; use 1 to 1000, or unlimited"
         )),
     }
 }
@@ -137,7 +139,8 @@ fn start(text: &str) -> Result<String, String> {
         ("latest" | "end", _) => Ok("latest".to_owned()),
         (_, Some(Ok(age))) => Ok(format!("by_duration:PT{}S", age.as_secs_f64())),
         _ => Err(format!(
-            "a queue cannot start at {text:?}; use beginning, latest, or an age such as -1h"
+            "{text:?} is not a valid start position for a queue; use beginning, latest, or an age such as \
+             -1h"
         )),
     }
 }
@@ -176,12 +179,12 @@ mod tests {
             options
                 .to_configs()
                 .unwrap_err()
-                .starts_with("delay: \"5\" has no unit")
+                .starts_with("invalid `delay` setting: \"5\" has no unit")
         );
         options.delay = Some("5s".into());
         let reset = options.change(&["share.delay.ms".into()]);
         assert!(reset.unwrap_err().contains("both set and reset"));
         options.configs = vec![("share.delay.ms".into(), "1".into())];
-        assert!(options.to_configs().unwrap_err().contains("set twice"));
+        assert!(options.to_configs().unwrap_err().contains("is given both"));
     }
 }

@@ -73,9 +73,9 @@ async fn oldest_ms(admin: &Admin, queue: &QueueSummary) -> Option<i64> {
 fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
     let (name, message) = (&queue.name, &queue.hindrance.as_ref()?.message);
     let (effect, action) = (message.split_once("; ")).unwrap_or((message, "look at the queue's partitions"));
-    let title = format!("Queue {name} is held up");
+    let title = format!("Queue \"{name}\" is held up");
     Some(HealthFinding {
-        brief: format!("queue {name} is held up: {message}"),
+        brief: format!("queue \"{name}\" is held up: {message}"),
         queue: Some(name.clone()),
         ..HealthFinding::warning("QueueHeldUp", title, sentence(effect), sentence(action))
     })
@@ -83,12 +83,13 @@ fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
 
 fn long_hold(queue: &QueueSummary, age_ms: i64) -> HealthFinding {
     let (name, age) = (&queue.name, rough_duration(age_ms));
-    let effect =
-        format!("it keeps a record that is {age} old, more than twice retention.ms, so its topics grow");
-    let action = "start workers, redrive or discard its dead letters, purge it, or switch its hold off";
-    let title = format!("Queue {name} holds back retention");
+    let effect = format!(
+        "its oldest unfinished record is {age} old (over twice retention.ms), so its topics keep growing"
+    );
+    let action = "process or purge its old records and dead letters, or set share.retention.hold=false";
+    let title = format!("Queue \"{name}\" holds back retention");
     HealthFinding {
-        brief: format!("queue {name} holds back retention: {effect}; {action}"),
+        brief: format!("queue \"{name}\" holds back retention: {effect}; {action}"),
         queue: Some(name.clone()),
         ..HealthFinding::warning("QueueHoldsRetention", title, sentence(&effect), sentence(action))
     }

@@ -46,7 +46,7 @@ async fn first_guesses_work_or_are_explained() -> Result<()> {
                 .output()?,
         )
     };
-    refused(&cert("create")?, 2, &["not a subcommand", "write ./create"])?;
+    refused(&cert("create")?, 2, &["has no subcommand", "write ./create"])?;
     ensure!(!folder.path().join("create").exists());
     for name in ["./create", "create"] {
         ensure!(cert(name)?.status.success(), "{name}");

@@ -80,13 +80,13 @@ async fn receipts_succeed_or_fail_one_by_one() -> Result<()> {
             ACK,
             json!({"receipts": [], "outcome": "accept", "delay": "1s"}),
             400,
-            "takes no `delay`",
+            "`delay` is not allowed",
         ),
         (
             REDRIVE,
             json!({"only": [], "discard": true}),
             400,
-            "names no record",
+            "`only` is empty",
         ),
         (
             "queues",

@@ -61,7 +61,7 @@ fn by_hand(tidelog: &Program) -> Result<()> {
         false
     );
     refused(&run("queue describe ou")?, 4, &["queue \"ou\" does not exist"])?;
-    refused(&run("queue alter out")?, 2, &["no change"])?;
+    refused(&run("queue alter out")?, 2, &["nothing to change"])?;
     json("queue alter out --attempts 2 --no-hold")?;
     produce(tidelog, "produce mail --deliver-at +1h", "later\n")?;
     produce(

@@ -379,7 +379,7 @@ async fn retention_waits(client: &Client, cluster: &Cluster) -> Result<()> {
         let health = tokio::process::Command::from(health).output().await?;
         let errors = stderr(&health);
         ensure!(
-            health.status.success() && errors.contains("queue holding holds back retention"),
+            health.status.success() && errors.contains("queue \"holding\" holds back retention"),
             "{errors}"
         );
         Ok(())

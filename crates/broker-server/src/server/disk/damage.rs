@@ -28,9 +28,9 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
             (Some(what), false) => {
                 tracing::error!(
                     damage = what.as_str(),
-                    "this broker found damaged data on its disk, so it gives up the leadership of all its \
-                     partitions where another replica can take over; check the disk. If the other \
-                     replicas are intact, restart this broker on an empty data directory"
+                    "this broker found damaged data on its disk, and is handing its partition leaderships \
+                     to other replicas where possible; check the disk, and see \"Damaged data\" in \
+                     docs/troubleshooting.md"
                 );
             }
             (None, true) => {

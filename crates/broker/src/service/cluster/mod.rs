@@ -142,8 +142,8 @@ impl ClusterService {
             return Ok(self.metadata.image());
         }
         let text = format!(
-            "this broker's metadata is behind: it has applied the metadata log up to index {}, but the \
-             request requires index {index}; retry, or use another broker",
+            "this broker's metadata is behind (at log index {}, but the request needs {index}); retry, or \
+             use another broker",
             self.metadata.applied_index()
         );
         Err(Refusal::new(ErrorCode::RequestTimedOut, text))

@@ -280,7 +280,8 @@ impl<L: StateLog> GroupService<L> {
     fn check_name(&self, group: &GroupId, code: ErrorCode) -> Result<(), Refusal> {
         if self.image().queue_by_name(group).is_some() {
             let text = format!(
-                "{group} is a queue, not a consumer group; choose another group id, or use a queue's client"
+                "\"{group}\" is a queue, not a consumer group; choose another group id, or read it as a \
+                 queue"
             );
             return Err(Refusal::new(code, text));
         }

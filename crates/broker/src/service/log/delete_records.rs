@@ -40,8 +40,8 @@ impl LogService {
             level::check_record_deletion(&self.image())?;
             if !target.topic.configs.expires() {
                 let text = format!(
-                    "cannot delete records from topic {}, which has cleanup.policy=compact; produce \
-                     tombstones (null values) for the keys to delete, or set cleanup.policy=compact,delete",
+                    "cannot delete records by offset from topic {}, which has cleanup.policy=compact; set \
+                     cleanup.policy=compact,delete, or produce tombstones",
                     target.topic.name
                 );
                 return Err(Refusal::new(ErrorCode::PolicyViolation, text));

@@ -97,7 +97,7 @@ impl QueueService {
         let foreign = |why: &str| {
             Refusal::new(
                 ErrorCode::InvalidRecordState,
-                format!("the receipt is not valid: {why}"),
+                format!("the receipt (the id of a delivery) is not valid: {why}"),
             )
         };
         let Some(queue) = image.queues.get(&id) else {
@@ -106,14 +106,16 @@ impl QueueService {
         };
         if let Some(name) = expected.filter(|name| **name != queue.name) {
             return Err(foreign(&format!(
-                "queue {name} did not issue it; send it to the queue that delivered the record"
+                "it was not issued by queue \"{name}\"; send it to the queue that delivered the record"
             )));
         }
         caller.authorize_group(Operation::Read, &queue.name)?;
         let topic = kept_topic(image, one.partition.topic_id).filter(|topic| queue.has_topic(topic.id));
         let Some(topic) = topic.filter(|_| is_known(image, id, &one)) else {
             self.check_current()?;
-            return Err(foreign("the queue did not issue it, or its topic is deleted"));
+            return Err(foreign(
+                "this queue never delivered that record, or the record's topic was deleted",
+            ));
         };
         caller.authorize_by_id(Operation::Read, topic)?;
         match &mut one.outcome {
@@ -121,7 +123,7 @@ impl QueueService {
                 delay: Some(delay), ..
             } if *delay > MAX_DELAY => {
                 let text = format!(
-                    "a delay of {} s is longer than the limit of 14 days; choose a shorter one",
+                    "the redelivery delay of {} s exceeds the limit of 14 days; choose a shorter delay",
                     delay.as_secs()
                 );
                 return Err(invalid(text));

@@ -84,7 +84,7 @@ impl FromStr for Cursor {
             })
         };
         parse().ok_or_else(|| {
-            invalid("the token is malformed; pass the next_token of the last response unchanged")
+            invalid("the page token is malformed; pass the next_token of the previous response unchanged")
         })
     }
 }
@@ -133,8 +133,9 @@ impl QueueService {
         };
         if letter_topic.is_some() && letters.is_none() {
             return Err(invalid(format!(
-                "the dead letters of queue {} cannot be listed or redriven, because no queue with the dead-letter \
-                 topic's name reads that topic; create one that starts at its beginning",
+                "the dead letters of queue \"{}\" cannot be listed or redriven, because its dead-letter \
+                 queue is missing; create a queue on the dead-letter topic, with the same name as that \
+                 topic and starting from the beginning",
                 queue.name
             )));
         }

@@ -219,16 +219,19 @@ impl QueueService {
         let partition = |one: &PartitionReport| {
             let topic = kept_topic(image, one.partition.topic_id).filter(|topic| may_know(&topic.name))?;
             let high_watermark = readable.get(&one.partition).map(|log| log.end);
-            let silent =
-                || Hindrance::Unreadable("its leader did not answer, so the counts may be too low".into());
+            let silent = || {
+                Hindrance::Unreadable(
+                    "the partition's leader did not answer, so the queue's counts may be too low".into(),
+                )
+            };
             let hindrance = one
                 .hindrance
                 .clone()
                 .or_else(|| high_watermark.is_none().then(silent));
             let hindrance = hindrance.map(|why| match why {
-                Hindrance::DeadLettersStuck(_) if dead_letter_topic.is_none() => {
-                    Hindrance::DeadLettersStuck("only a user who may describe that topic sees why".into())
-                }
+                Hindrance::DeadLettersStuck(_) if dead_letter_topic.is_none() => Hindrance::DeadLettersStuck(
+                    "of an error that is shown only to users who may describe that topic".into(),
+                ),
                 other => other,
             });
             Some(PartitionDescription {

@@ -66,14 +66,15 @@ impl Position {
             (None, [only]) => TopicRef::Id(only.id).describe(image, caller)?,
             (None, _) => {
                 return Err(invalid(format!(
-                    "queue {name} does not have exactly one topic; name the record's topic"
+                    "the request names no topic, and queue \"{name}\" reads several topics or none; \
+                     specify the record's topic"
                 )));
             }
         };
         let unknown = |text| Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         if !queue.has_topic(topic.id) {
             return unknown(format!(
-                "queue {name} does not read topic {}; name one of its topics",
+                "queue \"{name}\" does not read topic {}; specify one of the queue's topics",
                 topic.name
             ));
         }
@@ -86,7 +87,7 @@ impl Position {
         }
         if self.offset >= Offset::MAX {
             return Err(invalid(format!(
-                "offset {} is too large for any log; check the position",
+                "offset {} is larger than any possible offset; check the offset",
                 self.offset
             )));
         }

@@ -70,7 +70,7 @@ pub(super) fn authorize_settings(
 fn explain_hold(mut refusal: Refusal) -> Refusal {
     if refusal.code == ErrorCode::TopicAuthorizationFailed {
         refusal.message = format!(
-            "a queue with {RETENTION_HOLD}=true extends the topic's retention: {}",
+            "{RETENTION_HOLD}=true makes a topic keep records longer, so it needs an extra permission: {}",
             refusal.message
         );
     }
@@ -148,7 +148,8 @@ impl QueueService {
         }
         if self.shared.dispatcher.coordinators().has_group(name).await {
             let text = format!(
-                "a consumer group is named {name}, so a queue cannot be; choose another name, or delete the group"
+                "cannot create queue \"{name}\", because a consumer group has that name; choose another \
+                 name, or delete the group"
             );
             return Err(Refusal::new(ErrorCode::DuplicateResource, text));
         }
@@ -203,8 +204,8 @@ impl QueueService {
             };
             if left <= START_POLL {
                 let text = format!(
-                    "queue {name} was created, but has not stored its start offsets yet, so it may miss records that \
-                     are produced now: {why}"
+                    "queue \"{name}\" was created, but may miss records that are produced now, because its \
+                     start offsets are not stored yet. Cause: {why}"
                 );
                 return Err(Refusal::new(ErrorCode::RequestTimedOut, text));
             }
@@ -225,7 +226,8 @@ impl QueueService {
         };
         if name.as_str() == source.as_str() || topics.iter().any(|topic| topic.name == *name) {
             let text = format!(
-                "the dead-letter topic cannot be named {name}, like the queue or its topic; choose another name"
+                "the dead-letter topic cannot be named \"{name}\", because the queue or one of its topics \
+                 has that name; choose another name"
             );
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
@@ -236,8 +238,8 @@ impl QueueService {
             (Some(known), Some(topic)) if known.has_topic(topic.id) => return Ok(()),
             (Some(_), _) => {
                 let text = format!(
-                    "queue {name} cannot hold the dead letters, because it reads another topic than the present \
-                     {name}; delete that queue, or choose another name"
+                    "cannot use \"{name}\" as the dead-letter topic, because a queue with that name exists \
+                     and does not read that topic; choose another name, or delete that queue"
                 );
                 return Err(Refusal::new(ErrorCode::InvalidConfig, text));
             }
@@ -340,7 +342,8 @@ impl QueueService {
         authorize_topics(caller, Operation::Describe, &image, &queue)?;
         if let Some(topic) = topics_of(&image, &queue).find(|topic| topic.deletion.is_some()) {
             let text = format!(
-                "queue {name} was not purged, because its topic {} is deleted; restore the topic, or delete the queue",
+                "queue \"{name}\" was not purged, because its topic {} is deleted; restore the topic, or \
+                 delete the queue",
                 topic.name
             );
             return Err(invalid(text));
@@ -348,8 +351,8 @@ impl QueueService {
         let readable = self.readable(&image, &[&queue], PATIENCE).await;
         if let Some(partition) = unanswered(&image, &queue, &readable) {
             let text = format!(
-                "queue {name} was not purged, because the leader of {partition} did not answer; retry, and check \
-                 the cluster's health"
+                "queue \"{name}\" was not purged, because the leader of {partition} did not answer; retry, \
+                 and check the cluster's health"
             );
             return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
         }

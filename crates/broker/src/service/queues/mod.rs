@@ -79,7 +79,11 @@ impl Obstacle {
         let name = kept_topic(image, partition.topic_id).map(|topic| topic.name.as_str());
         Self {
             kind: hindrance.name(),
-            message: format!("{}-{}: {hindrance}", name.unwrap_or("?"), partition.partition),
+            message: format!(
+                "in partition {}-{}, {hindrance}",
+                name.unwrap_or("?"),
+                partition.partition
+            ),
         }
     }
 
@@ -89,9 +93,10 @@ impl Obstacle {
         let has_lost = topics_of(image, queue).count() < queue.topics.len().max(1);
         (has_lost && !queue.follows_members).then(|| Self {
             kind: Hindrance::TopicDeleted.name(),
-            message: "a topic of the queue was deleted permanently, and a new topic of that name does not replace it; \
-                      delete the queue, and create it again"
-                .to_owned(),
+            message:
+                "one of the queue's topics was deleted permanently; delete the queue and create it again, \
+                 even if the topic has been re-created"
+                    .to_owned(),
         })
     }
 
@@ -157,7 +162,7 @@ impl QueueService {
         }
         self.check_current()?;
         level::check_queues(&image)?;
-        let text = format!("queue {name} does not exist; check the name, or create the queue");
+        let text = format!("queue \"{name}\" does not exist; check the name, or create the queue");
         Err(Refusal::new(ErrorCode::GroupIdNotFound, text))
     }
 

@@ -84,7 +84,8 @@ impl QueueService {
         }
         if request.only.len() > MAX_NAMED {
             return Err(invalid(format!(
-                "one redrive cannot name {} records; name at most {MAX_NAMED}",
+                "the request selects {} dead letters, but at most {MAX_NAMED} are allowed; split the \
+                 request",
                 request.only.len()
             )));
         }
@@ -337,7 +338,7 @@ impl Run<'_> {
 }
 
 fn crowded() -> Refusal {
-    let text = "the remaining dead letters cannot be reached, because thousands of others wait before them in the \
-                dead-letter queue; redrive or discard those first";
+    let text = "the remaining dead letters are too far back in the dead-letter queue; first redrive \
+                (retry) or discard the thousands of older ones";
     Refusal::new(ErrorCode::InvalidRequest, text)
 }

@@ -39,7 +39,7 @@ fn alteration(queue: &QueueImage) -> AlterQueue {
 
 fn fixed_topics(queue: &QueueImage, topic: &TopicName, what: &str) -> Refusal {
     invalid(format!(
-        "queue {} was created with fixed topics, so it cannot {what} topic {topic}; use another group id",
+        "queue \"{}\" has a fixed list of topics, so it cannot {what} topic {topic}; use another group id",
         queue.name
     ))
 }
@@ -220,7 +220,7 @@ impl QueueService {
             .iter()
             .map(|(partition, _)| leaders.discard_holds(*partition));
         futures::future::try_join_all(discards).await?;
-        tracing::info!(%caller, queue = name.as_str(), partitions = starts.len(), "queue's start offsets set");
+        tracing::info!(%caller, queue = name.as_str(), partitions = starts.len(), "set a queue's start offsets");
         Ok(())
     }
 
@@ -234,8 +234,8 @@ impl QueueService {
         let readable = self.readable(image, &[queue], super::PATIENCE).await;
         let within = starts.into_iter().map(|(partition, offset)| {
             let log = readable.get(&partition).ok_or_else(|| {
-                let text =
-                    "the start offsets were not set, because a partition's leader did not answer; retry";
+                let text = "the queue's start offsets were not set, because a partition's leader did not \
+                            answer; retry";
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
             })?;
             Ok((partition, offset.min(log.end).max(log.start)))
@@ -253,7 +253,7 @@ impl QueueService {
         let (image, queue) = self.find(caller, Operation::Delete, name)?;
         let found = topic.find_authorized(&image, caller, Operation::Read)?;
         if !queue.has_topic(found.id) {
-            let text = format!("queue {name} has no offsets of topic {}", found.name);
+            let text = format!("queue \"{name}\" has no offsets for topic {}", found.name);
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         }
         if !queue.follows_members {
@@ -271,7 +271,7 @@ impl QueueService {
             Instant::now() + MAX_CHANGE_WAIT,
         )
         .await?;
-        tracing::info!(%caller, queue = name.as_str(), topic = %found.name, "queue's offsets of a topic deleted");
+        tracing::info!(%caller, queue = name.as_str(), topic = %found.name, "deleted a queue's offsets for a topic");
         Ok(found.id)
     }
 }

@@ -70,7 +70,8 @@ pub struct Worker {
 pub(super) fn check_lock(lock: Option<Duration>) -> Result<(), Refusal> {
     match lock {
         Some(lock) if lock > MAX_LOCK => Err(invalid(format!(
-            "a lock of {} s is longer than the limit of 12 hours; choose a shorter one, and renew it",
+            "the lock duration of {} s exceeds the limit of 12 hours; choose a shorter lock, and renew it \
+             while you work",
             lock.as_secs()
         ))),
         _ => Ok(()),
@@ -89,13 +90,15 @@ impl QueueService {
         let mut worker = self.worker(caller, options)?;
         if demand.max_records > MAX_ACQUIRED_RECORDS {
             return Err(invalid(format!(
-                "one poll cannot return {} messages; ask for at most {MAX_ACQUIRED_RECORDS}",
+                "the poll asks for {} messages, but at most {MAX_ACQUIRED_RECORDS} are allowed; ask for \
+                 fewer",
                 demand.max_records
             )));
         }
         if demand.wait > MAX_WAIT {
             let text = format!(
-                "a poll cannot wait {} s; wait at most 30 s, and poll again",
+                "the poll's wait time of {} s exceeds the limit of 30 s; poll repeatedly with a shorter \
+                 wait",
                 demand.wait.as_secs()
             );
             return Err(invalid(text));
@@ -176,8 +179,8 @@ impl QueueService {
             .try_acquire_owned()
             .map_err(|_| {
                 let text = format!(
-                    "this broker already serves {} polls and streams of queues, which is the limit; retry at \
-                 another broker, or use fewer workers",
+                    "this broker has reached its limit of {} connected queue workers; use another broker, \
+                     or fewer workers",
                     super::MAX_SESSIONS
                 );
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
@@ -243,7 +246,7 @@ impl Worker {
                 .admit_delivery(&mut demand.wait, &mut demand.max_bytes)
                 .await
         {
-            let message = "the user is over its fetch quota; wait, or raise the quota".to_owned();
+            let message = "the user has exceeded its fetch quota; wait, or raise the quota".to_owned();
             return Ok((
                 nothing(
                     image,
@@ -295,8 +298,8 @@ impl Worker {
         }
         if read.is_out_of_memory {
             sleep(MEMORY_PAUSE).await;
-            let text =
-                "the broker has no memory for the messages, because slow consumers are holding it; retry";
+            let text = "the broker cannot deliver messages now, because slow consumers are holding all of \
+                        its fetch memory; retry";
             delivery.obstacle = Some(Obstacle::unavailable(Refusal::new(
                 ErrorCode::RequestTimedOut,
                 text,
@@ -310,7 +313,7 @@ impl Worker {
         let deleted = || {
             Refusal::new(
                 ErrorCode::GroupIdNotFound,
-                format!("queue {name} has been deleted"),
+                format!("queue \"{name}\" has been deleted"),
             )
         };
         image.queues.get(id).ok_or_else(deleted)
@@ -327,7 +330,8 @@ impl Worker {
         };
         for id in topics {
             let topic = kept_topic(&image, *id).ok_or_else(|| {
-                let text = "this broker does not know one of the queue's topics yet; retry";
+                let text =
+                    "this broker has not received the metadata of one of the queue's topics yet; retry";
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
             })?;
             caller.authorize_by_id(Operation::Read, topic)?;
@@ -338,7 +342,8 @@ impl Worker {
     fn positions(&self, held: &[Receipt]) -> Result<Vec<(TopicIdPartition, Offset)>, Refusal> {
         if held.len() > MAX_HELD_RECEIPTS {
             return Err(invalid(format!(
-                "a stream cannot keep {} messages; acknowledge some, so that at most {MAX_HELD_RECEIPTS} remain",
+                "the request lists {} unacknowledged messages, but a worker may hold at most \
+                 {MAX_HELD_RECEIPTS}; acknowledge some first",
                 held.len()
             )));
         }

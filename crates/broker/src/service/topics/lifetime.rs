@@ -182,9 +182,8 @@ impl TopicService {
         let found = self.to_change(caller, topic, Operation::Alter)?;
         if found.is_compacted() && !new.force {
             let text = format!(
-                "topic {} is compacted, so adding partitions is unsafe: keys would move to other \
-                 partitions, and their old values would never be compacted away. To add partitions anyway, \
-                 use the command line's --force",
+                "adding partitions to compacted topic {} is unsafe, because keys would move and their old \
+                 values would never be removed; to add them anyway, use --force on the command line",
                 found.name
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));

@@ -93,8 +93,8 @@ impl BenchTopic {
                  time"
             ),
             Err(error) => report!(
-                "tidelog: cannot delete the benchmark topic {name} ({left} per replica): {error}; delete \
-                 it with `tidelog topic delete {name}`"
+                "tidelog: the benchmark topic {name} ({left} per replica) was not deleted; run `tidelog \
+                 topic delete {name}`. Cause: {error}"
             ),
         }
     }

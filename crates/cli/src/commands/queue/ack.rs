@@ -66,11 +66,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 /// Returns the outcome, and the word that reports it.
 fn outcome(flags: &Flags) -> Result<(Outcome, &'static str), Failure> {
     if flags.delay.is_some() && !flags.release {
-        return Err(Failure::usage("--delay applies only to a release; add --release"));
+        return Err(Failure::usage(
+            "--delay applies only when you release a message; add --release",
+        ));
     }
     if flags.reason.is_some() && !flags.release && !flags.reject {
         return Err(Failure::usage(
-            "--reason does not apply to this outcome; add --release or --reject",
+            "--reason applies only when you release or reject a message; add --release or --reject",
         ));
     }
     let (delay, reason) = (flags.delay, flags.reason.clone().unwrap_or_default());

@@ -42,7 +42,10 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (name, options) = (&flags.queue, flags.options.options());
     let set = options.to_configs().map_err(Failure::usage)?;
     if set.is_empty() && flags.delete_config.is_empty() {
-        return Err(Failure::usage("no change is given; pass a setting, such as --attempts 10").into());
+        return Err(Failure::usage(
+            "the command specifies nothing to change; pass a setting, such as --attempts 10",
+        )
+        .into());
     }
     let change = options.change(&flags.delete_config).map_err(Failure::usage)?;
     let admin = flags.connect.admin().await?;

@@ -50,7 +50,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     if found > flags.max_messages {
         crate::report!(
-            "tidelog: queue {} has more dead letters; raise -n to list them",
+            "tidelog: queue \"{}\" has more dead letters; raise -n to list them",
             flags.queue
         );
     }

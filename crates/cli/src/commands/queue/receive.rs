@@ -73,7 +73,10 @@ async fn poll(admin: &Admin, flags: &Flags) -> Result<ReceivedMessages> {
             return Ok(received);
         }
         if let Some(hindrance) = received.hindrance {
-            report!("tidelog: warning: queue {} is held up: {hindrance}", flags.queue);
+            report!(
+                "tidelog: warning: queue \"{}\" is held up: {hindrance}",
+                flags.queue
+            );
             // A queue that is held up may answer at once.
             tokio::time::sleep(waiting::NOTICE_DELAY).await;
         }
@@ -84,9 +87,11 @@ fn show(flags: &Flags, received: ReceivedMessages) -> Result<()> {
     let (queue, messages) = (&flags.queue, received.messages);
     if messages.is_empty() {
         if let Some(hindrance) = received.hindrance {
-            return Err(Failure::new(Exit::Failed, format!("queue {queue} is held up: {hindrance}")).into());
+            return Err(
+                Failure::new(Exit::Failed, format!("queue \"{queue}\" is held up: {hindrance}")).into(),
+            );
         }
-        report!("queue {queue} has no message to hand out");
+        report!("queue \"{queue}\" has no message available");
         return Ok(());
     }
     if flags.output.output != OutputFormat::Json {

@@ -224,8 +224,8 @@ fn plan(
 ) -> Result<BTreeMap<TopicPartition, PartitionTrim>, Failure> {
     if let Some((partition, known)) = known.iter().find(|(_, known)| known.before > known.end) {
         let text = format!(
-            "{partition} ends at offset {} and cannot be trimmed to offset {}; nothing was deleted. Select \
-             partitions with --partition, or use --to end",
+            "nothing was deleted, because {partition} ends at offset {}, before the requested offset {}; \
+             select partitions with --partition, or use --to end",
             known.end, known.before
         );
         return Err(Failure::new(Exit::Failed, text));

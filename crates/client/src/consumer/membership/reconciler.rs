@@ -126,8 +126,8 @@ impl Reconciler {
             }
             if tokio::time::timeout_at(deadline, progress).await.is_err() {
                 tracing::debug!(
-                    "giving up partitions in a rebalance while one of their records is still being processed; \
-                     the next owner may repeat one of them"
+                    "this consumer is giving up partitions in a rebalance while the application still \
+                     processes a record, so their next owner may process that record again"
                 );
                 return;
             }

@@ -481,8 +481,8 @@ fn session_expired(shared: &Shared) -> Error {
 
 fn idle(interval: Duration) -> Error {
     let message = format!(
-        "the application did not poll within max_poll_interval, which is {} ms; check whether it is \
-         blocked, or raise the interval",
+        "the application did not poll within max_poll_interval ({} ms); check whether it is blocked, or \
+         raise the interval",
         interval.as_millis()
     );
     Error::new(ErrorKind::TimedOut, message)

@@ -112,8 +112,8 @@ async fn collect<F: Future<Output = Claim>>(
             None => chunks.next().await,
             Some(transfer) => transfer.step(chunks.next()).await.ok_or_else(|| {
                 ApiError::unavailable(
-                    "nothing was published: the request body arrived too slowly and was holding up other \
-                     publish requests; try again, or send smaller requests",
+                    "nothing was published, because the request body arrived too slowly; try again, or \
+                     send smaller requests",
                 )
             })?,
         };

@@ -48,7 +48,7 @@ pub(in crate::api) async fn list(
     query.allow(&["state", "after"])?;
     if query.all("state").last() != Some("dead") {
         return Err(ApiError::invalid(
-            "only a queue's dead messages can be listed; add the parameter state=dead",
+            "only a queue's dead letters can be listed; add the URL parameter state=dead",
         ));
     }
     let mut token: Option<String> = query.get("after")?;
@@ -139,7 +139,7 @@ impl RedriveRequest {
         // A script whose selection came out empty must not discard everything.
         if self.only.as_ref().is_some_and(Vec::is_empty) {
             return Err(ApiError::invalid(
-                "`only` names no record; omit it to choose all dead letters",
+                "the list `only` is empty; name some dead letters in it, or omit it to select all",
             ));
         }
         if self.discard && self.republish {

@@ -46,12 +46,12 @@ impl Poll {
     fn into_options(self) -> Result<ReceiveOptions, ApiError> {
         let max_messages = self.limit.unwrap_or(1);
         if !(1..=MAX_ROWS).contains(&(max_messages as usize)) {
-            return Err(ApiError::invalid("limit: expected a number from 1 to 1000"));
+            return Err(ApiError::invalid("`limit` must be a number from 1 to 1000"));
         }
         let wait = duration("wait", self.wait.as_deref())?.unwrap_or_default();
         if wait > MAX_WAIT {
             return Err(ApiError::invalid(format!(
-                "wait: expected at most {}s",
+                "`wait` must be at most {}s",
                 MAX_WAIT.as_secs()
             )));
         }
@@ -81,7 +81,9 @@ pub(in crate::api) async fn receive(
     let (limits, user) = (&session.limits, &session.user);
     let turn = timeout(options.wait.max(MIN_TURN_WAIT), limits.polls.take(user, 1)).await;
     let _turn = turn.map_err(|_| {
-        ApiError::unavailable("the web console has too many open polls; try again, also at another broker")
+        ApiError::unavailable(
+            "this broker's HTTP API has too many queue polls in progress; try again, or use another broker",
+        )
     })?;
     options.wait = options.wait.saturating_sub(began.elapsed());
     let admin = session.client.admin().timeout(POLL_TIMEOUT);
@@ -129,7 +131,7 @@ impl Report {
             },
             _ => {
                 return Err(ApiError::invalid(
-                    "outcome: expected accept, release, reject or renew",
+                    "`outcome` must be accept, release, reject or renew",
                 ));
             }
         };
@@ -140,7 +142,7 @@ impl Report {
         ];
         match fields.iter().find(|(_, value)| value.is_some()) {
             Some((field, _)) => Err(ApiError::invalid(format!(
-                "the outcome {} takes no `{field}`; omit it",
+                "the field `{field}` is not allowed with the outcome {}; omit the field",
                 self.outcome
             ))),
             None => Ok(outcome),
@@ -161,7 +163,7 @@ pub(in crate::api) async fn acknowledge(
     }
     if report.receipts.len() > MAX_ROWS {
         return Err(ApiError::invalid(
-            "the request has more than 1000 receipts; split it",
+            "the request acknowledges more than 1000 messages; split it",
         ));
     }
     let with_outcome = |receipt| Acknowledgement {

@@ -95,7 +95,7 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
 async fn work(flags: &Flags, signals: Signals) -> Result<()> {
     let client = flags.connect.client().await?;
     let admin = client.admin().timeout(flags.connect.timeout());
-    let what = || format!("waiting for queue {} to admit the workers", flags.queue);
+    let what = || format!("connecting the workers to queue {}", flags.queue);
     let connecting = signals
         .first
         .run_until_cancelled(waiting::on(what, connect(flags, &client)));
@@ -200,7 +200,7 @@ impl Run<'_> {
             });
         }
         if let Some(reason) = reason {
-            report!("tidelog: record {position} failed in delivery {delivery}: {reason}");
+            report!("tidelog: attempt {delivery} to process record {position} failed: {reason}");
         }
         if let Some(error) = error {
             report!("tidelog: cannot {outcome} record {position}: {error}");

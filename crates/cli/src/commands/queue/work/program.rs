@@ -162,7 +162,7 @@ impl Job {
             biased;
             status = self.child.wait() => Ok(status),
             () = tokio::time::sleep(limit) => Err(format!("the program ran longer than {limit:?}")),
-            () = abort.cancelled() => Err("the worker was interrupted".to_owned()),
+            () = abort.cancelled() => Err("the worker was stopped by a signal".to_owned()),
         };
         let result = match ended {
             Ok(status) => status.map_err(|error| error.to_string()).and_then(verdict),
