@@ -5,6 +5,7 @@ mod groups;
 mod load;
 pub(crate) mod queues;
 pub(crate) mod read;
+pub(crate) mod retry;
 mod security;
 
 use std::collections::BTreeMap;
@@ -13,13 +14,15 @@ use std::time::Duration;
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
+pub(crate) use self::retry::Retry;
+use self::retry::{LagRetry, METADATA_LAG};
 use crate::admin_types::{
     BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, CreatedTopic, DeletedListing,
     DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings,
 };
 use crate::client::Client;
 use crate::connection::Channel;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::leaders;
 use crate::offsets::{OffsetAt, PartitionOffset};
 use crate::wire::admin as wire;
@@ -33,9 +36,6 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// each with `OTHER_ATTEMPT_TIMEOUT`.
 const MAX_OTHERS: usize = 4;
 const OTHER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which a request that fails with an unknown-topic error is retried, in case the broker's
-/// metadata is lagging.
-const METADATA_LAG: Duration = Duration::from_millis(400);
 
 /// Manages topics, groups, queues and offsets, and describes the cluster. Retriable failures are
 /// retried, at another broker if necessary.
@@ -398,84 +398,8 @@ impl Admin {
     where
         F: Future<Output = Result<T>>,
     {
-        let mut tries = Retry::within(self.timeout);
-        let mut unknown_since = None;
-        loop {
-            let channel = self.client.inner.any_channel()?;
-            match call(channel, tries.left().min(attempt)).await {
-                Ok(answer) => return Ok(answer),
-                // This client may have just created the topic through another broker, and this
-                // broker's metadata may still lag behind.
-                Err(error) if error.is_unknown_topic() => {
-                    let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() >= METADATA_LAG {
-                        return Err(error.into_final());
-                    }
-                    tries.backoff(error).await?;
-                }
-                Err(error) => tries.backoff(error).await?,
-            }
-        }
-    }
-}
-
-/// Another attempt is made only if at least this much time is left. With less, the attempt would
-/// probably time out, and its timeout error would hide the more useful error of the previous
-/// attempt.
-const SHORTEST_ATTEMPT: Duration = Duration::from_millis(500);
-
-/// Time for which a call may fail before a warning with the reason is logged.
-const WARN_AFTER: Duration = Duration::from_secs(1);
-
-/// Retries with backoff until a deadline.
-pub(crate) struct Retry {
-    /// Time at which to log a warning that the call is still failing. `None` once the warning was
-    /// logged.
-    warn_at: Option<Instant>,
-    deadline: Instant,
-    pauses: backon::ExponentialBackoff,
-}
-
-impl Retry {
-    pub(crate) fn within(timeout: Duration) -> Self {
-        let now = Instant::now();
-        Self {
-            warn_at: Some(now + WARN_AFTER),
-            deadline: now + timeout,
-            pauses: crate::backoff::delays(),
-        }
-    }
-
-    /// Returns the time left until the deadline, as the timeout for the next attempt. It is at
-    /// least 50 ms, so that every call gets at least one attempt.
-    pub(crate) fn left(&self) -> Duration {
-        self.deadline
-            .saturating_duration_since(Instant::now())
-            .max(Duration::from_millis(50))
-    }
-
-    /// Waits before the next attempt. Returns `error` if it is not retriable, or if there is no
-    /// time for another attempt.
-    pub(crate) async fn backoff(&mut self, error: Error) -> Result<()> {
-        if !error.is_retriable() {
-            return Err(error);
-        }
-        self.pause(error).await
-    }
-
-    /// Like [`backoff`](Self::backoff), for a caller that has decided to retry `error`.
-    async fn pause(&mut self, error: Error) -> Result<()> {
-        let wake = Instant::now() + self.pauses.next().unwrap_or(crate::backoff::LONGEST);
-        if wake + SHORTEST_ATTEMPT > self.deadline {
-            return Err(error);
-        }
-        if self.warn_at.is_some_and(|at| at <= Instant::now()) {
-            self.warn_at = None;
-            let left = self.deadline.saturating_duration_since(Instant::now());
-            tracing::warn!(%error, "request failed; retrying for up to {} s", left.as_secs());
-        }
-        tokio::time::sleep_until(wake).await;
-        Ok(())
+        let tries = LagRetry::for_topics(self.timeout);
+        tries.call_any_broker(&self.client, attempt, call).await
     }
 }
 
@@ -484,20 +408,7 @@ mod tests {
     use tidelog_types::TopicId;
 
     use super::*;
-    use crate::error::ErrorKind;
     use crate::testing::{FakeCluster, TOPIC, batch, partition};
-
-    #[tokio::test(start_paused = true)]
-    async fn every_attempt_has_time_for_response() {
-        let refused = || Error::new(ErrorKind::Refused(ErrorCode::NotController), "nobody leads");
-        let mut tries = Retry::within(Duration::from_secs(3));
-        let mut attempts = 1;
-        while tries.backoff(refused()).await.is_ok() {
-            assert!(tries.left() >= SHORTEST_ATTEMPT, "{:?}", tries.left());
-            attempts += 1;
-        }
-        assert!(attempts > 2, "{attempts}");
-    }
 
     /// Calls `describe_cluster` and returns the id of the broker whose response was used.
     /// `cut_off_ms` lists the isolated brokers, each with the milliseconds since its last contact

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use tidelog_types::{ErrorCode, QueueId};
+use tidelog_types::QueueId;
 use tokio::time::Instant;
 
-use super::{Admin, METADATA_LAG, Retry};
+use super::Admin;
+use super::retry::{LagRetry, is_unknown_queue};
 use crate::admin_types::queues::{
     DeadLetterPage, NewQueue, QueueChange, QueueDescription, QueueSummary, RecordStatus, Redrive,
     RedriveCounts, RedriveStep,
@@ -124,7 +125,7 @@ impl Admin {
 
     /// Deletes a queue and its state. The topics do not change.
     pub async fn delete_queue(&self, queue: &str) -> Result<()> {
-        let mut tries = QueueRetry::within(self.timeout);
+        let mut tries = LagRetry::for_queues(self.timeout);
         let mut is_unclear = false;
         loop {
             match wire::delete(self.client.inner.any_channel()?, queue, tries.left()).await {
@@ -145,7 +146,7 @@ impl Admin {
     /// This suits scripts and tools. A [`Worker`](crate::Worker) is faster, and renews its locks.
     pub async fn receive(&self, queue: &str, options: &ReceiveOptions) -> Result<ReceivedMessages> {
         let longest_wait = options.wait.min(ReceiveOptions::MAX_WAIT);
-        let mut tries = QueueRetry::within(self.timeout + longest_wait);
+        let mut tries = LagRetry::for_queues(self.timeout + longest_wait);
         let (began, mut attempt) = (Instant::now(), options.clone());
         loop {
             let channel = self.client.inner.any_channel()?;
@@ -171,7 +172,7 @@ impl Admin {
 
     /// Repeats the acknowledgements that fail with a retriable error, until the timeout.
     async fn acknowledge_some(&self, queue: &str, some: &[Acknowledgement]) -> Result<Vec<Result<()>>> {
-        let mut tries = QueueRetry::within(self.timeout);
+        let mut tries = LagRetry::for_queues(self.timeout);
         let mut results = vec![Ok(()); some.len()];
         let mut open: Vec<usize> = (0..some.len()).collect();
         let mut is_answered = false;
@@ -208,63 +209,7 @@ impl Admin {
     where
         F: Future<Output = Result<T>>,
     {
-        let mut tries = QueueRetry::within(self.timeout);
-        loop {
-            match call(self.client.inner.any_channel()?, tries.left().min(attempt)).await {
-                Ok(response) => return Ok(response),
-                Err(error) => tries.backoff(error).await?,
-            }
-        }
-    }
-}
-
-fn is_unknown_queue(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::GroupIdNotFound)
-}
-
-/// Decides whether an error is worth another attempt. An unknown queue or topic is, for a moment:
-/// it may just have been created through another broker.
-#[derive(Debug, Default)]
-pub(crate) struct LagAllowance {
-    unknown_since: Option<Instant>,
-}
-
-impl LagAllowance {
-    /// Returns `error` unless the call should be repeated.
-    pub(crate) fn check(&mut self, error: &Error) -> Result<()> {
-        let is_repeated = if is_unknown_queue(error) || error.is_unknown_topic() {
-            self.unknown_since.get_or_insert_with(Instant::now).elapsed() < METADATA_LAG
-        } else {
-            error.is_retriable()
-        };
-        if is_repeated {
-            Ok(())
-        } else {
-            Err(error.clone().into_final())
-        }
-    }
-}
-
-/// A [`Retry`] with a [`LagAllowance`].
-pub(crate) struct QueueRetry {
-    tries: Retry,
-    lag: LagAllowance,
-}
-
-impl QueueRetry {
-    pub(crate) fn within(timeout: Duration) -> Self {
-        Self {
-            tries: Retry::within(timeout),
-            lag: LagAllowance::default(),
-        }
-    }
-
-    pub(crate) fn left(&self) -> Duration {
-        self.tries.left()
-    }
-
-    pub(crate) async fn backoff(&mut self, error: Error) -> Result<()> {
-        self.lag.check(&error)?;
-        self.tries.pause(error).await
+        let tries = LagRetry::for_queues(self.timeout);
+        tries.call_any_broker(&self.client, attempt, call).await
     }
 }

@@ -7,7 +7,7 @@ use super::driver::{Driver, STALL_TIMEOUT};
 use super::ledger::Settings;
 use super::shared::Shared;
 use super::worker::Worker;
-use crate::admin::queues::QueueRetry;
+use crate::admin::retry::LagRetry;
 use crate::client::Client;
 use crate::error::{Error, Result};
 
@@ -87,7 +87,7 @@ impl WorkerBuilder {
         }
         let shared = Arc::new(Shared::new(self.queue, settings));
         let mut driver = Driver::new(self.client, Arc::clone(&shared), settings, self.name);
-        let mut tries = QueueRetry::within(settings.timeout);
+        let mut tries = LagRetry::for_queues(settings.timeout);
         let stream = loop {
             match driver.open(tries.left().min(STALL_TIMEOUT)).await {
                 Ok(stream) => break stream,

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::ledger::Settings;
 use super::shared::Shared;
-use crate::admin::queues::LagAllowance;
+use crate::admin::retry::LagAllowance;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::queue_types::Hindrance;
@@ -117,9 +117,9 @@ impl Driver {
                     }
                 }
                 Err(error) => {
-                    LagAllowance::default().check(&error)?;
-                    tracing::debug!(queue = self.shared.queue, %error, "the queue worker lost its connection to \
-                                                                        the broker; reconnecting");
+                    LagAllowance::for_queues().check(&error)?;
+                    let queue = &self.shared.queue;
+                    tracing::debug!(queue, %error, "the queue worker lost its connection to the broker; reconnecting");
                     self.client.inner.metadata.request_refresh();
                     if began.elapsed() >= STEADY_AFTER {
                         pauses = crate::backoff::delays();
@@ -134,7 +134,7 @@ impl Driver {
 
     /// Tries the brokers in turn. Only a worker that has stopped and holds nothing gives up.
     async fn reopen(&mut self) -> Result<Stream> {
-        let (began, mut lag) = (Instant::now(), LagAllowance::default());
+        let (began, mut lag) = (Instant::now(), LagAllowance::for_queues());
         let mut pauses = crate::backoff::delays();
         loop {
             let error = match self.open(STALL_TIMEOUT).await {
