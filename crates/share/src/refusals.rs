@@ -1,6 +1,7 @@
 //! The coordinator's errors.
 
 use tidelog_coordinator::NotServed;
+use tidelog_types::advice::without_advice;
 use tidelog_types::{ErrorCode, Offset, Refusal};
 
 use crate::limits::MAX_ACKNOWLEDGED_RECORDS;
@@ -14,7 +15,10 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
         ),
         NotServed::TooLarge(why) => Refusal::new(
             ErrorCode::InvalidRequest,
-            format!("the request changes too many of the queue's records at once ({why}); split the request"),
+            format!(
+                "the request changes too many of the queue's records at once ({}); split the request",
+                without_advice(&why)
+            ),
         ),
         NotServed::Log(error) => match error.code {
             ErrorCode::NotLeaderOrFollower
