@@ -1,17 +1,17 @@
-//! A Markdown table that compares the results of two contenders.
+//! A Markdown table that compares the results of the first contender with those of the others.
 
 use std::fmt;
 
 /// A comparison table. Its rows are in the order in which they were first recorded.
 pub(crate) struct Table {
-    contenders: [&'static str; 2],
-    lines: Vec<(String, [Vec<f64>; 2])>,
+    contenders: Vec<&'static str>,
+    lines: Vec<(String, Vec<Vec<f64>>)>,
 }
 
 impl Table {
-    pub(crate) fn new(contenders: [&'static str; 2]) -> Self {
+    pub(crate) fn new(contenders: impl IntoIterator<Item = &'static str>) -> Self {
         Self {
-            contenders,
+            contenders: contenders.into_iter().collect(),
             lines: Vec::new(),
         }
     }
@@ -20,10 +20,12 @@ impl Table {
         eprintln!("  {contender}: {line}: {}", RoundedNumber(figure));
         let known = self.lines.iter().position(|(known, _)| known == line);
         let at = known.unwrap_or_else(|| {
-            self.lines.push((line.to_owned(), Default::default()));
+            self.lines
+                .push((line.to_owned(), vec![Vec::new(); self.contenders.len()]));
             self.lines.len() - 1
         });
-        let figures = &mut self.lines[at].1[usize::from(contender != self.contenders[0])];
+        let column = self.contenders.iter().position(|known| *known == contender);
+        let figures = &mut self.lines[at].1[column.expect("the table was made with this contender")];
         figures.push(figure);
         figures.sort_by(f64::total_cmp);
     }
@@ -31,13 +33,27 @@ impl Table {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [first, second] = self.contenders;
+        let ratios = match &self.contenders[..] {
+            [_, _] => vec!["ratio".to_owned()],
+            all => all
+                .iter()
+                .skip(1)
+                .map(|other| format!("ratio to {other}"))
+                .collect(),
+        };
+        let names = self.contenders.iter().copied();
+        let heads: Vec<&str> = names.chain(ratios.iter().map(String::as_str)).collect();
         writeln!(f, "medians (least to most)\n")?;
-        writeln!(f, "| | {first} | {second} | ratio |\n| --- | --- | --- | --- |")?;
+        writeln!(
+            f,
+            "| | {} |\n| --- |{}",
+            heads.join(" | "),
+            " --- |".repeat(heads.len())
+        )?;
         let median = |figures: &[f64]| figures.get(figures.len() / 2).copied();
-        for (line, both) in &self.lines {
+        for (line, columns) in &self.lines {
             write!(f, "| {line} |")?;
-            for figures in both {
+            for figures in columns {
                 if let (Some(middle), [least, .., most] | [least @ most]) = (median(figures), &figures[..]) {
                     write!(
                         f,
@@ -49,10 +65,13 @@ impl fmt::Display for Table {
                 }
                 write!(f, " |")?;
             }
-            match median(&both[0]).zip(median(&both[1])) {
-                Some((first, second)) => writeln!(f, " {:.2} |", first / second)?,
-                None => writeln!(f, " |")?,
+            for other in &columns[1..] {
+                match median(&columns[0]).zip(median(other)) {
+                    Some((first, other)) => write!(f, " {:.2} |", first / other)?,
+                    None => write!(f, " |")?,
+                }
             }
+            writeln!(f)?;
         }
         Ok(())
     }
