@@ -65,8 +65,8 @@ pub(crate) struct DemoArgs {
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | failover | kills |
-    /// queue | rebalance | storm | groups | partitions | offsets | snapshots | retention | purge
-    /// | turnover | erasure | compaction | week
+    /// queue | backlog | rebalance | storm | groups | partitions | offsets | snapshots | retention
+    /// | purge | turnover | erasure | compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -112,6 +112,10 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     }
     if ["kafka", "librdkafka", "kills"].contains(&args.what.as_str()) {
         prerequisites::for_judges()?;
+    }
+    if args.what == "queue" {
+        prerequisites::for_java()?;
+        prerequisites::for_go()?;
     }
     let built = Binaries::measured_by("measure")?;
     let mut measure = built.harness("measure")?;

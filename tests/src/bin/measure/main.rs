@@ -96,8 +96,11 @@ enum Measurement {
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
-    /// A queue's time from produce to worker, and how fast workers finish a backlog
-    Queue(queue::Options),
+    /// Tidelog's queues compared with Kafka's, RabbitMQ's and NATS's: the time from produce to
+    /// worker, and how fast workers finish a backlog
+    Queue(queue::compare::Options),
+    /// The brokers' memory and the workers' speed with a large backlog and with a small one
+    Backlog(queue::backlog::Options),
     /// How long producers wait when a leader is killed, paused, cut off or stopped
     Failover {
         /// How many times each fault is injected
@@ -210,7 +213,8 @@ async fn run() -> Result<()> {
             ..
         } => throughput::measure(seconds, retained_mib).await,
         Measurement::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
-        Measurement::Queue(options) => queue::measure(&options).await,
+        Measurement::Queue(options) => queue::compare::measure(&options).await,
+        Measurement::Backlog(options) => queue::backlog::measure(&options).await,
         Measurement::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,
         Measurement::Storm { members, kills } => groups::storm::measure(members, kills).await,
         Measurement::Groups { groups, seconds } => groups::scale::measure(groups, seconds).await,

@@ -2,7 +2,7 @@
 //! clients and records. The systems run alternately on one machine, each on a fresh cluster.
 
 mod probe;
-mod system;
+pub(crate) mod system;
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             machine::fill_page_cache()?;
             let disk = machine::synced_mb_per_second()?;
             let system = if is_kafka {
-                System::kafka(&jars).await?
+                System::kafka(&jars, &[]).await?
             } else {
                 System::tidelog().await?
             };

@@ -22,7 +22,7 @@ const JVM: &[&str] = &[
     "-XX:InitiatingHeapOccupancyPercent=35",
 ];
 
-pub(super) enum System {
+pub(crate) enum System {
     Tidelog(Cluster),
     Kafka(ApacheKafka),
 }
@@ -36,10 +36,11 @@ impl System {
         Ok(Self::Tidelog(cluster))
     }
 
-    pub(super) async fn kafka(jars: &ClassPath) -> Result<Self> {
+    /// Starts Apache Kafka with these lines added to each node's properties.
+    pub(crate) async fn kafka(jars: &ClassPath, properties: &[&str]) -> Result<Self> {
         let options = Options {
             nodes: REPLICAS,
-            properties: &[],
+            properties,
             listeners: &[],
             jvm: JVM,
         };
@@ -61,14 +62,14 @@ impl System {
         }
     }
 
-    pub(super) fn bootstrap(&self) -> Result<String> {
+    pub(crate) fn bootstrap(&self) -> Result<String> {
         match self {
             Self::Tidelog(cluster) => kafka::addresses(cluster),
             Self::Kafka(kafka) => Ok(kafka.bootstrap()),
         }
     }
 
-    pub(super) fn pids(&self) -> Vec<u32> {
+    pub(crate) fn pids(&self) -> Vec<u32> {
         match self {
             Self::Tidelog(cluster) => process::pids(cluster),
             Self::Kafka(kafka) => kafka.pids(),
@@ -76,7 +77,7 @@ impl System {
     }
 
     /// Creates a topic, and returns once every broker reports a leader for each partition.
-    pub(super) async fn create_topic(&self, name: &str, partitions: u32) -> Result<()> {
+    pub(crate) async fn create_topic(&self, name: &str, partitions: u32) -> Result<()> {
         let two_in_sync = CreatableTopicConfig::default()
             .with_name("min.insync.replicas".into())
             .with_value(Some("2".into()));

@@ -1,0 +1,15 @@
+//! Measures queues on three brokers, with each record acknowledged by itself.
+//!
+//! - [`compare`] and [`backlog`] are the measurements, and `load` defines their loads.
+//! - `tidelog` puts a load on Tidelog, and `peer` on another system.
+//! - `programs` installs the other systems. `rabbitmq` and `nats` start them as `servers`.
+
+pub(crate) mod backlog;
+pub(crate) mod compare;
+mod load;
+mod nats;
+mod peer;
+mod programs;
+mod rabbitmq;
+mod servers;
+mod tidelog;

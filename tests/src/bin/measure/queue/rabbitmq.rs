@@ -1,0 +1,77 @@
+//! Starts a cluster of RabbitMQ nodes, with a port mapper of its own.
+
+use std::fmt::Write as _;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::load::BROKERS;
+use super::programs;
+use super::servers::Servers;
+
+/// Flags of every Erlang machine, including the short-lived ones that a node starts.
+const ERLANG_FLAGS: &str = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}";
+
+pub(super) async fn start() -> Result<Servers> {
+    let prefix = programs::rabbitmq().await?;
+    let mut servers = Servers::new("rabbitmq")?;
+    let folder = servers.folder().to_owned();
+    let cookie = folder.join(".erlang.cookie");
+    std::fs::write(&cookie, format!("{:032X}", rand::random::<u128>()))?;
+    std::fs::set_permissions(&cookie, Permissions::from_mode(0o400))?;
+
+    let mapper_port = servers.reserve(1)?[0];
+    let mut mapper = Command::new(prefix.join("bin/epmd"));
+    mapper.args(["-address", "127.0.0.1", "-port", &mapper_port.to_string()]);
+    servers.start_service("epmd", mapper_port, &mut mapper).await?;
+
+    let (clients, peers) = (servers.reserve(BROKERS)?, servers.reserve(BROKERS)?);
+    let path = format!("{}:{}", prefix.join("bin").display(), std::env::var("PATH")?);
+    for (id, (port, peer_port)) in (1..).zip(clients.into_iter().zip(peers)) {
+        let name = format!("rabbit{id}");
+        let config = folder.join(format!("{name}.conf"));
+        std::fs::write(&config, configuration(port)?)?;
+        let mut node = Command::new(prefix.join("lib/rabbitmq/sbin/rabbitmq-server"));
+        // If input is allowed, the script becomes the node, so its process id is the node's. `+Bd`
+        // lets Ctrl-C end the node.
+        node.env("RABBITMQ_ALLOW_INPUT", "true")
+            .args(["-noinput", "+Bd"])
+            .env("PATH", &path)
+            .env("HOME", &folder)
+            .env("ERL_AFLAGS", ERLANG_FLAGS)
+            .env("ERL_EPMD_ADDRESS", "127.0.0.1")
+            .env("ERL_EPMD_PORT", mapper_port.to_string())
+            .env("RABBITMQ_NODENAME", format!("{name}@localhost"))
+            .env("RABBITMQ_DIST_PORT", peer_port.to_string())
+            .env("RABBITMQ_CONFIG_FILE", config)
+            .env(
+                "RABBITMQ_ENABLED_PLUGINS_FILE",
+                folder.join(format!("{name}.plugins")),
+            )
+            .env("RABBITMQ_MNESIA_BASE", folder.join(&name))
+            .env("RABBITMQ_LOG_BASE", &folder)
+            .env("RABBITMQ_LOGS", "-")
+            // By default each node binds its schedulers to cores, as if it had the machine alone.
+            .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u");
+        servers.start_broker(&name, port, &mut node)?;
+    }
+    servers.wait_ready().await?;
+    Ok(servers)
+}
+
+fn configuration(port: u16) -> Result<String> {
+    let mut text = format!(
+        "listeners.tcp.1 = 127.0.0.1:{port}\n\
+         distribution.listener.interface = 127.0.0.1\n\
+         cluster_formation.peer_discovery_backend = classic_config\n"
+    );
+    for id in 1..=BROKERS {
+        writeln!(
+            text,
+            "cluster_formation.classic_config.nodes.{id} = rabbit{id}@localhost"
+        )?;
+    }
+    Ok(text)
+}
