@@ -83,7 +83,7 @@ pub(crate) fn status_error(status: &Status) -> Error {
     }
     let cause = root_cause(status);
     match (status.message(), cause) {
-        ("", None) if status.code() == Code::Unimplemented => Error::new(
+        (_, None) if is_unknown_method(status) => Error::new(
             kind,
             "the broker runs an older version that does not support this request; upgrade the broker, or \
              use another broker",
@@ -92,6 +92,13 @@ pub(crate) fn status_error(status: &Status) -> Error {
         (message, Some(cause)) if cause != message => Error::new(kind, format!("{message}: {cause}")),
         (message, _) => Error::new(kind, message),
     }
+}
+
+/// Returns true if the broker lacks the method. It sends no message for a method of a service that
+/// it has, and names the method's path if it lacks the whole service.
+fn is_unknown_method(status: &Status) -> bool {
+    let message = status.message();
+    status.code() == Code::Unimplemented && (message.is_empty() || message.contains(" /tidelog.v1."))
 }
 
 /// Returns true if the connection was refused.
@@ -216,6 +223,20 @@ mod tests {
             (leader.broker.get(), leader.epoch, leader.address.as_str()),
             (2, LeaderEpoch(9), "two:7171")
         );
+    }
+
+    #[test]
+    fn unknown_method_or_service_asks_for_upgrade() {
+        let asks = |message| {
+            status_error(&Status::unimplemented(message))
+                .message()
+                .contains("upgrade")
+        };
+        assert!(asks(""));
+        assert!(asks(
+            "there is no /tidelog.v1.Queues/Create: this is a client listener"
+        ));
+        assert!(!asks("the peer listener does not serve this request"));
     }
 
     #[test]
