@@ -1,8 +1,10 @@
 //! Tests a rolling upgrade under load. Three brokers of an earlier feature level are upgraded one
 //! at a time, rolled back, and upgraded again. Once the cluster has moved to the new level, the old
-//! program must refuse to start. In the end every record must be stored exactly once. Run by `cargo
-//! xtask upgrade`. With `--secure`, an open cluster is made secure instead.
+//! program must refuse to start. In the end every record must be stored exactly once, and a queue
+//! must work off all of them. Run by `cargo xtask upgrade`. With `--secure`, an open cluster is
+//! made secure instead.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -11,11 +13,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use parking_lot::Mutex;
-use tidelog_client::{AclOperation, AclRule, Error, ErrorCode, SecurityReceipt};
+use tidelog_client::{AclOperation, AclRule, Error, ErrorCode, NewQueue, SecurityReceipt};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
-use tidelog_tests::scenario::{Member, Run, SharedLedger};
+use tidelog_tests::scenario::{Member, RowHeader, Run, SharedLedger};
 use tidelog_tests::wait;
 
 const BROKERS: u32 = 3;
@@ -29,6 +31,12 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const TOO_NEW: [&str; 2] = ["run the version that wrote it", "start the newer version"];
 /// The feature level from which brokers have log files.
 const LOG_FILES_LEVEL: u32 = 3;
+/// The refusals of a queue by an upgraded broker, and by one that is not upgraded.
+const LEVEL_TOO_LOW: &str = "a queue needs feature level 4";
+const BROKER_TOO_OLD: &str = "upgrade the broker";
+const QUEUE: &str = "upgraded";
+/// Number of records that the queue's worker holds at a time.
+const PREFETCH: usize = 500;
 
 #[derive(Parser)]
 struct Args {
@@ -84,18 +92,21 @@ async fn run() -> Result<()> {
         "member",
         Arc::clone(&read),
     );
-    run.until_acknowledged(1).await?;
+    // The old program alone writes these records.
+    run.until_acknowledged(BETWEEN).await?;
     let before = current_level(&run).await?;
     let retention_before = retention(&run).await?;
 
     println!("one broker is upgraded, and goes back");
     replace(&mut run, 1, new).await?;
     keeps_level(&run, before).await?;
+    refuses_queues(&run, &[LEVEL_TOO_LOW, BROKER_TOO_OLD]).await?;
     replace(&mut run, 1, old).await?;
     println!("all are upgraded");
     replace_all(&mut run, new).await?;
     let refused = keeps_level(&run, before).await?;
     ensure!(refused.code() == Some(ErrorCode::UnsupportedVersion), "{refused}");
+    refuses_queues(&run, &[LEVEL_TOO_LOW]).await?;
     println!("all go back");
     replace_all(&mut run, old).await?;
     println!("all are upgraded again");
@@ -104,6 +115,7 @@ async fn run() -> Result<()> {
     let level = run.client.admin().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
     use_new_level(&run).await?;
+    run.client.admin().create_queue(new_queue()).await?;
     for broker in run.cluster.brokers() {
         wait::until("log files to be written", READY, async || {
             let files = std::fs::read_dir(broker.data_dir().join("batches"))?;
@@ -136,6 +148,8 @@ async fn run() -> Result<()> {
     })
     .await?;
     member.leave().await?;
+    work_off(&run).await?;
+    println!("a queue worked off all {total} records, each in its first delivery");
     run.settle().await?;
     println!("{total} records were produced and read, none lost, none stored twice; replicas are equal");
     Ok(())
@@ -190,6 +204,57 @@ async fn keeps_level(run: &Run, level: u32) -> Result<Error> {
         ensure!(!log_files.exists(), "broker {} could not go back", broker.id);
     }
     Ok(refused)
+}
+
+fn new_queue() -> NewQueue {
+    NewQueue::new(QUEUE, [Run::TOPIC]).config("share.auto.offset.reset", "earliest")
+}
+
+/// Checks that a queue is refused for exactly these `causes`. The client asks the brokers in turn.
+async fn refuses_queues(run: &Run, causes: &[&str]) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    for _ in 0..4 * BROKERS {
+        let created = run.client.admin().create_queue(new_queue()).await;
+        let text = created.err().context("a queue could be created")?.to_string();
+        let cause = causes.iter().find(|cause| text.contains(*cause));
+        if seen.insert(cause.with_context(|| format!("the refusal of a queue is unclear: {text}"))?) {
+            println!("a queue is refused: {text}");
+        }
+    }
+    ensure!(
+        seen.len() == causes.len(),
+        "a queue was only refused with {seen:?}"
+    );
+    Ok(())
+}
+
+/// Accepts every record of the load, and checks that each comes once and that the queue is then
+/// empty.
+async fn work_off(run: &Run) -> Result<()> {
+    let worker = run.client.queue(QUEUE).prefetch(PREFETCH).build().await?;
+    let (mut rows, mut confirmations) = (BTreeSet::new(), Vec::new());
+    while rows.len() < run.total {
+        let message = tokio::time::timeout(TIMEOUT, worker.recv()).await;
+        let message = message.with_context(|| format!("the queue stops after {} records", rows.len()))??;
+        let row = RowHeader::parse(
+            message
+                .header(RowHeader::NAME)
+                .context("a record without its number")?,
+        )?;
+        ensure!(
+            rows.insert(row) && message.delivery() == 1,
+            "row {row} came again"
+        );
+        confirmations.push(message.accept());
+    }
+    futures::future::try_join_all(confirmations).await?;
+    worker.close(TIMEOUT).await?;
+    let counts = run.client.admin().describe_queue(QUEUE).await?.summary.counts;
+    let left = counts
+        .as_ref()
+        .map(|it| it.available + it.acquired + it.delayed + it.dead);
+    ensure!(left == Some(0), "the queue is not empty: {counts:?}");
+    Ok(())
 }
 
 /// Returns the topic's `retention.ms`. Programs of the first level report none, and keep every
