@@ -182,14 +182,16 @@ async fn deliver(
         .iter()
         .flat_map(|topic| &topic.partitions)
         .any(|one| !one.acknowledgement_batches.is_empty());
+    let deadline = if has_verdicts { Instant::now() } else { deadline };
+    // As in Kafka, a limit of no bytes gives no records. Any other limit gives at least one.
+    if request.max_bytes <= 0 {
+        sleep_until(deadline).await;
+        return None;
+    }
     let demand = Demand {
         max_records: request.max_records.unsigned_abs().min(MAX_ACQUIRED_RECORDS),
-        max_bytes: (request.max_bytes.max(1).unsigned_abs() as usize).min(MAX_BYTES),
-        wait: if has_verdicts {
-            Duration::ZERO
-        } else {
-            deadline.saturating_duration_since(Instant::now())
-        },
+        max_bytes: (request.max_bytes.unsigned_abs() as usize).min(MAX_BYTES),
+        wait: deadline.saturating_duration_since(Instant::now()),
         only: Some(only.clone()),
         catch_up: None,
     };
