@@ -120,5 +120,5 @@ async fn api_versions(call: Call, request: ApiVersionsRequest) -> ApiVersionsRes
     call.connection
         .shows_coordinator_error
         .store(shows_coordinator_error, Ordering::Relaxed);
-    versions::response(&request, call.version())
+    versions::response(&request, call.version(), call.api.cluster.has_queues())
 }

@@ -10,7 +10,7 @@ use tidelog_kafka::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListTransactionsRequest,
     ListTransactionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
-use tidelog_kafka::versions::GROUP_VERSION;
+use tidelog_kafka::versions;
 use tidelog_types::ErrorCode;
 
 use crate::call::Call;
@@ -43,13 +43,14 @@ pub(crate) async fn move_replicas(
 }
 
 /// Handles UpdateFeatures. Features cannot change, but a request for the current level succeeds, as
-/// in Kafka. Scripts send such a request to enable KIP-848.
+/// in Kafka. Scripts send such a request to enable KIP-848 or share groups.
 pub(crate) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let mut answer = UpdateFeaturesResponse::default().with_error_message(None);
     let updates = request.feature_updates;
+    let current = versions::features(call.api.cluster.has_queues());
     let names_current = updates
         .iter()
-        .all(|update| (update.feature.as_str(), update.max_version_level) == GROUP_VERSION);
+        .all(|update| current.contains(&(update.feature.as_str(), update.max_version_level)));
     if let Err(refused) = call.api.cluster.set_kafka_features(&call.caller, names_current) {
         (answer.error_code, answer.error_message) = call.code_and_message(&refused);
     } else if call.version() < 2 {

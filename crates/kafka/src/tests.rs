@@ -338,7 +338,7 @@ fn kafka_w2_w3_librdkafka_turns_its_features_on() {
         (ApiKey::LeaveGroup, 0..=0),
         (ApiKey::InitProducerId, 0..=0),
     ];
-    let response = versions::response(&ApiVersionsRequest::default(), 0);
+    let response = versions::response(&ApiVersionsRequest::default(), 0, true);
     for (key, range) in wanted {
         let announced = response
             .api_keys
@@ -390,7 +390,7 @@ fn api_versions_works_in_every_version() {
         assert_eq!(request.client_id.as_deref(), Some("test"));
         let info = request.info;
         let question: ApiVersionsRequest = request.decode().expect("a question");
-        let frame = info.encode_response::<ApiVersionsRequest>(&versions::response(&question, version));
+        let frame = info.encode_response::<ApiVersionsRequest>(&versions::response(&question, version, true));
         let response = read_versions(frame.expect("an answer of this version"), version);
         assert_eq!((response.error_code, response.api_keys.len()), (0, APIS.len()));
     }
@@ -402,7 +402,7 @@ fn client_software_name_is_validated() {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(crate::StrBytes::from_static_str(name))
             .with_client_software_version(crate::StrBytes::from_static_str("1.0-rc.2"));
-        versions::response(&request, 3).error_code
+        versions::response(&request, 3, true).error_code
     };
     assert_eq!((ask("apache-kafka-java"), ask("x")), (0, 0));
     assert_eq!((ask(""), ask("-x"), ask("x."), ask("a b")), (42, 42, 42, 42));

@@ -10,32 +10,48 @@ use crate::apis::{APIS, Api};
 use crate::errors;
 use crate::request::{self, ProtocolError};
 
-/// Name and level of the only Kafka feature version (KIP-584) that applies here. KIP-848 groups are
-/// always enabled.
-pub const GROUP_VERSION: (&str, i16) = ("group.version", 1);
+/// The name and level of a Kafka feature version (KIP-584).
+pub type Feature = (&'static str, i16);
+
+const GROUP_VERSION: Feature = ("group.version", 1);
+const SHARE_VERSION: Feature = ("share.version", 2);
+
+/// Returns a cluster's features. KIP-848 groups are always enabled, and share groups come with
+/// queues.
+pub const fn features(has_queues: bool) -> &'static [Feature] {
+    if has_queues {
+        &[GROUP_VERSION, SHARE_VERSION]
+    } else {
+        &[GROUP_VERSION]
+    }
+}
 
 /// Builds the ApiVersions response. From version 3 on, the client's software name and version must
 /// consist of letters, digits, `-` and `.`. Otherwise the response is INVALID_REQUEST (KIP-511).
-pub fn response(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse {
+pub fn response(request: &ApiVersionsRequest, version: i16, has_queues: bool) -> ApiVersionsResponse {
     let names = [&request.client_software_name, &request.client_software_version];
     if version >= 3 && !names.into_iter().all(|name| is_name(name)) {
         let code = errors::code(ErrorCode::InvalidRequest, ApiKey::ApiVersions, version);
         return ApiVersionsResponse::default().with_error_code(code);
     }
-    let (name, level) = GROUP_VERSION;
-    let supported = SupportedFeatureKey::default()
-        .with_name(name.into())
-        .with_min_version(level)
-        .with_max_version(level);
-    let finalized = FinalizedFeatureKey::default()
-        .with_name(name.into())
-        .with_min_version_level(level)
-        .with_max_version_level(level);
+    let supported = features(has_queues).iter().map(|&(name, level)| {
+        SupportedFeatureKey::default()
+            .with_name(name.into())
+            .with_min_version(level)
+            .with_max_version(level)
+    });
+    let finalized = features(has_queues).iter().map(|&(name, level)| {
+        FinalizedFeatureKey::default()
+            .with_name(name.into())
+            .with_min_version_level(level)
+            .with_max_version_level(level)
+    });
     ApiVersionsResponse::default()
         .with_api_keys(APIS.iter().map(range).collect())
-        .with_supported_features(vec![supported])
-        .with_finalized_features_epoch(0)
-        .with_finalized_features(vec![finalized])
+        .with_supported_features(supported.collect())
+        // Clients keep the features of the highest epoch that any broker has sent.
+        .with_finalized_features_epoch(has_queues.into())
+        .with_finalized_features(finalized.collect())
 }
 
 /// Builds the response frame for an ApiVersions request of an unsupported version. It lists the

@@ -77,7 +77,8 @@ impl ClusterService {
         if names_current {
             return Ok(());
         }
-        let text = "feature versions cannot be changed; the only feature is group.version, which is always 1";
+        let text = "feature versions cannot be changed; group.version is always 1, and share.version is 2 \
+                    once the cluster is at feature level 4";
         Err(Refusal::new(ErrorCode::InvalidRequest, text))
     }
 

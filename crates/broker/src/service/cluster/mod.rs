@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
+use tidelog_cluster::level;
 use tidelog_metadata::{Metadata, MetadataLeader};
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
@@ -78,6 +79,11 @@ impl ClusterService {
     /// True if this broker is ready to serve. Anyone may know that.
     pub fn is_ready(&self) -> bool {
         self.about.health.unready_reasons().is_empty()
+    }
+
+    /// True if the cluster's feature level allows queues. Anyone may know that.
+    pub fn has_queues(&self) -> bool {
+        level::check_queues(&self.metadata.image()).is_ok()
     }
 
     /// Describes the cluster to any user.
