@@ -12,6 +12,9 @@ use crate::python;
 
 /// The version of `rdkafka-sys` whose archive has librdkafka 2.12.1.
 const RDKAFKA_SYS: &str = "4.10.0+2.12.1";
+/// The version of `rdkafka-sys` whose archive has librdkafka 2.16.0.
+const SHARE_RDKAFKA_SYS: &str = "4.11.1+2.16.0";
+const ZSTD_SYS: &str = "2.1.3+zstd.1.5.7";
 
 /// Returns the folder that caches the sources, so that they are fetched and built only once.
 pub fn folder() -> Result<PathBuf> {
@@ -22,15 +25,44 @@ pub fn folder() -> Result<PathBuf> {
 
 /// Returns librdkafka's source folder, with its library, tests and examples built.
 pub async fn librdkafka() -> Result<PathBuf> {
-    let (package, _) = copied(&folder()?, "rdkafka-sys", RDKAFKA_SYS).await?;
+    built_librdkafka(RDKAFKA_SYS, "").await
+}
+
+/// Like [`librdkafka`], for a version with the share consumer. It is not optimized, because
+/// nothing is measured with it.
+pub async fn librdkafka_with_share_consumer() -> Result<PathBuf> {
+    let zstd = zstd().await?;
+    let options = format!(
+        "--disable-optimization --enable-zstd --CPPFLAGS='-I{0}' --LDFLAGS='-L{0}'",
+        zstd.display()
+    );
+    built_librdkafka(SHARE_RDKAFKA_SYS, &options).await
+}
+
+/// Returns a folder with zstd's headers and static library, which a machine may lack.
+async fn zstd() -> Result<PathBuf> {
+    let (package, _) = copied(&folder()?, "zstd-sys", ZSTD_SYS).await?;
+    let sources = std::path::absolute(package.join("zstd/lib"))?;
+    if !sources.join("libzstd.a").exists() {
+        let build = "cc -c -fPIC -DZSTD_DISABLE_ASM -DZSTD_NO_INLINE common/*.c compress/*.c decompress/*.c \
+                     && ar rcs libzstd.a *.o";
+        shell(&sources, build).await?;
+    }
+    Ok(sources)
+}
+
+async fn built_librdkafka(version: &str, options: &str) -> Result<PathBuf> {
+    let (package, _) = copied(&folder()?, "rdkafka-sys", version).await?;
     let sources = package.join("librdkafka");
     let built = package.join("built");
     if !built.exists() {
         println!("librdkafka: building, about 3 minutes on two cores");
-        let build = "./configure --disable-curl --disable-sasl --disable-ssl \
-                     && make -j\"$(nproc)\" libs && make -j\"$(nproc)\" -C tests build \
-                     && make -C examples rdkafka_performance";
-        shell(&sources, build).await?;
+        let build = format!(
+            "./configure --disable-curl --disable-sasl --disable-ssl {options} \
+             && make -j\"$(nproc)\" libs && make -j\"$(nproc)\" -C tests build \
+             && make -C examples rdkafka_performance"
+        );
+        shell(&sources, &build).await?;
         File::create(built)?;
     }
     Ok(sources)

@@ -16,6 +16,7 @@ use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
 use crate::list::{self, ListedTest};
 
 const LIST: &str = include_str!("../../../judges/librdkafka.txt");
+const SHARE_LIST: &str = include_str!("../../../judges/librdkafka-share.txt");
 /// Number of tests that run concurrently. Most of them spend their time waiting.
 const CONCURRENCY: usize = 6;
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
@@ -73,6 +74,17 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
     let listed = list::read(LIST, only)?;
     let tests = sources::librdkafka().await?.join("tests");
     sources::shell(&tests, WITH_LOGINS).await?;
+    run_all(&tests, &listed).await
+}
+
+/// Like [`judge`], for the tests of the share consumer.
+pub(crate) async fn judge_share_consumer(only: &[String]) -> Result<()> {
+    let listed = list::read(SHARE_LIST, only)?;
+    let tests = sources::librdkafka_with_share_consumer().await?.join("tests");
+    run_all(&tests, &listed).await
+}
+
+async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
     let mut failed = Vec::new();
     for setup in [
         Setup::AutoCreate,
@@ -81,7 +93,7 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
         Setup::User,
     ] {
         let wanted = |one: &(u32, &ListedTest<'_>)| Setup::of(one.1.mode) == setup;
-        let runs: Vec<_> = (1..).zip(&listed).filter(wanted).collect();
+        let runs: Vec<_> = (1..).zip(listed).filter(wanted).collect();
         if runs.is_empty() {
             continue;
         }
@@ -94,7 +106,7 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
         let judged = runs.chunk_by(is_of_same).map(async |parts| {
             let mut failed = Vec::new();
             for (seed, one) in parts {
-                failed.extend(run(&tests, &cluster, &login, one, *seed).await?);
+                failed.extend(run(tests, &cluster, &login, one, *seed).await?);
             }
             Ok::<_, anyhow::Error>(failed)
         });
@@ -137,11 +149,12 @@ async fn run(
         "noautocreate" => ("classic", "noautocreate"),
         _ => ("classic", "default"),
     };
-    // Group configs are described as in Kafka 4; older brokers refuse that request.
-    let version = if part == "DescribeConfigs" {
-        "4.0.0"
-    } else {
-        KAFKA_VERSION
+    let version = match (one.mode, part) {
+        // The tests of the share consumer skip themselves at older brokers.
+        ("share", _) => "4.2.0",
+        // Group configs are described as in Kafka 4; older brokers refuse that request.
+        (_, "DescribeConfigs") => "4.0.0",
+        _ => KAFKA_VERSION,
     };
     let mut command = Command::new("./test-runner");
     command

@@ -51,6 +51,8 @@ struct Args {
 enum Judge {
     /// The C client, on which those of Python, Go, Node and .NET are built
     Librdkafka,
+    /// The share consumer of a newer librdkafka
+    LibrdkafkaShare,
     /// The Rust client that is built on librdkafka
     Rdkafka,
     /// A Rust client that implements the protocol itself
@@ -111,6 +113,7 @@ impl Judge {
     async fn run(self, folder: &Path, only: &[String], is_short: bool) -> Result<()> {
         match self {
             Self::Librdkafka => librdkafka::judge(only).await,
+            Self::LibrdkafkaShare => librdkafka::judge_share_consumer(only).await,
             Self::Rdkafka => crates::RDKAFKA.judge(folder, only).await,
             Self::Rskafka => crates::RSKAFKA.judge(folder, only).await,
             Self::KafkaPython => kafka_python::judge(folder, only).await,
