@@ -315,22 +315,9 @@ fn log_notices(notices: &[Notice]) {
     }
 }
 
-/// Returns a call's name in plain words: "create topic" for `/tidelog.v1.Admin/CreateTopic`.
-fn call_name(path: &str) -> String {
-    let (service, method) = path.rsplit_once('/').unwrap_or(("", path));
-    // These services have methods such as `List`, which do not name their subject.
-    let mut name = String::from(match service.rsplit('.').next() {
-        Some("Groups") => "group",
-        Some("Security") => "security",
-        _ => "",
-    });
-    for letter in method.chars() {
-        if letter.is_ascii_uppercase() && !name.is_empty() {
-            name.push(' ');
-        }
-        name.push(letter.to_ascii_lowercase());
-    }
-    name
+/// Returns a call's name as in the `.proto` files: `Admin/CreateTopic`.
+fn call_name(path: &str) -> &str {
+    path.strip_prefix("/tidelog.v1.").unwrap_or(path)
 }
 
 /// Returns the user agent: the client id and this crate's version. Characters that are invalid in a
@@ -366,10 +353,10 @@ mod tests {
     }
 
     #[test]
-    fn call_is_named_in_plain_words() {
-        assert_eq!(call_name("/tidelog.v1.Admin/Metadata"), "metadata");
-        assert_eq!(call_name("/tidelog.v1.Log/ListOffsets"), "list offsets");
-        assert_eq!(call_name("/tidelog.v1.Groups/Commit"), "group commit");
+    fn call_is_named_as_in_the_proto_files() {
+        assert_eq!(call_name("/tidelog.v1.Admin/Metadata"), "Admin/Metadata");
+        assert_eq!(call_name("/tidelog.v1.Log/ListOffsets"), "Log/ListOffsets");
+        assert_eq!(call_name("/tidelog.v1.Groups/Commit"), "Groups/Commit");
         assert_eq!(call_name("nonsense"), "nonsense");
     }
 }

@@ -40,7 +40,7 @@ pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) fn stop_reason(text: &str) -> &str {
     match text.find(": metadata ") {
         Some(at) if text.starts_with("when ") => &text[at + 2..],
-        _ if text == "raft stopped" => "a shutdown or an earlier error ended it",
+        _ if text == "raft stopped" => "see the earlier errors in this log for the cause",
         _ => text,
     }
 }

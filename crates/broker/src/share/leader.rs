@@ -61,7 +61,10 @@ impl Leader {
         if self.metadata.applied_index() < scan.metadata_index {
             let applied = timeout(METADATA_WAIT, self.metadata.wait_for_index(scan.metadata_index));
             if applied.await != Ok(true) {
-                let text = "the partition's leader has outdated metadata; check that broker's health";
+                let text = format!(
+                    "its leader, broker {}, has outdated metadata; check that broker",
+                    scan.leader
+                );
                 return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
             }
         }

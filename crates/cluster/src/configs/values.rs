@@ -213,7 +213,11 @@ fn one_of(key: &str, value: &str, allowed: &[&str]) -> Result<(), Refusal> {
         Err(invalid(format!(
             "{key} = {:?} must be one of {}",
             quoted(value),
-            allowed.join(", ")
+            allowed
+                .iter()
+                .map(|one| format!("{one:?}"))
+                .collect::<Vec<_>>()
+                .join(", ")
         )))
     }
 }

@@ -121,7 +121,7 @@ async fn delivery_timeout_names_address_and_cause() {
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     for what in [
         NOWHERE,
-        "the produce stream request to ",
+        "the Log/ProduceStream request to ",
         "Connection refused",
         "t-0",
     ] {
@@ -143,7 +143,7 @@ async fn unanswered_call_error_names_address_and_cause() {
     assert_eq!(error.kind(), ErrorKind::Unreachable);
     let text = error.to_string();
     assert!(text.contains(&address) && text.contains(NOWHERE), "{text}");
-    assert!(text.contains("the metadata request to "), "{text}");
+    assert!(text.contains("the Admin/Metadata request to "), "{text}");
     assert!(
         text.contains("no response within 2.0 s") || text.contains("Connection refused"),
         "{text}"

@@ -60,8 +60,8 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
     let others = change.group.others(join).map(bytes_of);
     if others.sum::<usize>() + metadata_bytes(join) > MAX_CLASSIC_GROUP_BYTES {
         let message = format!(
-            "the member metadata of group {id} exceeds {MAX_CLASSIC_GROUP_BYTES} bytes; use fewer members, \
-             or subscribe to fewer topics"
+            "the subscriptions of all members of group {id} together exceed {MAX_CLASSIC_GROUP_BYTES} bytes; \
+             use fewer members, or subscribe to fewer topics"
         );
         return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
     }

@@ -200,7 +200,7 @@ impl Run<'_> {
             });
         }
         if let Some(reason) = reason {
-            report!("tidelog: attempt {delivery} to process record {position} failed: {reason}");
+            report!("tidelog: record {position} failed (attempt {delivery}): {reason}");
         }
         if let Some(error) = error {
             report!("tidelog: cannot {outcome} record {position}: {error}");
