@@ -22,11 +22,17 @@ pub fn due_mark(image: &ClusterImage, broker: BrokerIncarnation, is_damaged: boo
     })
 }
 
-/// True if another replica leads the partition once `broker` is marked.
+/// True if another replica has the partition's committed records, and is to lead once `broker` is
+/// marked. It may be away at the moment: a reader that gave up then would skip records that exist.
 pub fn has_successor(image: &ClusterImage, partition: TopicIdPartition, broker: BrokerId) -> bool {
-    let can_lead = |member: &BrokerId| *member != broker && image.should_lead(*member);
+    let can_lead = |member: &BrokerId| {
+        *member != broker
+            && image
+                .broker(*member)
+                .is_some_and(|known| known.disk == DiskPace::Healthy)
+    };
     image.feature_level >= FOURTH
         && image
             .partition(partition)
-            .is_some_and(|partition| partition.isr.iter().any(can_lead))
+            .is_some_and(|partition| partition.isr.iter().chain(&partition.elr).any(can_lead))
 }

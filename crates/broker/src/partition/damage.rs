@@ -12,7 +12,7 @@ const MAX_NAMED: usize = 3;
 
 impl Partition {
     /// Logs a failed read, and returns the reader's error. Damage is final only if no other replica
-    /// is about to lead.
+    /// can take over, now or when it is back.
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
         tracing::error!(
             partition = %self.name(),
@@ -23,7 +23,9 @@ impl Partition {
             StoreError::Corrupt { offset, what, .. } => {
                 let damage = format!("damaged data in {} at offset {offset}: {what}", self.name());
                 if self.context.hooks.has_successor(self.id()) {
-                    let text = format!("{damage}; another replica is taking over as leader, so try again");
+                    let text = format!(
+                        "{damage}; try again, because another replica has the data and will take over"
+                    );
                     Refusal::new(ErrorCode::StorageError, text)
                 } else {
                     Refusal::new(ErrorCode::CorruptMessage, damage)

@@ -177,3 +177,22 @@ fn damaged_broker_hands_over_unless_no_whole_replica_is_left() {
         .unwrap();
     assert_eq!(leader(&log), first);
 }
+
+#[test]
+fn damage_is_not_final_while_a_whole_replica_is_away() {
+    let mut log = at_level_3();
+    log.apply(Command::RaiseFeatureLevel(FOURTH)).unwrap();
+    log.topic(&[]);
+    let (partition, _) = log.image.topics().next().unwrap().iter().next().unwrap();
+    let leader = log.partition().leader.unwrap();
+    let others: Vec<_> = (1..=3).filter(|other| *other != leader.get()).collect();
+    for other in &others {
+        log.fence(*other);
+    }
+    assert_eq!(log.partition().isr, [leader]);
+    assert!(crate::damage::has_successor(&log.image, partition, leader));
+    for other in others {
+        log.register(other, 10 + other);
+    }
+    assert!(!crate::damage::has_successor(&log.image, partition, leader));
+}
