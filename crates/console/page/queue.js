@@ -70,9 +70,12 @@ const partitionRow = (one) => [
   count(one.dead),
 ];
 
-/** @type {(queue: Queue) => number | undefined} */
-const backlogOf = ({ available, acquired, delayed }) =>
-  available === null ? undefined : available + (acquired ?? 0) + (delayed ?? 0);
+/** @type {(page: Page, history: unknown, queue: Queue) => unknown} */
+const backlogChart = (page, history, { available, acquired, delayed }) => {
+  const now = available === null ? undefined : available + (acquired ?? 0) + (delayed ?? 0);
+  const options = { unit: count, now };
+  return chart(page, 'Backlog', [['unfinished records', history]], options);
+};
 
 /** @type {(page: Page, name: string) => Tab} */
 const activity = (page, name) => {
@@ -89,7 +92,7 @@ const activity = (page, name) => {
     /** @param {[{status?: Status, problem?: string}, {backlog: unknown}]} own */
     draw: ([found, { backlog }], queue) => [
       h('div', {}, find.draw(found, queue.topics)),
-      h('div', {}, chart(page, 'Backlog', [['unfinished records', backlog]], { now: backlogOf(queue) })),
+      h('div', {}, backlogChart(page, backlog, queue)),
       h('h2', {}, 'Workers'),
       workers(queue),
       h('h2', {}, 'Partitions'),
