@@ -26,7 +26,7 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 DELIVERY_TIMEOUT_S = 60
 COMMIT_INTERVAL_S = 0.7
@@ -35,6 +35,8 @@ QUIET = {"log_level": 2}
 # Further settings of librdkafka, as a JSON object.
 LOGIN = json.loads(os.environ.get("KAFKA_LOGIN", "{}"))
 NUMBER_BYTES = 8
+# librdkafka does not repeat a fetch of committed offsets that fails with one of these.
+COORDINATOR_MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE)
 
 
 class Told:
@@ -115,11 +117,15 @@ def consumer_of(bootstrap, group, **settings):
     )
 
 
-def records_of(consumer):
+def records_of(consumer, without_offsets=None):
     for record in consumer.consume(500, timeout=0.1):
-        if record.error():
-            sys.exit(f"librdkafka cannot read on: {record.error()}")
-        yield record
+        error = record.error()
+        if not error:
+            yield record
+        elif without_offsets and error.code() in COORDINATOR_MOVED:
+            without_offsets(error)
+        else:
+            sys.exit(f"librdkafka cannot read on: {error}")
 
 
 def read(told, bootstrap, topic, *places):
@@ -139,16 +145,25 @@ class Member:
         self.positions = {}
         self.is_leaving = False
         self.consumer = consumer_of(bootstrap, group, group_protocol="consumer", auto_offset_reset="earliest")
-        self.consumer.subscribe([topic], on_assign=self.assigned, on_revoke=self.revoked, on_lost=self.lost)
+        self.subscribe()
+
+    def subscribe(self):
+        self.consumer.subscribe([self.topic], on_assign=self.assigned, on_revoke=self.revoked, on_lost=self.lost)
 
     def read(self):
         committed_at = time.monotonic()
         while not self.is_leaving:
             self.hear(timeout=0)
-            for record in records_of(self.consumer):
+            failures = []
+            for record in records_of(self.consumer, without_offsets=failures.append):
                 tell("read", record.partition(), record.offset())
                 self.positions[record.partition()] = record.offset() + 1
             sys.stdout.flush()
+            if failures:
+                # The partitions stay unread until they are assigned again.
+                print(f"joining again: {failures[0]}", file=sys.stderr)
+                self.consumer.unsubscribe()
+                self.subscribe()
             if time.monotonic() > committed_at + COMMIT_INTERVAL_S:
                 self.commit(self.positions)
                 committed_at = time.monotonic()
