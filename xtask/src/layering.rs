@@ -25,7 +25,7 @@ const PURE: &[&str] = &[
 ];
 
 /// Crates without protocol rules that do no I/O either.
-const PURE_BELOW: &[&str] = &["tidelog-kafka", "tidelog-record", "tidelog-types"];
+const PURE_BELOW: &[&str] = &["tidelog-kafka", "tidelog-record", "tidelog-sqs", "tidelog-types"];
 
 /// Clippy's settings for [`PURE`] and [`PURE_BELOW`]. Each of those crates links its `clippy.toml`
 /// to this file.
@@ -53,13 +53,14 @@ const NOT_FOR_CLIENTS: &[&str] = &[
 ];
 
 /// The crates that serve a protocol. Outside their tests they may use only the core's services.
-const FRONT_ENDS: &[&str] = &["crates/broker-grpc", "crates/broker-kafka"];
+const FRONT_ENDS: &[&str] = &["crates/broker-grpc", "crates/broker-kafka", "crates/broker-sqs"];
 
 /// The workspace crates that each workspace crate may depend on.
 const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-types", &[]),
     ("tidelog-record", &["types"]),
     ("tidelog-kafka", &["types"]),
+    ("tidelog-sqs", &[]),
     ("tidelog-cluster", &["types"]),
     ("tidelog-coordinator", &["types"]),
     ("tidelog-group", &["types", "coordinator"]),
@@ -145,6 +146,10 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "tidelog-broker-sqs",
+        &["types", "cluster", "share", "sqs", "broker", "broker-net"],
+    ),
+    (
         "tidelog-broker-server",
         &[
             "types",
@@ -160,6 +165,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "broker-net",
             "broker-grpc",
             "broker-kafka",
+            "broker-sqs",
         ],
     ),
     // This crate and the next use `ports` for their tests.
