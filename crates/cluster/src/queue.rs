@@ -1,12 +1,14 @@
 //! A queue's entry in the cluster metadata. Its records' states are in its coordinator.
 
 pub mod configs;
+pub mod filter;
 
 use std::collections::BTreeMap;
 
 use tidelog_types::{GroupId, QueueId, TopicId};
 
-pub use self::configs::{QueueSettings, QueueStart};
+pub use self::configs::{QueueSettings, QueueStart, Ranking, Tenant};
+pub use self::filter::Filter;
 
 /// Maximum number of queues in a cluster.
 pub const MAX_QUEUES: usize = 10_000;

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{ErrorCode, Refusal, TopicName};
 
+use super::filter::Filter;
 use crate::configs::EffectiveConfig;
 
 pub const LOCK_MS: &str = "share.record.lock.duration.ms";
@@ -21,17 +23,27 @@ pub const MAX_BACKOFF_MS: &str = "share.retry.backoff.max.ms";
 pub const DELAY_MS: &str = "share.delay.ms";
 pub const TIME_TO_LIVE_MS: &str = "share.message.ttl.ms";
 pub const RETENTION_HOLD: &str = "share.retention.hold";
+pub const SUBJECTS: &str = "share.filter.subjects";
+pub const HEADERS: &str = "share.filter.headers";
+pub const ORDER: &str = "share.order";
+pub const FAIR: &str = "share.fair";
+pub const MAX_PRIORITY: &str = "share.priority.max";
 
 /// The configs of every queue, with their defaults. An empty value means none.
-const DEFAULTS: [(&str, &str); 12] = [
+const DEFAULTS: [(&str, &str); 17] = [
     (COPY_CONTENT, "true"),
     (DEAD_LETTER_TOPIC, ""),
     (START, "latest"),
     (DELAY_MS, "0"),
     (DELIVERY_LIMIT, "5"),
+    (FAIR, ""),
+    (HEADERS, ""),
+    (SUBJECTS, ""),
     (ISOLATION_LEVEL, "read_committed"),
     (TIME_TO_LIVE_MS, ""),
+    (ORDER, ""),
     (MAX_LOCKS, "2000"),
+    (MAX_PRIORITY, "0"),
     (LOCK_MS, "30000"),
     (RETENTION_HOLD, "false"),
     (MAX_BACKOFF_MS, "900000"),
@@ -51,6 +63,8 @@ pub const MAX_DELAY: Duration = Duration::from_hours(14 * 24);
 const MAX_TIME_TO_LIVE: Duration = Duration::from_hours(10 * 366 * 24);
 /// Maximum length of a value, in bytes. It is also the most that an error quotes.
 const MAX_VALUE_BYTES: usize = 255;
+/// Maximum length of either part of a filter, in bytes.
+const MAX_FILTER_BYTES: usize = 3000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueSettings {
@@ -74,6 +88,33 @@ pub struct QueueSettings {
     pub copies_content: bool,
     /// True if the topics' `retention.ms` waits for unfinished records.
     pub holds_retention: bool,
+    pub filter: Arc<Filter>,
+    pub ranking: Ranking,
+}
+
+/// The rules by which a record can go before an older one, or must wait for it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Ranking {
+    /// True if a record waits for the older ones of its key.
+    pub orders_by_key: bool,
+    /// Higher priorities count as this one.
+    pub max_priority: u8,
+    /// If set, the tenant with the fewest acquired records is served first.
+    pub tenant: Option<Tenant>,
+}
+
+impl Ranking {
+    /// True if the newest record may be the next to go.
+    pub const fn lets_overtake(&self) -> bool {
+        self.max_priority > 0 || self.tenant.is_some()
+    }
+}
+
+/// The part of a record that names its tenant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Tenant {
+    Key,
+    Header(Arc<str>),
 }
 
 /// Where a new queue begins in each partition.
@@ -99,6 +140,8 @@ impl Default for QueueSettings {
             dead_letter_topic: None,
             copies_content: true,
             holds_retention: false,
+            filter: Arc::default(),
+            ranking: Ranking::default(),
         }
     }
 }
@@ -135,6 +178,11 @@ impl QueueSettings {
     /// Takes over one config. The error describes the allowed values.
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
+            SUBJECTS | HEADERS if value.len() > MAX_FILTER_BYTES => {
+                return Err(format!("at most {MAX_FILTER_BYTES} bytes"));
+            }
+            SUBJECTS => Arc::make_mut(&mut self.filter).set_subjects(value)?,
+            HEADERS => Arc::make_mut(&mut self.filter).set_headers(value)?,
             _ if value.len() > MAX_VALUE_BYTES => return Err(format!("at most {MAX_VALUE_BYTES} bytes")),
             LOCK_MS => self.lock = milliseconds(value, 0, MAX_LOCK)?,
             DELIVERY_LIMIT if value == "-1" => self.delivery_limit = None,
@@ -158,6 +206,11 @@ impl QueueSettings {
             TIME_TO_LIVE_MS if matches!(value, "" | "-1") => self.time_to_live = None,
             TIME_TO_LIVE_MS => self.time_to_live = Some(milliseconds(value, 1, MAX_TIME_TO_LIVE)?),
             RETENTION_HOLD => self.holds_retention = flag(value)?,
+            ORDER if matches!(value, "" | "none" | "key") => self.ranking.orders_by_key = value == "key",
+            ORDER => return Err("key or none".into()),
+            FAIR if matches!(value, "" | "none") => self.ranking.tenant = None,
+            FAIR => self.ranking.tenant = Some(tenant(value).ok_or("key, header:NAME or none")?),
+            MAX_PRIORITY => self.ranking.max_priority = number(value, 0..=255)? as u8,
             _ => drop(number(value, 0..=i32::MAX as u64)?),
         }
         Ok(())
@@ -199,6 +252,13 @@ fn milliseconds(value: &str, min_ms: u64, max: Duration) -> Result<Duration, Str
 
 fn flag(value: &str) -> Result<bool, &'static str> {
     value.to_ascii_lowercase().parse().or(Err("true or false"))
+}
+
+fn tenant(value: &str) -> Option<Tenant> {
+    match value.strip_prefix("header:") {
+        Some(name) => (!name.is_empty()).then(|| Tenant::Header(name.into())),
+        None => (value == "key").then_some(Tenant::Key),
+    }
 }
 
 fn start(value: &str) -> Option<QueueStart> {
@@ -260,7 +320,11 @@ mod tests {
             (DEAD_LETTER_TOPIC, "a b"),
             (RETENTION_HOLD, "yes"),
             (TIME_TO_LIVE_MS, "0"),
-            ("share.order", "key"),
+            (ORDER, "offset"),
+            (FAIR, "header:"),
+            (MAX_PRIORITY, "256"),
+            (SUBJECTS, "order*"),
+            ("share.sort", "key"),
         ] {
             assert!(one(name, value).is_err(), "{name}={value}");
         }
