@@ -14,6 +14,8 @@ use tidelog_types::{
     ProducerStamp, ProducerState, TopicId, TopicIdPartition,
 };
 
+use crate::labelling::Labelling;
+
 /// One event of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
@@ -553,6 +555,8 @@ pub struct QueueRules {
     pub has_dead_letter_topic: bool,
     /// True if the list may become full, and then drops dead records.
     pub drops_dead: bool,
+    pub is_ordered: bool,
+    pub labels: Labelling,
 }
 
 /// A record as a worker got it.
@@ -593,6 +597,8 @@ pub enum QueueEvent {
     },
     /// A coordinator responds to one attempt of a request for records.
     Granted { request: Request, places: Vec<Place> },
+    /// A coordinator of a queue with priorities appends locks on these records, in one decision.
+    Locked(Vec<Place>),
     /// A request for records has ended. It has no messages if it failed or was given up.
     Received {
         request: Request,

@@ -13,7 +13,7 @@ macro_rules! invariants {
 
         impl Invariant {
             /// All invariants, ordered by number. Those of queues count apart, and come last.
-            pub const ALL: [Self; 46] = [$(Self::$name,)*];
+            pub const ALL: [Self; [$(Self::$name,)*].len()] = [$(Self::$name,)*];
 
             /// Returns a one-line statement of the invariant.
             pub const fn statement(self) -> &'static str {
@@ -75,10 +75,12 @@ invariants! {
     Q4: "each delivery that a worker saw counts, up to the limit, and a repeated request costs none",
     Q5: "a receipt of an older grant changes nothing",
     Q6: "no record comes before it is visible",
+    Q7: "with order per key, no record overtakes an open one of its key",
     Q8: "a dead record leaves its queue only after its copy is replicated",
     Q9: "a record's last repetition is alone with its worker",
     Q11: "in a healed cluster whose workers accept, only dead records remain",
     Q12: "retention by age deletes nothing that a holding queue has open, also after a redrive",
+    Q13: "no grant passes over a record that it could take and that ranks higher",
 }
 
 impl fmt::Display for Invariant {

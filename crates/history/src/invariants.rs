@@ -47,10 +47,12 @@ mod q03_one_holder;
 mod q04_deliveries_count;
 mod q05_stale_receipts;
 mod q06_not_before_visible;
+mod q07_keys_in_order;
 mod q08_copied_before_removed;
 mod q09_last_is_alone;
 mod q11_all_worked_off;
 mod q12_retention_waits;
+mod q13_urgent_first;
 #[cfg(test)]
 mod tests;
 
@@ -125,8 +127,10 @@ checks! {
     Q4: q04_deliveries_count::DeliveriesCount,
     Q5: q05_stale_receipts::StaleReceipts,
     Q6: q06_not_before_visible::NotBeforeVisible,
+    Q7: q07_keys_in_order::KeysInOrder,
     Q8: q08_copied_before_removed::CopiedBeforeRemoved,
     Q9: q09_last_is_alone::LastIsAlone,
     Q11: q11_all_worked_off::AllWorkedOff,
     Q12: q12_retention_waits::RetentionWaits,
+    Q13: q13_urgent_first::UrgentFirst,
 }

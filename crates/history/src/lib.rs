@@ -63,6 +63,7 @@ pub mod event;
 mod hash;
 pub mod invariant;
 mod invariants;
+pub mod labelling;
 mod paged;
 mod render;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition, TopicName};
 
 use crate::ids::{Grant, Place, RequestId, SessionId, Span};
+use crate::labels::Labels;
 use crate::report::{Hindrance, QueueReport, RecordReport};
 use crate::scan::{Scan, ScanResult};
 
@@ -74,7 +75,7 @@ pub enum Request {
     /// so repeat it until the reply is [`Reply::Changed`] with 0.
     Dead(DeadAction, Option<Vec<(TopicIdPartition, Span)>>),
     /// Opens finished records again, for a redrive. Replies with [`Reply::Acknowledged`].
-    Reopen(Vec<(TopicIdPartition, Offset)>),
+    Reopen(Vec<(TopicIdPartition, Offset, Labels)>),
     /// Asks whether retention may delete the records below this offset. [`Reply::Hold`] has the
     /// lowest offset that it must keep. The records below that cannot be opened again.
     Hold(TopicIdPartition, Offset),
@@ -111,6 +112,9 @@ pub struct Acquire {
     pub only: Option<Vec<(TopicIdPartition, Span)>>,
     /// If set, the wait ends once the queue has scanned up to these offsets, or cannot (S11).
     pub catch_up: Option<Vec<(TopicIdPartition, Offset)>>,
+    /// True if a queue with order per key may grant several records of one key. The worker must
+    /// then handle them in order.
+    pub keeps_key_together: bool,
 }
 
 /// A worker's verdict on records of one hand-out.
@@ -215,6 +219,8 @@ pub struct DeadLetter {
     pub offset: Offset,
     pub deliveries: u32,
     pub reason: Arc<str>,
+    /// A redrive passes them to [`Request::Reopen`].
+    pub labels: Labels,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

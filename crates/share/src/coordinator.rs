@@ -12,10 +12,11 @@ use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, queue
 use crate::command::{Command, Effect};
 use crate::decide::{self, Context, Decision, Note};
 use crate::ids::Place;
+use crate::labels::Labels;
 use crate::limits::Limits;
 use crate::partition::Source;
 use crate::queue::Queue;
-use crate::record::{Change, Key, Record};
+use crate::record::{Change, Entry, Key, Record};
 use crate::refusals;
 use crate::schedule::Circumstances;
 
@@ -145,6 +146,11 @@ impl Coordinator {
             Note::Name(session, name) => queue.name(session, name),
             Note::Resumed(session) => queue.note_resumed(session),
             Note::Turn(partition) => queue.turn = Some(partition),
+            Note::Served(tenants) => {
+                for tenant in tenants {
+                    queue.tenants.note_served(tenant);
+                }
+            }
             Note::NothingToGrant => queue.should_grant = false,
             Note::Count(totals) => queue.totals += totals,
             Note::Partition(partition, note) => {
@@ -279,13 +285,30 @@ impl Machine for Coordinator {
     fn size_bytes(record: &Record) -> usize {
         const KEY_BYTES: usize = 56;
         const VALUE_BYTES: usize = 40;
-        let reason = match &record.change {
-            Change::Bounds(None) | Change::Open(_, None) | Change::Finished(_, None) => return KEY_BYTES,
-            Change::Bounds(Some(_)) => None,
-            Change::Open(_, Some(entry)) => entry.state.reason.as_deref(),
-            Change::Finished(_, Some(finished)) => finished.reason.as_deref(),
+        const LABEL_BYTES: usize = 20;
+        let text_bytes = |reason: Option<&str>| reason.map_or(0, str::len);
+        let more_bytes = match &record.change {
+            Change::Bounds(None)
+            | Change::Filters(None)
+            | Change::Open(_, None)
+            | Change::Finished(_, None) => {
+                return KEY_BYTES;
+            }
+            Change::Bounds(Some(_)) => 0,
+            Change::Filters(Some(filters)) => {
+                let earlier = filters.earlier.iter().map(|(filter, _)| filter);
+                let texts = earlier.chain([&filters.current]).map(|filter| filter.texts());
+                texts
+                    .map(|(subjects, headers)| subjects.len() + headers.len())
+                    .sum()
+            }
+            Change::Open(_, Some(Entry { state, .. })) => {
+                text_bytes(state.reason.as_deref())
+                    + usize::from(state.labels != Labels::default()) * LABEL_BYTES
+            }
+            Change::Finished(_, Some(finished)) => text_bytes(finished.reason.as_deref()),
         };
-        KEY_BYTES + VALUE_BYTES + reason.map_or(0, str::len)
+        KEY_BYTES + VALUE_BYTES + more_bytes
     }
 
     fn min_log_bytes(&self) -> usize {

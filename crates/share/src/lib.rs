@@ -8,14 +8,16 @@
 //!
 //! - `coordinator`: the [`Coordinator`], a state machine on `__share_group_state`
 //! - [`command`], [`report`]: its commands, effects and replies
-//! - [`record`]: what it stores
+//! - [`record`], [`labels`], `filters`: what it stores
 //! - `list`, `partition`, `queue`, `waiters`: its state
+//! - `index`, `line`, `tenants`: find entries by their state, and order them
 //! - `decide`: one file for each kind of decision, made on a `draft` of a list
 //! - `schedule`: the work that it starts by itself
 //!
 //! The *leader* of a partition only reads.
 //!
 //! - [`scan`]: describes new records to the coordinator
+//! - [`digest`]: lets many filtered queues share one read
 //! - [`holds`]: the coordinators' answers that retention waits for
 //!
 //! The *dispatcher* runs where a worker is connected.
@@ -43,25 +45,32 @@
 //!
 //! # Invariants
 //!
-//! - Q1: Every record is accepted, open or dead, unless it was deleted.
+//! - Q1: Every record that matches the filter is accepted, open or dead, unless it was deleted.
 //! - Q2: After an acknowledged accept, the record is not handed out again.
 //! - Q3: A record has one holder, until its lock ends or it is given back.
 //! - Q4: Each delivery that a worker saw counts, and no other, also after a failover.
 //! - Q5: A receipt of an older grant changes nothing.
 //! - Q6: No record comes before it is visible.
+//! - Q7: With order per key, no record overtakes an open one of its key.
 //! - Q8: A dead record leaves the list only after its copy is replicated.
 //! - Q9: A last repetition is alone with its worker.
 //! - Q11: If workers accept what they get, only dead records remain.
 //! - Q12: `retention.ms` deletes nothing that a holding queue has open.
+//! - Q13: No grant passes over a record that it could take and that ranks higher.
 
 pub mod command;
 mod coordinator;
 mod decide;
+pub mod digest;
 pub mod dispatch;
 mod draft;
+mod filters;
 pub mod holds;
 mod ids;
+mod index;
+pub mod labels;
 pub mod limits;
+mod line;
 mod list;
 mod partition;
 mod queue;
@@ -71,6 +80,7 @@ mod refusals;
 pub mod report;
 pub mod scan;
 mod schedule;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod waiters;
@@ -78,7 +88,9 @@ mod waiters;
 pub use command::{Command, Effect, Reply, Request};
 pub use coordinator::Coordinator;
 pub use decide::Decision;
+pub use filters::Filters;
 pub use ids::{Grant, Place, RequestId, SessionId, Span};
+pub use labels::Labels;
 pub use limits::Limits;
 pub use receipt::Receipt;
 pub use record::Record;

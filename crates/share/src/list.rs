@@ -1,6 +1,6 @@
 //! The open records of one partition, with indexes by state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -9,8 +9,10 @@ use tidelog_types::Offset;
 use tidelog_types::mutant::{self, Mutant};
 
 use crate::ids::{Grant, SessionId, Span};
+use crate::index::{Index, Rules};
+use crate::line::{Attempt, Lane};
 use crate::record::{Entry, State};
-use crate::report::Counts;
+use crate::tenants::Usage;
 
 /// Entries by their last offset. While a log is replayed they may overlap, so the indexes exist
 /// only after [`List::start`].
@@ -18,31 +20,6 @@ use crate::report::Counts;
 pub(crate) struct List {
     entries: BTreeMap<Offset, Entry>,
     index: Index,
-}
-
-/// The keys of entries, by their state at the time `now`.
-#[derive(Debug, Default)]
-pub(crate) struct Index {
-    now: Duration,
-    delivery_limit: Option<u32>,
-    pub(crate) counts: Counts,
-    /// Visible, and never delivered.
-    pub(crate) fresh: BTreeSet<Offset>,
-    /// Visible, delivered before, and with at least two deliveries left.
-    pub(crate) repeats: BTreeSet<Offset>,
-    /// Visible, delivered before, and with one delivery left (S4).
-    pub(crate) last_chances: BTreeSet<Offset>,
-    /// Visible, and without a delivery left. They are about to be marked dead.
-    pub(crate) spent: BTreeSet<Offset>,
-    pub(crate) dead: BTreeSet<Offset>,
-    /// Not visible yet, by the time at which they will be.
-    timers: BTreeSet<(Duration, Offset)>,
-    /// Neither dead nor acquired, by the end of their time to live.
-    pub(crate) expiries: BTreeSet<(i64, Offset)>,
-    /// Not dead and not given back, even if the lock has ended.
-    holders: BTreeSet<(SessionId, Grant, Offset)>,
-    /// Acquired for their last repetition.
-    last_holders: BTreeSet<(SessionId, Offset)>,
 }
 
 impl List {
@@ -76,11 +53,12 @@ impl List {
 
     /// Sets or removes an entry.
     pub(crate) fn set(&mut self, last: Offset, entry: Option<Entry>) {
-        if let Some(old) = self.replay(last, entry) {
-            self.index.file(last, &old, false);
-        }
-        if let Some(new) = self.entries.get(&last) {
-            self.index.file(last, new, true);
+        let old = self.replay(last, entry);
+        let old_key = old.and_then(|old| self.index.file(last, &old, false));
+        let new = self.entries.get(&last);
+        let new_key = new.and_then(|new| self.index.file(last, new, true));
+        for key in old_key.into_iter().chain(new_key) {
+            self.index.line_up(key, &self.entries);
         }
     }
 
@@ -92,23 +70,28 @@ impl List {
                 entry.state.deliveries = entry.state.deliveries.saturating_sub(1);
             }
         }
-        self.rebuild(now.monotonic, self.index.delivery_limit);
+        if mutant::is_on(Mutant::ForgetKeysOnLoad) {
+            self.index.keyless_below = self
+                .entries
+                .keys()
+                .last()
+                .map_or(Offset::ZERO, |last| last.next());
+        }
+        self.rebuild(now.monotonic, self.index.rules);
     }
 
-    pub(crate) fn set_delivery_limit(&mut self, limit: Option<u32>) {
-        if limit != self.index.delivery_limit {
-            self.rebuild(self.index.now, limit);
+    pub(crate) fn set_rules(&mut self, rules: Rules) {
+        if rules != self.index.rules {
+            self.rebuild(self.index.now, rules);
         }
     }
 
-    fn rebuild(&mut self, now: Duration, delivery_limit: Option<u32>) {
-        self.index = Index {
-            now,
-            delivery_limit,
-            ..Index::default()
-        };
+    fn rebuild(&mut self, now: Duration, rules: Rules) {
+        self.index = Index::new(now, rules, self.index.keyless_below);
         for (last, entry) in &self.entries {
-            self.index.file(*last, entry, true);
+            if let Some(key) = self.index.file(*last, entry, true) {
+                self.index.line_up(key, &self.entries);
+            }
         }
     }
 
@@ -121,7 +104,9 @@ impl List {
         }
         self.index.now = self.index.now.max(now);
         for last in &over {
-            self.index.file(*last, &self.entries[last], true);
+            if let Some(key) = self.index.file(*last, &self.entries[last], true) {
+                self.index.line_up(key, &self.entries);
+            }
         }
         !over.is_empty()
     }
@@ -163,61 +148,45 @@ impl List {
         self.index.last_holders.range(keys).next().is_some()
     }
 
+    /// Returns the record that an available one waits for, because both have the same key (Q7).
+    pub(crate) fn blocker(&self, offset: Offset) -> Option<Offset> {
+        let (last, entry) = self.entries.range(offset..).next()?;
+        let key = self.index.key(*last, &entry.state)?;
+        let mut others = self.index.locks_of_key(key).chain(self.index.of_key(key));
+        Some(self.entries[&others.next()?].first).filter(|first| *first != offset)
+    }
+
+    /// True if the lock on these records has ended, and would break their key's order if it began
+    /// again, because an older record has gone to another worker (Q7).
+    pub(crate) fn is_overtaken(&self, span: Span, state: &State) -> bool {
+        let key = self.index.key(span.last, state);
+        let Some(key) = key.filter(|_| !state.is_acquired(self.index.now)) else {
+            return false;
+        };
+        let mut others = self.index.of_key(key).take(1).chain(self.index.locks_of_key(key));
+        others.any(|last| self.entries[&last].state.grant != state.grant)
+    }
+
+    /// Returns the tenants whose entries have changed since the last call, by their oldest records.
+    pub(crate) fn take_changed_tenants(&mut self) -> impl Iterator<Item = (u64, Usage)> + use<> {
+        let tenants = std::mem::take(&mut self.index.changed_tenants).into_iter();
+        let usage = |tenant| {
+            let from = (Lane::first_of(tenant), Offset::ZERO);
+            let first = self.index.line.first(&[Attempt::First, Attempt::Repeat], from);
+            let usage = Usage {
+                acquired: self.index.loads.get(&tenant).copied().unwrap_or(0),
+                priority: first.map(|(lane, _)| lane.priority.0),
+            };
+            (first.map(|(_, last)| last), tenant, usage)
+        };
+        let mut all: Vec<_> = tenants.map(usage).collect();
+        all.sort_by_key(|(oldest, ..)| *oldest);
+        all.into_iter().map(|(_, tenant, usage)| (tenant, usage))
+    }
+
     /// Returns the lowest offset that is neither finished nor dead.
     pub(crate) fn first_alive(&self) -> Option<Offset> {
         let alive = self.entries.values().find(|entry| entry.state.dead.is_none());
         alive.map(|entry| entry.first)
-    }
-}
-
-impl Index {
-    /// Adds an entry to the indexes for its state, or removes it from them.
-    fn file(&mut self, last: Offset, entry: &Entry, adds: bool) {
-        fn put<K: Ord>(set: &mut BTreeSet<K>, key: K, adds: bool) {
-            if adds {
-                set.insert(key);
-            } else {
-                set.remove(&key);
-            }
-        }
-        let state = &entry.state;
-        let left = self
-            .delivery_limit
-            .map(|limit| limit.saturating_sub(state.deliveries));
-        let is_acquired = state.is_acquired(self.now);
-        let count = if state.dead.is_some() {
-            put(&mut self.dead, last, adds);
-            &mut self.counts.dead
-        } else if state.visible.monotonic > self.now {
-            put(&mut self.timers, (state.visible.monotonic, last), adds);
-            if is_acquired {
-                &mut self.counts.acquired
-            } else {
-                &mut self.counts.delayed
-            }
-        } else {
-            let set = match (state.deliveries, left) {
-                (0, _) => &mut self.fresh,
-                (_, Some(0)) => &mut self.spent,
-                (_, Some(1)) if !mutant::is_on(Mutant::BatchLastDelivery) => &mut self.last_chances,
-                _ => &mut self.repeats,
-            };
-            put(set, last, adds);
-            &mut self.counts.available
-        };
-        let records = entry.span(last).count();
-        *count = if adds { *count + records } else { *count - records };
-        if state.dead.is_some() {
-            return;
-        }
-        if let Some(at_ms) = state.expires_at_ms.filter(|_| !is_acquired) {
-            put(&mut self.expiries, (at_ms, last), adds);
-        }
-        if let (Some(session), Some(grant)) = (state.holder, state.grant) {
-            put(&mut self.holders, (session, grant, last), adds);
-            if is_acquired && state.deliveries > 1 && left == Some(0) {
-                put(&mut self.last_holders, (session, last), adds);
-            }
-        }
     }
 }

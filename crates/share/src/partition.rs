@@ -4,21 +4,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset};
 
+use crate::filters::Filters;
 use crate::limits::Limits;
 use crate::list::List;
 use crate::record::{Bounds, Change, FinishedEntry, Key, State};
-use crate::report::Hindrance;
+use crate::report::{Density, Hindrance};
 
 #[derive(Debug, Default)]
 pub(crate) struct Partition {
     pub(crate) bounds: Option<Bounds>,
+    pub(crate) filters: Filters,
     pub(crate) list: List,
     pub(crate) finished: BTreeMap<Offset, FinishedEntry>,
     pub(crate) source: Source,
     pub(crate) scan: Job,
+    /// True if the leader may hold back the running scan while no record matches.
+    pub(crate) is_scan_lazy: bool,
+    /// True if the last scan reached the log's end.
+    pub(crate) is_caught_up: bool,
     pub(crate) copy: Job,
     /// Dead records that the dead-letter topic refused, and the time at which they are tried again.
     pub(crate) refused_copies: (BTreeSet<Offset>, Duration),
@@ -62,6 +69,7 @@ impl Partition {
     pub(crate) fn change(&mut self, change: Change, is_started: bool) {
         match change {
             Change::Bounds(bounds) => self.bounds = bounds,
+            Change::Filters(filters) => self.filters = filters.unwrap_or_default(),
             Change::Open(last, entry) if is_started => self.list.set(last, entry),
             Change::Open(last, entry) => drop(self.list.replay(last, entry)),
             Change::Finished(last, Some(finished)) => drop(self.finished.insert(last, finished)),
@@ -72,18 +80,53 @@ impl Partition {
     /// Returns the current value of each key after `after`.
     pub(crate) fn stored(&self, after: Option<Key>) -> impl Iterator<Item = Change> {
         let (open_from, finished_from) = match after {
-            None | Some(Key::Bounds) => (Offset::ZERO, Offset::ZERO),
+            None | Some(Key::Bounds | Key::Filters) => (Offset::ZERO, Offset::ZERO),
             Some(Key::Open(last)) => (last.next(), Offset::ZERO),
             Some(Key::Finished(last)) => (Offset::MAX, last.next()),
         };
         let bounds = self.bounds.filter(|_| after.is_none());
         let bounds = bounds.map(|bounds| Change::Bounds(Some(bounds)));
+        let has_filters = after < Some(Key::Filters) && self.has_stored_filters();
+        let filters = has_filters.then(|| Change::Filters(Some(self.filters.clone())));
         let open = self.list.entries().range(open_from..);
         let finished = self.finished.range(finished_from..);
         bounds
             .into_iter()
+            .chain(filters)
             .chain(open.map(|(last, entry)| Change::Open(*last, Some(entry.clone()))))
             .chain(finished.map(|(last, entry)| Change::Finished(*last, Some(entry.clone()))))
+    }
+
+    pub(crate) fn has_stored_filters(&self) -> bool {
+        self.filters.known_at != MetadataIndex::default()
+    }
+
+    /// True if the log's end must be looked up, because a new filter begins there.
+    pub(crate) fn must_change_filter(&self, settings: &QueueSettings, metadata: MetadataIndex) -> bool {
+        self.filters.is_outdated(&settings.filter, metadata)
+            && self
+                .bounds
+                .is_some_and(|bounds| self.filters.has_room(bounds.end))
+    }
+
+    /// Returns the share of the offsets from the queue's end on that it is expected to take.
+    pub(crate) fn density(&self) -> Density {
+        let Some(bounds) = self.bounds.filter(|bounds| self.filters.leaves_out(bounds.end)) else {
+            return Density::ALL;
+        };
+        // A running scan returns as soon as it finds a record.
+        if self.is_caught_up && self.scan.running.is_some() {
+            return Density::NONE;
+        }
+        let (counts, first) = (self.list.index().counts, self.list.first_alive());
+        Density {
+            records: (counts.available + counts.acquired + counts.delayed).max(1),
+            offsets: bounds
+                .end
+                .0
+                .saturating_sub(first.unwrap_or(bounds.start).0)
+                .max(1),
+        }
     }
 
     pub(crate) fn entry_count(&self) -> usize {
@@ -113,10 +156,11 @@ impl Partition {
         matches!(self.source, Source::Present { leader: Some(_), .. }) && !self.has_void_entries()
     }
 
-    /// True if the list has room for a scan, and is running out of available records.
-    pub(crate) fn wants_records(&self, limits: Limits, max_entries: usize) -> bool {
-        self.list.index().counts.available <= limits.lookahead_records / 2
-            && self.list.entries().len() < max_entries
+    /// True if the list has room for a scan, and the next record to go may not be in it.
+    pub(crate) fn wants_records(&self, settings: &QueueSettings, limits: Limits, max_entries: usize) -> bool {
+        let index = self.list.index();
+        let is_running_out = index.counts.available <= limits.lookahead_records / 2 || index.unblocked() == 0;
+        (is_running_out || settings.ranking.lets_overtake()) && self.list.entries().len() < max_entries
     }
 
     /// Returns the dead records, except those that the dead-letter topic has just refused.
@@ -128,7 +172,10 @@ impl Partition {
 
     /// Returns what holds up the partition. `max_entries` is the size of a full list.
     pub(crate) fn hindrance(&self, settings: &QueueSettings, max_entries: usize) -> Option<Hindrance> {
-        let counts = self.list.index().counts;
+        let (counts, ranking) = (self.list.index().counts, &settings.ranking);
+        // Keys and filters split a backlog into many entries. That holds up no record that is due.
+        let is_split = ranking.orders_by_key || !settings.filter.is_empty();
+        let is_backlog = is_split && !ranking.lets_overtake() && self.list.index().unblocked() > 0;
         match self.source {
             Source::Absent => None,
             Source::Deleted => Some(Hindrance::TopicDeleted),
@@ -142,7 +189,7 @@ impl Partition {
             Source::Present { .. } if counts.acquired >= settings.max_locks.into() => {
                 Some(Hindrance::LockLimit(settings.max_locks))
             }
-            Source::Present { .. } if self.list.entries().len() >= max_entries => {
+            Source::Present { .. } if self.list.entries().len() >= max_entries && !is_backlog => {
                 Some(Hindrance::ListFull(counts))
             }
             Source::Present { .. } => self.copy.error.clone().map(Hindrance::DeadLettersStuck),

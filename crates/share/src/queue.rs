@@ -9,8 +9,10 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_types::{QueueId, TopicIdPartition};
 
 use crate::ids::SessionId;
+use crate::index::Rules;
 use crate::partition::{Job, Partition, Source};
 use crate::report::Totals;
+use crate::tenants::Tenants;
 use crate::waiters::Waiters;
 
 /// Number of workers' names above which those of ended sessions are looked for.
@@ -24,6 +26,8 @@ pub(crate) struct Queue {
     pub(crate) image: Option<Arc<QueueImage>>,
     pub(crate) partitions: BTreeMap<TopicIdPartition, Partition>,
     pub(crate) waiters: Waiters,
+    /// Empty without fair shares.
+    pub(crate) tenants: Tenants,
     /// The workers' names. It may also have sessions that have ended.
     pub(crate) names: BTreeMap<SessionId, Arc<str>>,
     names_after_pruning: usize,
@@ -72,7 +76,12 @@ impl Queue {
                 self.partitions.entry(partition).or_default();
             }
         }
-        let limit = image.as_ref().and_then(|image| image.settings.delivery_limit);
+        let rules_of =
+            |image: Option<&QueueImage>| image.map(|image| Rules::of(&image.settings)).unwrap_or_default();
+        let rules = rules_of(image.as_deref());
+        if rules != rules_of(self.image.as_deref()) {
+            self.tenants = Tenants::default();
+        }
         for (id, partition) in &mut self.partitions {
             let source = sources.get(id).copied().unwrap_or_default();
             if source != partition.source || is_reconfigured {
@@ -83,7 +92,7 @@ impl Queue {
                 partition.copy.error = None;
                 partition.refused_copies.0.clear();
             }
-            partition.list.set_delivery_limit(limit);
+            partition.list.set_rules(rules);
         }
         (self.image, self.should_grant) = (image, true);
     }

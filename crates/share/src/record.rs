@@ -8,7 +8,9 @@ use tidelog_coordinator::Now;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex};
 
+use crate::filters::Filters;
 use crate::ids::{Grant, Place, SessionId, Span};
+use crate::labels::Labels;
 use crate::limits::CLOCK_SKEW_MS;
 
 /// A change of one key of one partition of a queue.
@@ -23,6 +25,7 @@ pub struct Record {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Bounds(Option<Bounds>),
+    Filters(Option<Filters>),
     Open(Offset, Option<Entry>),
     Finished(Offset, Option<FinishedEntry>),
 }
@@ -31,6 +34,7 @@ pub enum Change {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     Bounds,
+    Filters,
     Open(Offset),
     Finished(Offset),
 }
@@ -39,6 +43,7 @@ impl Change {
     pub const fn key(&self) -> Key {
         match self {
             Self::Bounds(_) => Key::Bounds,
+            Self::Filters(_) => Key::Filters,
             Self::Open(last, _) => Key::Open(*last),
             Self::Finished(last, _) => Key::Finished(*last),
         }
@@ -72,6 +77,7 @@ pub struct State {
     pub visible: Visibility,
     /// The end of its time to live, in milliseconds since 1970.
     pub expires_at_ms: Option<i64>,
+    pub labels: Labels,
     pub deliveries: u32,
     /// Time of the first delivery in milliseconds since 1970, or 0.
     pub first_delivery_ms: i64,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::AddAssign;
 use std::sync::Arc;
 
+use tidelog_cluster::image::MetadataIndex;
 use tidelog_types::{Offset, TopicIdPartition};
 
 use crate::record::{DeadCause, Fate};
@@ -16,6 +17,8 @@ pub struct QueueReport {
     /// The first hundred of them, summed up by name.
     pub workers: Vec<WorkerReport>,
     pub totals: Totals,
+    /// The coordinator's version of the metadata.
+    pub metadata_index: MetadataIndex,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +30,33 @@ pub struct PartitionReport {
     pub counts: Counts,
     pub entries: u32,
     pub hindrance: Option<Hindrance>,
+    pub density: Density,
+    /// True until the offset at which a changed filter begins is stored.
+    pub is_filter_pending: bool,
+}
+
+/// The share of the offsets that are not scanned yet which a queue is expected to take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Density {
+    pub records: u64,
+    pub offsets: u64,
+}
+
+impl Density {
+    pub const ALL: Self = Self {
+        records: 1,
+        offsets: 1,
+    };
+    pub const NONE: Self = Self {
+        records: 0,
+        offsets: 1,
+    };
+
+    /// Returns the expected number of records among so many offsets, rounded up.
+    pub fn of(self, offsets: u64) -> u64 {
+        let records = (u128::from(offsets) * u128::from(self.records)).div_ceil(self.offsets.max(1).into());
+        records.min(offsets.into()) as u64
+    }
 }
 
 /// Numbers of open records by state.
@@ -118,9 +148,10 @@ impl fmt::Display for Hindrance {
             ),
             Self::ListFull(counts) => write!(
                 f,
-                "the queue has too many unfinished records ({} delayed, {} dead, {} locked by workers) to \
-                 deliver newer ones; redrive or discard the dead records, or wait for the delayed ones",
-                counts.delayed, counts.dead, counts.acquired
+                "the queue has too many unfinished records ({} waiting, {} delayed, {} dead, {} locked by \
+                 workers) to look at newer ones; add workers, redrive or discard the dead records, or wait \
+                 for the delayed ones",
+                counts.available, counts.delayed, counts.dead, counts.acquired
             ),
             Self::DeadLettersStuck(error) => {
                 write!(
@@ -155,6 +186,8 @@ pub enum Phase {
     BeforeStart,
     NotScanned,
     Available,
+    /// The record waits for this one, which has the same key.
+    Behind(Offset),
     Delayed,
     Acquired,
     Dead(DeadCause),

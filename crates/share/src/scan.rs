@@ -6,13 +6,17 @@
 //! 3. Otherwise [`plan`] says whether to wait, to read, or to respond at once.
 //! 4. The records that were read go through [`Runs`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::queue::{Filter, Ranking, Tenant};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use crate::ids::Span;
+use crate::labels::{Labels, PRIORITY_HEADER, hash, significant};
+use crate::limits::STEP_ENTRIES;
 
 /// The header with the time before which no worker gets the record, in milliseconds since 1970.
 pub const DELIVER_AT_HEADER: &str = "tidelog.deliver-at";
@@ -22,7 +26,7 @@ pub const EXPIRES_AT_HEADER: &str = "tidelog.expires-at";
 const ROUNDING_MS: i64 = 100;
 
 /// A coordinator's request to a leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scan {
     pub partition: TopicIdPartition,
     pub leader: BrokerId,
@@ -34,6 +38,12 @@ pub struct Scan {
     /// The queue's delay and time to live. Both count from a record's timestamp.
     pub delay: Duration,
     pub time_to_live: Option<Duration>,
+    pub filter: Arc<Filter>,
+    /// The offset at which another filter takes over.
+    pub until: Option<Offset>,
+    pub ranking: Ranking,
+    /// True if the leader may keep the scan for a while as long as no record matches.
+    pub is_lazy: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,18 +63,20 @@ pub struct ScanResult {
     /// The queue's new end. It is below `from` only if the log has diverged (S1).
     pub next: Offset,
     pub log_start: Offset,
+    pub high_watermark: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// The records between `from` and `next`. Offsets without a record are left out.
+    /// The matching records between `from` and `next`. Offsets without a record are left out.
     pub runs: Vec<Run>,
 }
 
-/// Neighbouring records with the same times.
+/// Neighbouring records with the same times and labels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run {
     pub span: Span,
     /// Milliseconds since 1970, or 0 for at once.
     pub visible_at_ms: i64,
     pub expires_at_ms: Option<i64>,
+    pub labels: Labels,
 }
 
 /// A leader's log at one moment.
@@ -115,6 +127,7 @@ impl ScanResult {
             from: at,
             next: at,
             log_start: log.log_start,
+            high_watermark: log.high_watermark,
             leader_epoch: log.leader_epoch,
             runs: Vec::new(),
         }
@@ -141,36 +154,85 @@ impl Runs {
     }
 
     /// True if no further record may be added.
-    pub const fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.records >= self.scan.max_records
+            || self.result.runs.len() >= STEP_ENTRIES
+            || self.scan.until.is_some_and(|until| self.result.next >= until)
     }
 
-    /// Adds a record, unless it lies before the scan. A malformed header counts as absent. Of two
-    /// headers with the same name, the last counts.
+    /// Returns the lowest offset that has not been looked at.
+    pub const fn next(&self) -> Offset {
+        self.result.next
+    }
+
+    pub(crate) fn filter(&self) -> &Filter {
+        &self.scan.filter
+    }
+
+    /// Takes the scan's position, which was the high watermark a moment ago, for the log's end.
+    /// Returns false if a poll waits for the present one.
+    pub const fn end_early(&mut self) -> bool {
+        if self.scan.is_lazy {
+            self.result.high_watermark = self.result.next;
+        }
+        self.scan.is_lazy
+    }
+
+    pub const fn run_count(&self) -> usize {
+        self.result.runs.len()
+    }
+
+    /// Notes that every record below this offset was offered, or is known not to match.
+    pub fn skip_to(&mut self, offset: Offset) {
+        if !self.is_full() {
+            let reached = offset.min(self.scan.until.unwrap_or(Offset::MAX));
+            self.result.next = self.result.next.max(reached);
+        }
+    }
+
+    /// Adds a record, unless it lies outside the scan or does not match. `key` returns the [`hash`]
+    /// of its key. A malformed header counts as absent. Of two headers with the same name, the last
+    /// counts.
     pub fn add<'a>(
         &mut self,
-        offset: Offset,
-        timestamp_ms: i64,
-        headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>,
+        (offset, timestamp_ms): (Offset, i64),
+        key: impl Fn() -> Option<u64>,
+        headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)> + Clone,
     ) {
+        self.skip_to(offset);
         if offset < self.result.next || self.is_full() {
             return;
         }
-        let (mut deliver_at_ms, mut expires_at_ms) = (None, None);
+        if !self.scan.filter.matches(headers.clone()) {
+            return self.skip_to(offset.next());
+        }
+        let ranking = &self.scan.ranking;
+        let (mut deliver_at_ms, mut expires_at_ms, mut priority) = (None, None, None);
+        let mut tenant = matches!(ranking.tenant, Some(Tenant::Key)).then(&key).flatten();
         for (name, value) in headers {
-            let time = || {
+            let value = value.map(significant);
+            let number = || {
                 str::from_utf8(value?)
                     .ok()?
                     .parse::<i64>()
                     .ok()
-                    .filter(|ms| *ms >= 0)
+                    .filter(|number| *number >= 0)
             };
             match name {
-                DELIVER_AT_HEADER => deliver_at_ms = time(),
-                EXPIRES_AT_HEADER => expires_at_ms = time(),
+                DELIVER_AT_HEADER => deliver_at_ms = number(),
+                EXPIRES_AT_HEADER => expires_at_ms = number(),
+                PRIORITY_HEADER => priority = number(),
                 _ => {}
             }
+            if matches!(&ranking.tenant, Some(Tenant::Header(own)) if **own == *name) {
+                tenant = value.map(hash);
+            }
         }
+        let labels = Labels {
+            priority: priority.map_or(0, |own| own.min(ranking.max_priority.into()) as u8),
+            key: ranking.orders_by_key.then(key).flatten(),
+            tenant: tenant.unwrap_or(0),
+        };
         let born_ms = if timestamp_ms < 0 {
             self.now_ms
         } else {
@@ -188,6 +250,7 @@ impl Runs {
             visible_at_ms: visible_at_ms.map_or(0, round_up),
             // All past times are alike.
             expires_at_ms: expires_at_ms.map(|at_ms| if at_ms > self.now_ms { round_up(at_ms) } else { 0 }),
+            labels,
         });
     }
 
@@ -210,9 +273,7 @@ impl Runs {
 
     /// Returns the result. `read_until` is the offset up to which every record was offered.
     pub fn finish(mut self, read_until: Offset) -> ScanResult {
-        if !self.is_full() {
-            self.result.next = self.result.next.max(read_until);
-        }
+        self.skip_to(read_until);
         self.result
     }
 }

@@ -33,11 +33,14 @@ impl Queue {
         if std::mem::take(&mut self.was_refused) {
             self.unwritable_until = Some(now + WRITE_RETRY);
         }
-        for partition in self.partitions.values_mut() {
+        for (id, partition) in &mut self.partitions {
             self.should_grant |= !mutant::is_on(Mutant::ForgetToWake) && partition.list.advance(now);
             self.should_grant |= partition.unread_until.take_if(|until| *until <= now).is_some();
             if partition.refused_copies.1 <= now {
                 partition.refused_copies.0.clear();
+            }
+            for (tenant, usage) in partition.list.take_changed_tenants() {
+                self.tenants.set_usage(tenant, *id, usage);
             }
         }
     }
@@ -59,7 +62,39 @@ impl Queue {
             return Some(Task::Grant);
         }
         let (settings, mut partitions) = (settings?, self.partitions.iter());
-        partitions.find_map(|(id, partition)| partition.job(*id, settings, at))
+        partitions.find_map(|(id, partition)| self.job(*id, partition, settings, at))
+    }
+
+    /// True if a poll waits until the queue has scanned more of this partition (S11).
+    pub(crate) fn is_awaited(&self, id: TopicIdPartition, partition: &Partition) -> bool {
+        let waiters = self.waiters.catching_up();
+        let mut ends = waiters.flat_map(|waiter| waiter.acquire.catch_up.iter().flatten());
+        ends.any(|(own, end)| *own == id && partition.bounds.is_some_and(|bounds| bounds.end < *end))
+    }
+
+    fn job(
+        &self,
+        id: TopicIdPartition,
+        partition: &Partition,
+        settings: &QueueSettings,
+        at: Circumstances,
+    ) -> Option<Task> {
+        if !partition.is_usable() {
+            return None;
+        }
+        let now = at.now.monotonic;
+        let is_wanted = || {
+            partition.wants_records(settings, at.limits, at.max_entries)
+                || partition.must_change_filter(settings, at.metadata_index)
+        };
+        let is_too_slow =
+            || partition.scan.running.is_some() && partition.is_scan_lazy && self.is_awaited(id, partition);
+        if (partition.scan.may_start(now) || is_too_slow()) && is_wanted() {
+            return Some(Task::Scan(id));
+        }
+        let copies = settings.dead_letter_topic.is_some() && partition.copy.may_start(now);
+        let has_dead = partition.list.index().counts.dead > 0;
+        (copies && has_dead && partition.uncopied().next().is_some()).then_some(Task::CopyDeadLetters(id))
     }
 
     /// Returns the time at which there may be a task again. Call it only when there is none.
@@ -116,17 +151,5 @@ impl Partition {
         let keeps_dead = settings.holds_retention || settings.dead_letter_topic.is_some();
         let is_full = self.list.entries().len() >= at.limits.list_entries;
         (is_full && !keeps_dead && !index.dead.is_empty()).then_some(Task::MakeRoom(id))
-    }
-
-    fn job(&self, id: TopicIdPartition, settings: &QueueSettings, at: Circumstances) -> Option<Task> {
-        if !self.is_usable() {
-            return None;
-        }
-        let (now, counts) = (at.now.monotonic, self.list.index().counts);
-        if self.scan.may_start(now) && self.wants_records(at.limits, at.max_entries) {
-            return Some(Task::Scan(id));
-        }
-        let copies = settings.dead_letter_topic.is_some() && self.copy.may_start(now);
-        (copies && counts.dead > 0 && self.uncopied().next().is_some()).then_some(Task::CopyDeadLetters(id))
     }
 }

@@ -78,6 +78,9 @@ impl World {
         if has_queues(seed) {
             config.add_queues(&mut random);
         }
+        if let Some(queues) = config.queues.as_mut().filter(|_| seed % 8 == 7) {
+            queues.add_ranking(&mut Random::new(!seed));
+        }
         Self::of(config, random, options)
     }
 

@@ -201,6 +201,10 @@ pub enum Mutant {
     ForgetStoredTimes,
     /// Q8: a dead record leaves the list although its copy failed.
     RemoveBeforeWritten,
+    /// Q7: a new coordinator does not order the records that it has loaded by their keys.
+    ForgetKeysOnLoad,
+    /// Q13: the oldest record goes first, whatever its priority.
+    ChooseByOffset,
     /// Q9: a record's last repetition is handed out with other records.
     BatchLastDelivery,
     /// Q11: a record does not come back when its lock or delay ends.
@@ -341,6 +345,8 @@ mod switched {
             Self::ReceiptByCount,
             Self::ForgetStoredTimes,
             Self::RemoveBeforeWritten,
+            Self::ForgetKeysOnLoad,
+            Self::ChooseByOffset,
             Self::BatchLastDelivery,
             Self::ForgetToWake,
             Self::KeepOldHold,
@@ -437,6 +443,8 @@ mod switched {
                 Self::ReceiptByCount => "mutant:receipt-by-count",
                 Self::ForgetStoredTimes => "mutant:forget-stored-times",
                 Self::RemoveBeforeWritten => "mutant:remove-before-written",
+                Self::ForgetKeysOnLoad => "mutant:forget-keys-on-load",
+                Self::ChooseByOffset => "mutant:choose-by-offset",
                 Self::BatchLastDelivery => "mutant:batch-last-delivery",
                 Self::ForgetToWake => "mutant:forget-to-wake",
                 Self::KeepOldHold => "mutant:keep-old-hold",

@@ -136,6 +136,8 @@ pub(super) fn status(status: RecordStatus) -> v1::RecordStatus {
     let state = match (status.absence, report.phase) {
         (Some(Absence::NotWritten), _) => RecordState::NotWritten,
         (Some(Absence::Deleted), _) => RecordState::Deleted,
+        (Some(Absence::FilteredOut), _) => RecordState::FilteredOut,
+        (None, Phase::Behind(_)) => RecordState::BehindKey,
         (None, Phase::BeforeStart) => RecordState::BeforeStart,
         (None, Phase::NotScanned) => RecordState::NotScanned,
         (None, Phase::Available) => RecordState::Available,
@@ -171,6 +173,10 @@ pub(super) fn status(status: RecordStatus) -> v1::RecordStatus {
         worker: report.worker.as_deref().unwrap_or_default().to_owned(),
         reason: report.reason.as_deref().unwrap_or_default().to_owned(),
         dead_letter,
+        waits_for: match report.phase {
+            Phase::Behind(offset) => Some(offset.0),
+            _ => None,
+        },
         is_value_cut: status.preview.as_ref().is_some_and(|preview| preview.is_cut),
         record: status.preview.map(Into::into),
     }

@@ -193,7 +193,7 @@ async fn deliver(
         max_bytes: (request.max_bytes.unsigned_abs() as usize).min(MAX_BYTES),
         wait: deadline.saturating_duration_since(Instant::now()),
         only: Some(only.clone()),
-        catch_up: None,
+        ..Demand::default()
     };
     match session.worker.next(demand).await {
         Ok(delivery) => {

@@ -4,14 +4,22 @@
 //! open for a while, with marks from which its records can be found without reading all before.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_record::{Batch, Compression, DEFAULT_OPENED_BYTES, IntoRecords, Record};
 use tidelog_types::{LeaderEpoch, Offset, Refusal, TopicIdPartition};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::partition::ReplicaManager;
+
+/// Size of one read from the log, in bytes.
+pub(super) const STEP_BYTES: usize = 1024 * 1024;
+/// Maximum number of calls that hold batches which no budget counts.
+const MAX_READERS: usize = 16;
 /// Maximum size of the batches that stay open, in bytes.
 const MAX_KEPT_BYTES: usize = 32 * 1024 * 1024;
 /// Time for which a batch stays open.
@@ -22,6 +30,39 @@ pub(super) const MARK_DISTANCE: usize = 32;
 const MAX_MARKS: usize = 1024;
 /// Size up to which uncompressed batches are opened on a tokio thread, in bytes.
 const QUICK_BYTES: usize = 128 * 1024;
+
+/// Bounds the memory and the threads that opening batches takes.
+pub(super) struct Opener {
+    replicas: Arc<ReplicaManager>,
+    readers: Semaphore,
+}
+
+impl Opener {
+    pub(super) fn new(replicas: Arc<ReplicaManager>) -> Self {
+        let readers = Semaphore::new(MAX_READERS);
+        Self { replicas, readers }
+    }
+
+    /// Returns a permit, which must be held from a read until its batches are dropped.
+    pub(super) async fn admit(&self) -> impl Sized {
+        self.readers.acquire().await
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.replicas.clock().stamp_ms()
+    }
+
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        is_quick: bool,
+        work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        if is_quick {
+            return work();
+        }
+        self.replicas.run_blocking(work).await?
+    }
+}
 
 /// A batch whose records can be read from any offset on.
 pub(super) struct OpenBatch {
@@ -90,36 +131,62 @@ pub(super) fn are_quick(batches: &[Bytes]) -> bool {
 /// A partition, the epoch in which its batch was read, and the batch's end offset.
 type Key = (TopicIdPartition, LeaderEpoch, Offset);
 
-/// The batches that stay open. The oldest goes first.
-#[derive(Default)]
-pub(super) struct KeptBatches {
-    batches: BTreeMap<Key, Arc<OpenBatch>>,
+/// A part of a log, in a form that took work to make.
+pub(super) trait Extent {
+    fn offsets(&self) -> Range<Offset>;
+    fn size_bytes(&self) -> usize;
+}
+
+impl Extent for OpenBatch {
+    fn offsets(&self) -> Range<Offset> {
+        self.base_offset..self.end_offset
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+}
+
+/// The batches that stay open, or their digests. The oldest goes first.
+pub(super) struct Kept<T> {
+    batches: BTreeMap<Key, Arc<T>>,
     by_age: VecDeque<(Instant, Key)>,
     size_bytes: usize,
 }
 
-impl KeptBatches {
+impl<T> Default for Kept<T> {
+    fn default() -> Self {
+        Self {
+            batches: BTreeMap::new(),
+            by_age: VecDeque::new(),
+            size_bytes: 0,
+        }
+    }
+}
+
+impl<T: Extent> Kept<T> {
     /// Returns the batch that contains an offset.
     pub(super) fn get(
         &self,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
         offset: Offset,
-    ) -> Option<Arc<OpenBatch>> {
+    ) -> Option<Arc<T>> {
         let ends = (partition, epoch, offset.next())..=(partition, epoch, Offset::MAX);
         let (_, batch) = self.batches.range(ends).next()?;
-        (batch.base_offset <= offset).then(|| Arc::clone(batch))
+        (batch.offsets().start <= offset).then(|| Arc::clone(batch))
     }
 
-    pub(super) fn keep(&mut self, partition: TopicIdPartition, epoch: LeaderEpoch, batch: OpenBatch) {
-        let key = (partition, epoch, batch.end_offset);
-        if self.batches.contains_key(&key) {
-            return;
+    /// Keeps a batch, in place of one with the same end.
+    pub(super) fn keep(&mut self, partition: TopicIdPartition, epoch: LeaderEpoch, batch: T) -> Arc<T> {
+        let (key, batch) = ((partition, epoch, batch.offsets().end), Arc::new(batch));
+        while self.size_bytes + batch.size_bytes() > MAX_KEPT_BYTES && self.drop_oldest(|_| true) {}
+        self.size_bytes += batch.size_bytes();
+        match self.batches.insert(key, Arc::clone(&batch)) {
+            Some(old) => self.size_bytes -= old.size_bytes(),
+            None => self.by_age.push_back((Instant::now(), key)),
         }
-        while self.size_bytes + batch.size_bytes > MAX_KEPT_BYTES && self.drop_oldest(|_| true) {}
-        self.size_bytes += batch.size_bytes;
-        self.batches.insert(key, Arc::new(batch));
-        self.by_age.push_back((Instant::now(), key));
+        batch
     }
 
     /// Drops the batches whose time is over.
@@ -131,7 +198,7 @@ impl KeptBatches {
         let oldest = self.by_age.pop_front_if(|(since, _)| is_due(*since));
         let batch = oldest.and_then(|(_, key)| self.batches.remove(&key));
         batch
-            .inspect(|batch| self.size_bytes -= batch.size_bytes)
+            .inspect(|batch| self.size_bytes -= batch.size_bytes())
             .is_some()
     }
 }
@@ -170,11 +237,11 @@ mod tests {
             topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
             partition: PartitionIndex(0),
         };
-        let (mut kept, epoch) = (KeptBatches::default(), LeaderEpoch(1));
+        let (mut kept, epoch) = (Kept::default(), LeaderEpoch(1));
         for base in [0, 10, 20, 40] {
             kept.keep(partition, epoch, batch(base, 10, &vec![0; 1024 * 1024]));
         }
-        let has = |kept: &KeptBatches, offset| kept.get(partition, epoch, Offset(offset)).is_some();
+        let has = |kept: &Kept<OpenBatch>, offset| kept.get(partition, epoch, Offset(offset)).is_some();
         assert_eq!(
             [9, 10, 29, 30, 49, 50].map(|at| has(&kept, at)),
             [false, true, true, false, true, false]

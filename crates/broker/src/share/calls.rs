@@ -115,6 +115,12 @@ impl QueueRecord {
         ITEM_BYTES + content_bytes
     }
 
+    /// Returns the headers as a queue's filter takes them.
+    pub fn header_pairs(&self) -> impl Iterator<Item = (&str, Option<&[u8]>)> + Clone {
+        let headers = self.headers.iter();
+        headers.map(|(name, value)| (name.as_str(), value.as_deref()))
+    }
+
     /// Returns the value of the last header with this name, if it is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         let (_, value) = self.headers.iter().rfind(|(own, _)| own == name)?;

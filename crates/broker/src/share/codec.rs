@@ -1,16 +1,18 @@
 //! Encodes and decodes `__share_group_state` records as `storage/v1` protobuf.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
 use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::queue::Filter;
 use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::share_key::Kind as Key;
 use tidelog_proto::storage::v1::share_value::Kind as Value;
 use tidelog_share::record::{Bounds, Change, DeadCause, Entry, Fate, FinishedEntry, State, Visibility};
-use tidelog_share::{Grant, Place, Record, SessionId};
+use tidelog_share::{Filters, Grant, Labels, Place, Record, SessionId};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
 
 #[cfg(test)]
@@ -39,6 +41,10 @@ fn damaged(why: &(impl ToString + ?Sized)) -> CodecError {
 pub(super) fn encode(Record { place, change }: &Record) -> (Bytes, Option<Bytes>) {
     let (kind, value) = match change {
         Change::Bounds(bounds) => (Key::Bounds(stored::ShareBoundsKey {}), bounds.map(bounds_to)),
+        Change::Filters(filters) => (
+            Key::Filters(stored::ShareFiltersKey {}),
+            filters.as_ref().map(filters_to),
+        ),
         Change::Open(last, entry) => (Key::Open(last.0), entry.as_ref().map(|one| open_to(*last, one))),
         Change::Finished(last, entry) => (
             Key::Finished(last.0),
@@ -76,6 +82,11 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>,
     });
     let change = match (kind, value.transpose()?) {
         (Key::Bounds(_), None) => Change::Bounds(None),
+        (Key::Filters(_), None) => Change::Filters(None),
+        (Key::Filters(_), Some(Value::Filters(filters))) => {
+            let filters = filters_from(&filters).ok_or_else(|| damaged("its filter is malformed"))?;
+            Change::Filters(Some(filters))
+        }
         (Key::Open(last), None) => Change::Open(Offset(last), None),
         (Key::Finished(last), None) => Change::Finished(Offset(last), None),
         (Key::Bounds(_), Some(Value::Bounds(bounds))) => Change::Bounds(Some(Bounds {
@@ -123,12 +134,66 @@ fn bounds_to(bounds: Bounds) -> Value {
     })
 }
 
+fn filters_to(filters: &Filters) -> Value {
+    let earlier = filters.earlier.iter();
+    Value::Filters(stored::ShareFilters {
+        earlier: earlier
+            .map(|(filter, until)| filter_to(filter, Some(*until)))
+            .collect(),
+        current: Some(filter_to(&filters.current, None)),
+        known_at: filters.known_at.0,
+    })
+}
+
+fn filters_from(filters: &stored::ShareFilters) -> Option<Filters> {
+    let earlier = filters.earlier.iter();
+    let earlier = earlier.map(|one| Some((filter_from(one)?, Offset(one.until?))));
+    Some(Filters {
+        earlier: earlier.collect::<Option<_>>()?,
+        current: filter_from(filters.current.as_ref()?)?,
+        known_at: MetadataIndex(filters.known_at),
+    })
+}
+
+pub(super) fn filter_to(filter: &Filter, until: Option<Offset>) -> stored::ShareFilter {
+    let ((subjects, headers), until) = (filter.texts(), until.map(|until| until.0));
+    stored::ShareFilter {
+        subjects,
+        headers,
+        until,
+    }
+}
+
+pub(super) fn filter_from(filter: &stored::ShareFilter) -> Option<Arc<Filter>> {
+    Filter::parse(&filter.subjects, &filter.headers)
+        .ok()
+        .map(Arc::new)
+}
+
+pub(super) fn labels_to(labels: Labels) -> Option<stored::ShareLabels> {
+    (labels != Labels::default()).then_some(stored::ShareLabels {
+        priority: labels.priority.into(),
+        key: labels.key,
+        tenant: labels.tenant,
+    })
+}
+
+pub(super) fn labels_from(labels: Option<stored::ShareLabels>) -> Labels {
+    let labels = labels.unwrap_or_default();
+    Labels {
+        priority: labels.priority.try_into().unwrap_or(u8::MAX),
+        key: labels.key,
+        tenant: labels.tenant,
+    }
+}
+
 fn open_to(last: Offset, Entry { first, state }: &Entry) -> Value {
     Value::Open(stored::ShareOpen {
         further: last.0 - first.0,
         visible_at_ms: state.visible.at_ms,
         wait_ms: state.visible.wait_ms,
         expires_at_ms: state.expires_at_ms,
+        labels: labels_to(state.labels),
         deliveries: state.deliveries,
         first_delivery_ms: state.first_delivery_ms,
         grant: state.grant.map(|grant| grant.0),
@@ -147,6 +212,7 @@ fn open_from(last: u64, open: stored::ShareOpen) -> Result<Entry, CodecError> {
             monotonic: Duration::ZERO,
         },
         expires_at_ms: open.expires_at_ms,
+        labels: labels_from(open.labels),
         deliveries: open.deliveries,
         first_delivery_ms: open.first_delivery_ms,
         grant: open.grant.map(Grant),

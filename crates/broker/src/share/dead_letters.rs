@@ -8,7 +8,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_record::{BatchBuilder, Compression, HeaderRef, NewRecord};
 use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
 use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
-use tidelog_share::{Command, Place, Span, dispatch};
+use tidelog_share::{Command, Labels, Place, Span, dispatch};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, QueueId, Refusal, TopicId, TopicIdPartition};
 
 use super::calls::{Content, QueueRecord, Read};
@@ -26,6 +26,8 @@ const DELIVERIES: &str = "__dlq.errors.delivery.count";
 const MESSAGE: &str = "__dlq.errors.message";
 /// The ids of queue and topic, because names can be used again.
 const IDS: &str = "__dlq.errors.ids";
+/// The original's place in the order of its queue, if that has priorities, keys or tenants.
+const LABELS: &str = "__dlq.errors.labels";
 /// Marks a copy that lacks its original's key, value and headers.
 const WITHOUT_CONTENT: &str = "__dlq.errors.content.omitted";
 
@@ -42,6 +44,7 @@ pub struct Origin {
     pub deliveries: u32,
     pub reason: String,
     pub has_content: bool,
+    pub labels: Labels,
 }
 
 impl Origin {
@@ -59,6 +62,10 @@ impl Origin {
             deliveries: letter.header(DELIVERIES)?.parse().ok()?,
             reason: letter.header(MESSAGE)?.to_owned(),
             has_content: letter.header(WITHOUT_CONTENT).is_none(),
+            labels: letter
+                .header(LABELS)
+                .and_then(|text| text.parse().ok())
+                .unwrap_or_default(),
         })
     }
 }
@@ -94,6 +101,7 @@ fn copy_of(
     let is_empty = record.is_cut || !queue.settings.copies_content;
     let own = own
         .into_iter()
+        .chain((letter.labels != Labels::default()).then(|| (LABELS, letter.labels.to_string())))
         .chain(is_empty.then(|| (WITHOUT_CONTENT, "true".to_owned())));
     record
         .headers

@@ -129,6 +129,8 @@ pub struct Demand {
     pub only: Option<Vec<(TopicIdPartition, Span)>>,
     /// See [`Acquire::catch_up`].
     pub catch_up: Option<Vec<(TopicIdPartition, Offset)>>,
+    /// See [`Acquire::keeps_key_together`].
+    pub keeps_key_together: bool,
 }
 
 /// One delivery of a record.
@@ -266,6 +268,7 @@ impl Session {
             worker: Arc::clone(&self.worker),
             only: demand.only,
             catch_up: demand.catch_up,
+            keeps_key_together: demand.keeps_key_together,
         }
     }
 

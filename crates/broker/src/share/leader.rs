@@ -8,52 +8,47 @@ use parking_lot::Mutex;
 use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_replica::IfForgotten;
-use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
+use tidelog_share::scan::{Scan, ScanResult, ScanStart};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout, timeout_at};
+use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
+use tokio::time::{Instant, timeout};
 
-use super::batches::{KeptBatches, OpenBatch, are_quick};
+use super::batches::{Kept, OpenBatch, Opener, STEP_BYTES, are_quick};
 use super::calls::{Read, ReadResult};
+use super::scans::{Scans, log_of};
 use super::selection::Selection;
-use crate::partition::{Acks, DiskUse, OffsetQuery, Partition, Produce, ReplicaManager};
+use crate::partition::{Acks, DiskUse, OffsetQuery, Produce, ReplicaManager};
 
-/// Time after which the scan of an idle partition returns nothing. It ends the scans whose
-/// cancellation was lost.
-pub(super) const MAX_SCAN_WAIT: Duration = Duration::from_mins(5);
 /// Time that a call waits for this broker's metadata to reach the caller's.
 const METADATA_WAIT: Duration = Duration::from_secs(1);
 pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which a read of scattered records returns those that it has.
 const LONG_READ: Duration = Duration::from_secs(1);
-/// Size of one read from the log, in bytes.
-const STEP_BYTES: usize = 1024 * 1024;
-/// Maximum number of such reads in one scan.
-const SCAN_STEPS: usize = 8;
-/// Maximum number of calls that hold batches which no budget counts.
-const MAX_READERS: usize = 16;
 
 pub(super) struct Leader {
     replicas: Arc<ReplicaManager>,
     metadata: Metadata,
-    kept: Mutex<KeptBatches>,
-    readers: Semaphore,
+    kept: Mutex<Kept<OpenBatch>>,
+    opener: Arc<Opener>,
+    scans: Scans,
 }
 
 impl Leader {
     pub(super) fn new(replicas: Arc<ReplicaManager>, metadata: Metadata) -> Self {
+        let opener = Arc::new(Opener::new(Arc::clone(&replicas)));
         Self {
             replicas,
             metadata,
             kept: Mutex::default(),
-            readers: Semaphore::new(MAX_READERS),
+            scans: Scans::new(Arc::clone(&opener)),
+            opener,
         }
     }
 
     /// Closes the batches that have been open for long enough.
     pub(super) fn expire_batches(&self) {
         self.kept.lock().expire();
+        self.scans.expire_digests();
     }
 
     /// Describes the records from an offset on, once there are some.
@@ -70,7 +65,7 @@ impl Leader {
         }
         let (partition, epoch) = (self.replicas.target(scan.partition)?, scan.leader_epoch);
         let query = match scan.start {
-            ScanStart::Offset(from, since) => return self.scan_from(&partition, scan, from, since).await,
+            ScanStart::Offset(from, since) => return self.scans.serve(&partition, scan, (from, since)).await,
             ScanStart::Earliest => OffsetQuery::Earliest,
             ScanStart::Latest => OffsetQuery::Latest,
             ScanStart::Time(at_ms) => OffsetQuery::Timestamp(at_ms),
@@ -78,49 +73,6 @@ impl Leader {
         self.replicas.discard_holds(scan.partition);
         let start = partition.list_offset(Some(epoch), query).await?.offset;
         Ok(ScanResult::empty(start, log_of(&partition, epoch, None)?))
-    }
-
-    async fn scan_from(
-        &self,
-        partition: &Arc<Partition>,
-        scan: Scan,
-        from: Offset,
-        since: Option<LeaderEpoch>,
-    ) -> Result<ScanResult, Refusal> {
-        let (epoch, deadline) = (scan.leader_epoch, Instant::now() + MAX_SCAN_WAIT);
-        let log = loop {
-            let log = log_of(partition, epoch, since)?;
-            match scan::plan(from, log) {
-                Plan::Respond(result) => return Ok(result),
-                Plan::Read => break log,
-                Plan::Wait => match timeout_at(
-                    deadline,
-                    partition.high_watermark_above(epoch, log.high_watermark),
-                )
-                .await
-                {
-                    Ok(moved) => drop(moved?),
-                    Err(_) => return Ok(ScanResult::empty(from, log)),
-                },
-            }
-        };
-        let mut runs = Runs::new(scan, from, log, self.replicas.clock().stamp_ms());
-        let mut next = from;
-        for _ in 0..SCAN_STEPS {
-            if runs.is_full() || next >= log.high_watermark {
-                break;
-            }
-            let _reader = self.readers.acquire().await;
-            let data = partition
-                .read_range(epoch, next..log.high_watermark, STEP_BYTES)
-                .await?;
-            let (batches, first) = (data.batches, next);
-            runs = self
-                .run(are_quick(&batches), move || describe(runs, batches, first))
-                .await?;
-            next = data.next_offset;
-        }
-        Ok(runs.finish(next))
     }
 
     /// Returns records by their offsets.
@@ -139,7 +91,7 @@ impl Leader {
                 selection.take(&batch)?;
                 continue;
             }
-            let _reader = self.readers.acquire().await;
+            let _reader = self.opener.admit().await;
             let max_bytes = selection.room_bytes().clamp(1, STEP_BYTES);
             let data = partition
                 .read_range(epoch, span.first..span.last.next(), max_bytes)
@@ -150,6 +102,7 @@ impl Leader {
             let (batches, rest) = (data.batches, selection);
             let partly_read;
             (selection, partly_read) = self
+                .opener
                 .run(are_quick(&batches), move || select(rest, batches))
                 .await?;
             if let Some(batch) = partly_read {
@@ -177,53 +130,6 @@ impl Leader {
         let completion = self.replicas.append(partition, produce)?;
         Ok(completion.wait(PUBLISH_TIMEOUT).await?.base_offset)
     }
-
-    async fn run<T: Send + 'static>(
-        &self,
-        is_quick: bool,
-        work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-    ) -> Result<T, Refusal> {
-        if is_quick {
-            return work();
-        }
-        self.replicas.run_blocking(work).await?
-    }
-}
-
-/// Returns the log's state. `since` is the epoch whose end is asked for.
-fn log_of(
-    partition: &Partition,
-    epoch: LeaderEpoch,
-    since: Option<LeaderEpoch>,
-) -> Result<LeaderLog, Refusal> {
-    let log_start = partition.log_start()?;
-    let high_watermark = partition.high_watermark(epoch)?;
-    let end = partition.end_of_epoch(Some(epoch), since.unwrap_or(epoch))?;
-    let (_, end_of_epoch) = end.ok_or_else(|| {
-        let text = "the partition's leader has just changed; retrying";
-        Refusal::new(ErrorCode::UnknownLeaderEpoch, text)
-    })?;
-    Ok(LeaderLog {
-        leader_epoch: epoch,
-        log_start,
-        high_watermark,
-        end_of_epoch,
-    })
-}
-
-fn describe(mut runs: Runs, batches: Vec<Bytes>, from: Offset) -> Result<Runs, Refusal> {
-    for bytes in batches {
-        for record in OpenBatch::new(bytes)?.records(from) {
-            let record = record?;
-            let headers = record.headers.iter();
-            let headers = headers.filter_map(|header| Some((str::from_utf8(header.key).ok()?, header.value)));
-            runs.add(record.offset, record.timestamp_ms, headers);
-            if runs.is_full() {
-                return Ok(runs);
-            }
-        }
-    }
-    Ok(runs)
 }
 
 /// Takes the wanted records of consecutive batches. Also returns the last batch if it is to stay

@@ -11,8 +11,9 @@ use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPa
 use tokio::time::timeout;
 
 use super::calls::{Answer, Call, QueueRecord, Read, ReadResult, unexpected};
-use super::leader::{Leader, MAX_SCAN_WAIT, PUBLISH_TIMEOUT};
+use super::leader::{Leader, PUBLISH_TIMEOUT};
 use super::link::Links;
+use super::scans::MAX_SCAN_WAIT;
 
 /// Time that a leader gets to answer, beyond what the call itself waits for.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,6 +28,7 @@ pub struct PartitionLeaders {
 
 impl PartitionLeaders {
     pub(super) async fn scan(&self, scan: Scan) -> Result<ScanResult, Refusal> {
+        let leader = scan.leader;
         let scanning = async {
             if scan.leader == self.metadata.broker() {
                 return self.local.scan(scan).await;
@@ -36,7 +38,7 @@ impl PartitionLeaders {
                 _ => Err(unexpected()),
             }
         };
-        within(MAX_SCAN_WAIT, scan.leader, scanning).await
+        within(MAX_SCAN_WAIT, leader, scanning).await
     }
 
     /// Reads records at the partition's current leader.

@@ -7,6 +7,7 @@
 //!
 //! The leader of a partition:
 //! - `leader`: serves scans, reads and publishes
+//! - `scans`, `pace`: describe new records, and limit the work that this takes
 //! - `batches`: opens batches, and keeps those that are only partly read
 //! - `selection`: picks a read's records from them
 //! - `holds`: asks coordinators which records retention must keep
@@ -34,7 +35,9 @@ mod kind;
 mod leader;
 pub mod leaders;
 mod link;
+mod pace;
 mod peer;
+mod scans;
 mod selection;
 mod start;
 mod wire;

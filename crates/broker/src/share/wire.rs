@@ -11,10 +11,11 @@ mod requests;
 mod tests;
 
 use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::queue::{Ranking, Tenant};
 use tidelog_proto::internal::v1 as peer;
 use tidelog_proto::internal::v1::share_answer::Answer as WireAnswer;
 use tidelog_proto::internal::v1::share_call::Call as WireCall;
-use tidelog_proto::internal::v1::share_scan::Start;
+use tidelog_proto::internal::v1::share_scan::{Start, Tenant as WireTenant};
 use tidelog_proto::v1;
 use tidelog_share::Span;
 use tidelog_share::dispatch::Coverage;
@@ -23,6 +24,7 @@ use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, QueueId, Refu
 
 use self::parts::{duration, ms, partition_from, partition_to, span};
 use super::calls::{Answer, Call, Content, QueueRecord, Read, ReadResult, unexpected};
+use super::codec::{filter_from, filter_to, labels_from, labels_to};
 
 pub(super) fn call_to(call: Call) -> WireCall {
     match call {
@@ -100,10 +102,19 @@ fn scan_to(scan: Scan) -> peer::ShareScan {
         max_records: scan.max_records,
         delay_ms: ms(scan.delay),
         time_to_live_ms: scan.time_to_live.map(ms),
+        filter: Some(filter_to(&scan.filter, scan.until)),
+        is_lazy: scan.is_lazy,
+        orders_by_key: scan.ranking.orders_by_key,
+        max_priority: scan.ranking.max_priority.into(),
+        tenant: scan.ranking.tenant.map(|tenant| match tenant {
+            Tenant::Key => WireTenant::TenantIsKey(true),
+            Tenant::Header(name) => WireTenant::TenantHeader(name.to_string()),
+        }),
     }
 }
 
 fn scan_from(scan: peer::ShareScan) -> Option<Scan> {
+    let filter = scan.filter?;
     Some(Scan {
         partition: partition_from(&scan.partition?)?,
         leader: BrokerId::new(scan.leader)?,
@@ -118,6 +129,17 @@ fn scan_from(scan: peer::ShareScan) -> Option<Scan> {
         max_records: scan.max_records,
         delay: duration(scan.delay_ms),
         time_to_live: scan.time_to_live_ms.map(duration),
+        filter: filter_from(&filter)?,
+        until: filter.until.map(Offset),
+        ranking: Ranking {
+            orders_by_key: scan.orders_by_key,
+            max_priority: scan.max_priority.try_into().ok()?,
+            tenant: scan.tenant.map(|tenant| match tenant {
+                WireTenant::TenantIsKey(_) => Tenant::Key,
+                WireTenant::TenantHeader(name) => Tenant::Header(name.into()),
+            }),
+        },
+        is_lazy: scan.is_lazy,
     })
 }
 
@@ -127,11 +149,13 @@ fn scan_result_to(found: ScanResult) -> peer::ShareScanResult {
         last: run.span.last.0,
         visible_at_ms: run.visible_at_ms,
         expires_at_ms: run.expires_at_ms,
+        labels: labels_to(run.labels),
     };
     peer::ShareScanResult {
         from: found.from.0,
         next: found.next.0,
         log_start: found.log_start.0,
+        high_watermark: found.high_watermark.0,
         leader_epoch: found.leader_epoch.0,
         runs: found.runs.into_iter().map(run).collect(),
     }
@@ -143,12 +167,14 @@ fn scan_result_from(found: peer::ShareScanResult) -> Option<ScanResult> {
             span: span(run.first, run.last)?,
             visible_at_ms: run.visible_at_ms,
             expires_at_ms: run.expires_at_ms,
+            labels: labels_from(run.labels),
         })
     };
     Some(ScanResult {
         from: Offset(found.from),
         next: Offset(found.next),
         log_start: Offset(found.log_start),
+        high_watermark: Offset(found.high_watermark),
         leader_epoch: LeaderEpoch(found.leader_epoch),
         runs: found.runs.into_iter().map(run).collect::<Option<_>>()?,
     })

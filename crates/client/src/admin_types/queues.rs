@@ -213,6 +213,8 @@ pub struct RecordStatus {
     pub reason: Option<String>,
     /// The place of the record's copy in the dead-letter topic.
     pub dead_letter: Option<RecordPosition>,
+    /// With [`RecordState::BehindKey`]: the offset that the record waits for.
+    pub waits_for: Option<u64>,
     /// `None` if the record is deleted or unreadable, or if this client may not read it.
     pub record: Option<QueueRecord>,
     /// True if the value was cut to 64 KiB, which happens only in lists.
@@ -248,6 +250,10 @@ pub enum RecordState {
     BeforeStart,
     /// Retention or a trim has deleted the record.
     Deleted,
+    /// The record waits for another with the same key.
+    BehindKey,
+    /// The record is not in the queue, and does not match its present filter.
+    FilteredOut,
     /// A state that only newer clients know.
     Unknown,
 }

@@ -241,6 +241,7 @@ fn status(proto: v1::RecordStatus) -> Result<RecordStatus> {
         worker: unless_empty(proto.worker),
         reason: unless_empty(proto.reason),
         dead_letter: proto.dead_letter.map(position),
+        waits_for: proto.waits_for,
         record: content,
         is_value_cut: proto.is_value_cut,
     })
@@ -261,5 +262,7 @@ fn state(proto: v1::RecordState) -> RecordState {
         v1::RecordState::Done => RecordState::Done,
         v1::RecordState::BeforeStart => RecordState::BeforeStart,
         v1::RecordState::Deleted => RecordState::Deleted,
+        v1::RecordState::BehindKey => RecordState::BehindKey,
+        v1::RecordState::FilteredOut => RecordState::FilteredOut,
     }
 }

@@ -1,5 +1,6 @@
 //! Q1: once a queue has settled, each record that is still in the log was accepted, is listed as
-//! dead, or has a dead letter. After a redrive, that must have happened again.
+//! dead, or has a dead letter. After a redrive, that must have happened again. Only the records
+//! that match the queue's filter count, and no other is delivered.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -22,6 +23,16 @@ impl Check for NoneDropped {
         {
             let offsets = records.iter().map(|record| record.offset).collect();
             self.logs.insert(*partition, offsets);
+        }
+        if let Some((queue, _, messages)) = world.received(moment)
+            && let Some(one) = messages
+                .iter()
+                .find(|one| !queue.rules.labels.matches(one.place.offset))
+        {
+            return Err(format!(
+                "queue {} delivers {}, which its filter leaves out",
+                queue.name, one.place
+            ));
         }
         let Some((queue, QueueEvent::Settled { dead, unfinished })) = world.queue_event(moment) else {
             return Ok(());

@@ -43,10 +43,12 @@ mod q03_one_holder;
 mod q04_deliveries_count;
 mod q05_stale_receipts;
 mod q06_not_before_visible;
+mod q07_keys_in_order;
 mod q08_copied_before_removed;
 mod q09_last_is_alone;
 mod q11_all_worked_off;
 mod q12_retention_waits;
+mod q13_urgent_first;
 
 use crate::checker::check;
 use crate::event::Event;
@@ -137,10 +139,12 @@ each! {
     q04_deliveries_count: Q4,
     q05_stale_receipts: Q5,
     q06_not_before_visible: Q6,
+    q07_keys_in_order: Q7,
     q08_copied_before_removed: Q8,
     q09_last_is_alone: Q9,
     q11_all_worked_off: Q11,
     q12_retention_waits: Q12,
+    q13_urgent_first: Q13,
 }
 
 #[test]

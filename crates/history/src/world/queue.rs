@@ -150,6 +150,7 @@ impl Queue {
     pub(crate) fn owes(&self, place: Place) -> bool {
         let start = self.starts.get(&place.partition);
         start.is_some_and(|start| *start <= place.offset)
+            && self.rules.labels.matches(place.offset)
             && self.records.get(&place).is_none_or(Record::is_open)
     }
 
@@ -226,7 +227,10 @@ impl Queue {
                 (record.was_dead, record.finished) = (true, Some(position));
                 record.has_dead_letter |= matches!(event, QueueEvent::DeadLetterRead(_));
             }
-            QueueEvent::Declared(_) | QueueEvent::Granted { .. } | QueueEvent::Settled { .. } => {}
+            QueueEvent::Declared(_)
+            | QueueEvent::Granted { .. }
+            | QueueEvent::Locked(_)
+            | QueueEvent::Settled { .. } => {}
         }
     }
 

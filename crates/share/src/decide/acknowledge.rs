@@ -56,7 +56,17 @@ impl Builder<'_> {
             return Err(stale(one.span.first, "was already acknowledged or deleted"));
         }
         let mut changing = Vec::with_capacity(open.len());
+        let (list, renews) = (
+            &self.context.queue.partitions[&one.partition].list,
+            matches!(one.outcome, Outcome::Renew { .. }),
+        );
         for (span, state) in open {
+            if renews && list.is_overtaken(span, &state) {
+                return Err(stale(
+                    span.first,
+                    "lost its lock, and now waits for another record with the same key",
+                ));
+            }
             if is_to_change(one, span, &state)? {
                 changing.push((span, state));
             }

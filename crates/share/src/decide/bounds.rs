@@ -19,7 +19,8 @@ fn unfinished(partition: &Partition, bounds: Bounds, until: Offset) -> u64 {
     let open = scanned
         .into_iter()
         .flat_map(|scanned| partition.list.within(scanned));
-    open.map(|(span, _)| span.count()).sum::<u64>() + until.0.saturating_sub(bounds.end.0)
+    let unscanned = partition.density().of(until.0.saturating_sub(bounds.end.0));
+    open.map(|(span, _)| span.count()).sum::<u64>() + unscanned
 }
 
 impl<'a> Builder<'a> {
@@ -61,6 +62,7 @@ impl<'a> Builder<'a> {
         };
         self.set_bounds(id, bounds);
         self.note_partition(id, PartitionNote::Scan(Job::default()));
+        self.note_partition(id, PartitionNote::CaughtUp(false));
         self.void_copies(id);
     }
 
@@ -90,6 +92,7 @@ impl<'a> Builder<'a> {
                 .partition(id)
                 .filter(|partition| partition.source != Source::Absent);
             self.restart(id, partition.ok_or_else(refusals::not_started)?.bounds, start);
+            self.set_filter(id, Offset::MAX, Offset::ZERO);
         }
         Ok(starts.len() as u64)
     }
@@ -113,6 +116,9 @@ impl<'a> Builder<'a> {
     }
 
     pub(super) fn drop_partition(&mut self, id: TopicIdPartition) {
+        if self.partition(id).is_some_and(Partition::has_stored_filters) {
+            self.record(id, Change::Filters(None));
+        }
         self.record(id, Change::Bounds(None));
         self.effect(Effect::Forget(self.place(id)));
     }

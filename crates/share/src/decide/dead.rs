@@ -7,6 +7,7 @@ use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
 use super::decision::{Builder, PartitionNote};
 use crate::command::{CopyResult, DeadAction, DeadLetter, DeadLetters, Effect};
 use crate::ids::Span;
+use crate::labels::Labels;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::Job;
 use crate::record::{DeadCause, Fate, State, Visibility};
@@ -77,7 +78,7 @@ impl Builder<'_> {
             for (span, state) in still_dead.filter(|(_, state)| state.dead.is_some()) {
                 records += span.count();
                 match action {
-                    DeadAction::Redrive => self.revive(id, span),
+                    DeadAction::Redrive => self.revive(id, span, state.labels),
                     DeadAction::Discard => self.finish(id, span, &state, Fate::Discarded),
                 }
             }
@@ -86,9 +87,9 @@ impl Builder<'_> {
     }
 
     /// Opens finished or dead records again. Returns those for which that is impossible, by index.
-    pub(super) fn reopen(&mut self, records: &[(TopicIdPartition, Offset)]) -> Vec<(u32, Refusal)> {
+    pub(super) fn reopen(&mut self, records: &[(TopicIdPartition, Offset, Labels)]) -> Vec<(u32, Refusal)> {
         let mut failures = Vec::new();
-        for (index, &(id, offset)) in (0..).zip(records) {
+        for (index, &(id, offset, labels)) in (0..).zip(records) {
             let partition = self.partition(id);
             let bounds = partition.and_then(|partition| partition.bounds);
             let Some(bounds) = bounds.filter(|bounds| (bounds.start..bounds.end).contains(&offset)) else {
@@ -98,7 +99,7 @@ impl Builder<'_> {
             };
             let open = self.list(id).within(Span::of(offset));
             if open.first().is_none_or(|(_, state)| state.dead.is_some()) {
-                self.revive(id, Span::of(offset));
+                self.revive(id, Span::of(offset), labels);
             } else {
                 // A deposed coordinator must not confirm that the record is open.
                 self.set_bounds(id, bounds);
@@ -107,8 +108,12 @@ impl Builder<'_> {
         failures
     }
 
-    fn revive(&mut self, id: TopicIdPartition, span: Span) {
-        self.list(id).set(span, Some(State::default()));
+    fn revive(&mut self, id: TopicIdPartition, span: Span, labels: Labels) {
+        let state = State {
+            labels,
+            ..State::default()
+        };
+        self.list(id).set(span, Some(state));
         self.void_copies(id);
     }
 
@@ -131,6 +136,7 @@ impl Builder<'_> {
                 offset,
                 deliveries: state.deliveries,
                 reason: state.dead_reason().unwrap_or_default(),
+                labels: state.labels,
             });
         // Copies that cannot be noted would be made again and again, so a write comes first.
         if let Some(bounds) = partition.bounds {

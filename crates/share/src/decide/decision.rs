@@ -35,6 +35,8 @@ pub(crate) enum Note {
     Name(SessionId, Arc<str>),
     Resumed(SessionId),
     Turn(TopicIdPartition),
+    /// These tenants got records, in this order.
+    Served(Vec<u64>),
     NothingToGrant,
     Count(Totals),
     Partition(TopicIdPartition, PartitionNote),
@@ -43,6 +45,8 @@ pub(crate) enum Note {
 #[derive(Debug)]
 pub(crate) enum PartitionNote {
     Scan(Job),
+    ScanIsLazy(bool),
+    CaughtUp(bool),
     Copy(Job),
     /// These dead records are not copied again until this time.
     RefusedCopies(Vec<Offset>, Duration),
@@ -53,6 +57,8 @@ impl PartitionNote {
     pub(crate) fn apply(self, partition: &mut Partition) {
         match self {
             Self::Scan(job) => partition.scan = job,
+            Self::ScanIsLazy(is_lazy) => partition.is_scan_lazy = is_lazy,
+            Self::CaughtUp(is_caught_up) => partition.is_caught_up = is_caught_up,
             Self::Copy(job) => partition.copy = job,
             Self::RefusedCopies(offsets, until) => {
                 let (refused, retry_at) = &mut partition.refused_copies;

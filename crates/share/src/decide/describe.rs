@@ -26,12 +26,18 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         counts: partition.list.index().counts,
         entries: partition.list.entries().len() as u32,
         hindrance: partition.hindrance(settings, context.at.max_entries),
+        density: partition.density(),
+        is_filter_pending: partition
+            .filters
+            .is_outdated(&settings.filter, context.at.metadata_index),
     };
     let partitions = queue
         .partitions
         .iter()
         .filter(|(_, partition)| partition.source != Source::Absent);
-    let waiting = queue.waiters.iter().map(|waiter| (waiter.acquire.session, 0));
+    let waiting = queue.waiters.iter().map(|waiter| &waiter.acquire);
+    let waiting = waiting.filter(|acquire| acquire.only.as_ref().is_none_or(|only| !only.is_empty()));
+    let waiting = waiting.map(|acquire| (acquire.session, 0));
     let locks = queue
         .partitions
         .values()
@@ -56,6 +62,7 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         worker_count: sessions.len() as u32,
         workers: workers.into_values().take(MAX_WORKERS).collect(),
         totals: queue.totals,
+        metadata_index: context.at.metadata_index,
     }
 }
 
@@ -81,7 +88,10 @@ pub(super) fn record(context: &Context<'_>, id: TopicIdPartition, offset: Offset
         let left = state.visible.monotonic.saturating_sub(now.monotonic);
         let phase = match state.dead {
             Some(cause) => Phase::Dead(cause),
-            None if left.is_zero() => Phase::Available,
+            None if left.is_zero() => partition
+                .list
+                .blocker(offset)
+                .map_or(Phase::Available, Phase::Behind),
             None if state.holder.is_some() => Phase::Acquired,
             None => Phase::Delayed,
         };

@@ -1,87 +1,24 @@
 //! Hands out records. A request only makes its worker wait. All workers that can be served then get
 //! their records in one decision, and so with one write.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
+use tidelog_types::Refusal;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
+use super::choose::{Choice, Stock, wanted};
 use super::decision::{Builder, Note};
 use crate::command::{Acquire, AcquiredRange, Handout, Reply};
 use crate::ids::{RequestId, SessionId, Span};
-use crate::limits::{MAX_ACQUIRED_RECORDS, MAX_LOCK, STEP_ENTRIES};
-use crate::partition::Partition;
+use crate::limits::{MAX_LOCK, STEP_ENTRIES};
 use crate::record::{State, Visibility};
 use crate::refusals;
 use crate::report::Hindrance;
 use crate::waiters::Waiter;
 
-/// The records that one partition can still give in this decision.
-struct Supply<'a> {
-    id: TopicIdPartition,
-    partition: &'a Partition,
-    /// Number of locks that may still be taken.
-    locks: u64,
-    /// False if the list is too full for first deliveries.
-    gives_fresh: bool,
-    /// Offsets below these are taken, or left to the next decision.
-    next: Offset,
-    next_last_chance: Offset,
-}
-
-impl<'a> Supply<'a> {
-    /// Returns the lowest records of `keys` that lie in `wanted`, from `next` on.
-    fn lowest(&self, keys: &BTreeSet<Offset>, next: Offset, wanted: Span) -> Option<(Span, &'a State)> {
-        let wanted = wanted
-            .overlap(Span::new(next, Offset::MAX))
-            .filter(|_| self.locks > 0)?;
-        let (span, state) = self.partition.list.get(*keys.range(wanted.first..).next()?);
-        Some((span.overlap(wanted)?, state))
-    }
-
-    fn next_records(&self, wanted: Span) -> Option<(Span, &'a State)> {
-        let index = self.partition.list.index();
-        let fresh = self
-            .lowest(&index.fresh, self.next, wanted)
-            .filter(|_| self.gives_fresh);
-        let repeats = self.lowest(&index.repeats, self.next, wanted);
-        fresh.into_iter().chain(repeats).min_by_key(|(span, _)| *span)
-    }
-
-    fn next_last_chance(&self, wanted: Span) -> Option<(Span, &'a State)> {
-        self.lowest(
-            &self.partition.list.index().last_chances,
-            self.next_last_chance,
-            wanted,
-        )
-    }
-
-    fn is_empty(&self) -> bool {
-        self.next_records(Span::ALL).is_none() && self.next_last_chance(Span::ALL).is_none()
-    }
-}
-
-/// Returns the offsets of a partition that a request may get.
-fn wanted(acquire: &Acquire, partition: TopicIdPartition) -> Option<Span> {
-    let Some(only) = &acquire.only else {
-        return Some(Span::ALL);
-    };
-    let found = only.binary_search_by_key(&partition, |(id, _)| *id);
-    found.ok().map(|index| only[index].1)
-}
-
-/// Returns the first supply that has a last repetition for this request.
-fn last_chance_for<'a>(supplies: &[Supply<'a>], acquire: &Acquire) -> Option<(usize, Span, &'a State)> {
-    supplies.iter().enumerate().find_map(|(index, supply)| {
-        let (span, state) = supply.next_last_chance(wanted(acquire, supply.id)?)?;
-        Some((index, span.take(1), state))
-    })
-}
-
-impl<'a> Builder<'a> {
+impl Builder<'_> {
     /// Repeats an earlier hand-out (S9), or lets the worker wait.
     pub(super) fn acquire(
         &mut self,
@@ -124,6 +61,7 @@ impl<'a> Builder<'a> {
             let bounds = partition.bounds.filter(|bounds| bounds.start < bounds.end);
             let valid = bounds.map(|bounds| Span::new(bounds.start, bounds.end - 1));
             let held = partition.list.held_by(acquire.session, acquire.grant);
+            let held = held.filter(|(span, state)| !partition.list.is_overtaken(*span, state));
             for (span, state) in held.filter_map(|(span, state)| Some((span.overlap(valid?)?, state))) {
                 if lock.monotonic > state.visible.monotonic {
                     let visible = lock;
@@ -197,7 +135,7 @@ impl<'a> Builder<'a> {
         self.note(Note::NothingToGrant);
         let caught_up = queue.waiters.catching_up();
         let caught_up =
-            caught_up.filter(|waiter| waiter.deadline > now && self.has_caught_up(&waiter.acquire));
+            caught_up.filter(|waiter| waiter.deadline > now && self.has_caught_up(settings, &waiter.acquire));
         let ended: Vec<_> = caught_up.chain(queue.waiters.overdue(now)).collect();
         for waiter in ended {
             self.end_wait(settings, waiter.acquire.session);
@@ -205,13 +143,13 @@ impl<'a> Builder<'a> {
     }
 
     /// True if no scan is to be expected for the records that the request knows of (S11).
-    fn has_caught_up(&self, acquire: &Acquire) -> bool {
+    fn has_caught_up(&self, settings: &QueueSettings, acquire: &Acquire) -> bool {
         let at = self.context.at;
         acquire.catch_up.iter().flatten().all(|(id, end)| {
             self.partition(*id).is_none_or(|partition| {
                 partition.bounds.is_some_and(|bounds| bounds.end >= *end)
                     || !partition.is_usable()
-                    || !partition.wants_records(at.limits, at.max_entries)
+                    || !partition.wants_records(settings, at.limits, at.max_entries)
             })
         })
     }
@@ -219,12 +157,11 @@ impl<'a> Builder<'a> {
     /// Returns true if any worker got records.
     fn hand_out(&mut self, settings: &QueueSettings) -> bool {
         let queue = self.context.queue;
-        let mut supplies = self.supplies(settings);
-        let (loads, draining) = self.loads(&supplies);
+        let mut stock = Stock::new(queue, settings, self.context.at.limits);
+        let (loads, draining) = self.loads(&stock);
         let mut entries = 0;
         for waiter in queue.waiters.iter() {
-            supplies.retain(|supply| !supply.is_empty());
-            if supplies.is_empty() || entries >= STEP_ENTRIES {
+            if stock.is_used_up() || entries >= STEP_ENTRIES {
                 break;
             }
             let (acquire, session) = (&waiter.acquire, waiter.acquire.session);
@@ -233,59 +170,41 @@ impl<'a> Builder<'a> {
                 continue;
             }
             let lock = acquire.lock.unwrap_or(settings.lock);
-            let ranges = match last_chance_for(&supplies, acquire) {
-                Some((index, span, state)) if loads.get(&session) == Some(&0) => {
-                    let supply = &mut supplies[index];
-                    supply.next_last_chance = span.last.next();
-                    vec![self.lock(supply, (span, state), acquire, lock)]
-                }
-                Some(_) if draining == Some(session) => continue,
-                _ => self.fill(&mut supplies, acquire, lock),
+            let is_free = loads.get(&session) == Some(&0);
+            let chosen = match is_free.then(|| stock.take_last_chance(acquire)).flatten() {
+                Some(alone) => vec![alone],
+                None if draining == Some(session) && stock.has_last_chance_for(acquire) => continue,
+                None => stock.take(acquire),
             };
+            let ranges: Vec<_> = chosen
+                .iter()
+                .map(|choice| self.lock(choice, acquire, lock))
+                .collect();
             if !ranges.is_empty() {
                 entries += ranges.len();
                 let reply = self.acquired(settings, acquire, ranges);
                 self.respond_to(waiter, Ok(reply));
             }
         }
+        if let Some(partition) = stock.turn {
+            self.note(Note::Turn(partition));
+        }
+        if settings.ranking.tenant.is_some() {
+            self.note(Note::Served(stock.served));
+        }
         entries > 0
-    }
-
-    /// Returns the partitions that have records to give, beginning with the one whose turn it is.
-    fn supplies(&self, settings: &QueueSettings) -> Vec<Supply<'a>> {
-        let (partitions, turn) = (&self.context.queue.partitions, self.context.queue.turn);
-        let later = partitions.range((turn.map_or(Unbounded, Excluded), Unbounded));
-        let earlier = partitions
-            .iter()
-            .take_while(|(id, _)| turn.is_some_and(|turn| **id <= turn));
-        let supply = |(id, partition): (&TopicIdPartition, &'a Partition)| {
-            let counts = partition.list.index().counts;
-            let gives = counts.available > 0 && partition.is_usable() && partition.unread_until.is_none();
-            gives.then(|| Supply {
-                id: *id,
-                partition,
-                locks: u64::from(settings.max_locks).saturating_sub(counts.acquired),
-                gives_fresh: partition.list.entries().len() < 2 * self.context.at.limits.list_entries,
-                next: Offset::ZERO,
-                next_last_chance: Offset::ZERO,
-            })
-        };
-        later.chain(earlier).filter_map(supply).collect()
     }
 
     /// Returns how many records each waiter holds that could take a last repetition. If all hold
     /// some, also returns the one that holds fewest: it gets nothing until it is empty (S4).
-    fn loads(&self, supplies: &[Supply<'a>]) -> (BTreeMap<SessionId, u64>, Option<SessionId>) {
-        if supplies
-            .iter()
-            .all(|supply| supply.next_last_chance(Span::ALL).is_none())
-        {
+    fn loads(&self, stock: &Stock<'_>) -> (BTreeMap<SessionId, u64>, Option<SessionId>) {
+        if !stock.has_last_chances() {
             return (BTreeMap::new(), None);
         }
         let (queue, now) = (self.context.queue, self.context.at.now.monotonic);
         let acquires = queue.waiters.iter().map(|waiter| &waiter.acquire);
         let loads: BTreeMap<_, _> = acquires
-            .filter(|acquire| last_chance_for(supplies, acquire).is_some())
+            .filter(|acquire| stock.has_last_chance_for(acquire))
             .map(|acquire| (acquire.session, queue.acquired_by(acquire.session, now)))
             .collect();
         let fewest = loads.iter().min_by_key(|(_, load)| **load);
@@ -293,40 +212,15 @@ impl<'a> Builder<'a> {
         (loads, draining)
     }
 
-    /// Takes records from as few partitions as possible, and moves those to the end of the line.
-    fn fill(&mut self, supplies: &mut [Supply<'a>], acquire: &Acquire, lock: Duration) -> Vec<AcquiredRange> {
-        let mut left = u64::from(acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS));
-        let (mut ranges, mut used) = (Vec::new(), 0);
-        for (index, supply) in supplies.iter_mut().enumerate() {
-            let Some(wanted) = wanted(acquire, supply.id) else {
-                continue;
-            };
-            while left > 0
-                && let Some((span, state)) = supply.next_records(wanted)
-            {
-                let span = span.take(left.min(supply.locks));
-                (left, supply.next, used) = (left - span.count(), span.last.next(), index + 1);
-                ranges.push(self.lock(supply, (span, state), acquire, lock));
-            }
-            if left == 0 {
-                break;
-            }
-        }
-        if let Some(last) = ranges.last() {
-            self.note(Note::Turn(last.partition));
-        }
-        supplies.rotate_left(used);
-        ranges
-    }
-
-    fn lock(
-        &mut self,
-        supply: &mut Supply<'a>,
-        (span, state): (Span, &State),
-        acquire: &Acquire,
-        lock: Duration,
-    ) -> AcquiredRange {
-        let now = self.context.at.now;
+    fn lock(&mut self, choice: &Choice<'_>, acquire: &Acquire, lock: Duration) -> AcquiredRange {
+        let (
+            &Choice {
+                partition,
+                span,
+                state,
+            },
+            now,
+        ) = (choice, self.context.at.now);
         let state = State {
             visible: Visibility::after(lock, now),
             deliveries: state.deliveries.saturating_add(1),
@@ -338,9 +232,8 @@ impl<'a> Builder<'a> {
             holder: Some(acquire.session),
             ..state.clone()
         };
-        let (partition, delivery) = (supply.id, state.deliveries);
+        let delivery = state.deliveries;
         self.list(partition).set(span, Some(state));
-        supply.locks -= span.count();
         self.totals.deliveries += span.count();
         AcquiredRange {
             partition,

@@ -1,6 +1,7 @@
 //! Turns a command into a decision.
 //!
 //! - `grant`: hands out records to waiting workers
+//! - `choose`: picks those records
 //! - `acknowledge`: workers' verdicts, and the end of their sessions
 //! - `take_over`: scans and their results
 //! - `bounds`: purges, trims and new starts, and the cleaning after them
@@ -10,6 +11,7 @@
 
 mod acknowledge;
 mod bounds;
+mod choose;
 mod dead;
 mod decision;
 mod describe;

@@ -1,15 +1,16 @@
 //! Starts scans, and takes over what they found.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueStart;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{Refusal, TopicIdPartition};
+use tidelog_types::{Offset, Refusal, TopicIdPartition};
 
 use super::decision::{Builder, PartitionNote};
 use crate::command::Effect;
 use crate::partition::{Job, Source};
-use crate::record::{Bounds, State, Visibility};
+use crate::record::{Bounds, Change, State, Visibility};
 use crate::scan::{Scan, ScanResult, ScanStart};
 
 /// Pause after a failed scan. A new leader ends it.
@@ -29,6 +30,7 @@ impl Builder<'_> {
         };
         let at = self.context.at;
         let start = match (partition.bounds, settings.start) {
+            _ if partition.must_change_filter(settings, at.metadata_index) => ScanStart::Latest,
             (Some(bounds), _) => ScanStart::Offset(bounds.end, bounds.leader_epoch),
             (None, _) if is_added => ScanStart::Earliest,
             (None, QueueStart::Earliest) => ScanStart::Earliest,
@@ -37,7 +39,22 @@ impl Builder<'_> {
                 ScanStart::Time(at.now.wall_ms.saturating_sub(age.as_millis() as i64).max(0))
             }
         };
-        let available = partition.list.index().counts.available;
+        let (lookahead, available) = (
+            at.limits.lookahead_records,
+            partition.list.index().counts.available,
+        );
+        let wanted = if available <= lookahead / 2 {
+            lookahead - available
+        } else {
+            lookahead
+        };
+        let (filter, until) = partition
+            .filters
+            .at(partition.bounds.map_or(Offset::ZERO, |own| own.end));
+        let is_lazy = !filter.is_empty()
+            && matches!(start, ScanStart::Offset(..))
+            && partition.is_caught_up
+            && !self.context.queue.is_awaited(id, partition);
         let room = at.max_entries.saturating_sub(partition.list.entries().len());
         let scan = Scan {
             partition: id,
@@ -45,14 +62,13 @@ impl Builder<'_> {
             leader_epoch,
             metadata_index: at.metadata_index,
             start,
-            max_records: at
-                .limits
-                .lookahead_records
-                .saturating_sub(available)
-                .min(room as u64)
-                .max(1) as u32,
+            max_records: wanted.min(room as u64).max(1) as u32,
             delay: settings.delay,
             time_to_live: settings.time_to_live,
+            filter: Arc::clone(filter),
+            until,
+            ranking: settings.ranking.clone(),
+            is_lazy,
         };
         let (place, job) = (self.place(id), self.context.next_job);
         self.effect(Effect::Scan { place, job, scan });
@@ -62,6 +78,24 @@ impl Builder<'_> {
             ..Job::default()
         };
         self.note_partition(id, PartitionNote::Scan(running));
+        self.note_partition(id, PartitionNote::ScanIsLazy(is_lazy));
+    }
+
+    /// Stores that the queue's filter applies from `from` on. `end` is the queue's end.
+    pub(super) fn set_filter(&mut self, id: TopicIdPartition, end: Offset, from: Offset) {
+        let (Some(partition), Some(settings)) = (self.partition(id), self.settings()) else {
+            return;
+        };
+        let (old, index) = (&partition.filters, self.context.at.metadata_index);
+        let new = if old.is_outdated(&settings.filter, index) {
+            (&settings.filter, index)
+        } else {
+            (&old.current, old.known_at)
+        };
+        let filters = old.changed(new, end, from);
+        if filters != *old {
+            self.record(id, Change::Filters(Some(filters)));
+        }
     }
 
     pub(super) fn take_over(&mut self, id: TopicIdPartition, job: u64, result: &Result<ScanResult, Refusal>) {
@@ -81,7 +115,17 @@ impl Builder<'_> {
             error: result.as_ref().err().map(|error| error.message.as_str().into()),
         };
         self.note_partition(id, PartitionNote::Scan(ended));
-        let Ok(found) = result else { return };
+        let (Ok(found), Some(settings)) = (result, self.settings()) else {
+            return;
+        };
+        match partition.bounds {
+            Some(bounds) if partition.must_change_filter(settings, at.metadata_index) => {
+                return self.set_filter(id, bounds.end, found.from);
+            }
+            Some(_) => {}
+            None => self.set_filter(id, Offset::MAX, Offset::ZERO),
+        }
+        self.note_partition(id, PartitionNote::CaughtUp(found.next >= found.high_watermark));
         let old = partition.bounds.unwrap_or(Bounds {
             start: found.from,
             end: found.from,
@@ -111,6 +155,7 @@ impl Builder<'_> {
             let state = State {
                 visible: Visibility::at(run.visible_at_ms, at.now),
                 expires_at_ms: run.expires_at_ms,
+                labels: run.labels,
                 ..State::default()
             };
             self.list(id).set(run.span, Some(state));

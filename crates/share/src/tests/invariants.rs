@@ -13,7 +13,7 @@ use crate::holds::Holds;
 use crate::record::Fate;
 use crate::report::Phase;
 use crate::scan::{Run, ScanResult};
-use crate::{Command, Reply, Request, SessionId, Span};
+use crate::{Command, Labels, Reply, Request, SessionId, Span};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -53,13 +53,14 @@ fn q2_late_scan_revives_no_accepted_record() {
         span: Span::of(Offset(0)),
         visible_at_ms: 0,
         expires_at_ms: None,
+        labels: Labels::default(),
     };
     let found = ScanResult {
         next: Offset(1),
         runs: vec![run],
         ..ScanResult::empty(Offset(0), rig.leader)
     };
-    let (job, _) = rig.scan.unwrap();
+    let (job, _) = rig.scan.clone().unwrap();
     rig.submit(Command::TakeOver {
         place: place(),
         job,
@@ -319,7 +320,11 @@ fn q12_redrive_opens_no_record_that_retention_may_delete() {
     assert!((0..3).all(|offset| rig.ack(&got, offset, Outcome::Accept)));
     let hold = |rig: &mut Rig, until| rig.call(Request::Hold(partition, Offset(until)));
     let reopens = |rig: &mut Rig, offset| {
-        rig.call(Request::Reopen(vec![(partition, Offset(offset))])) == Reply::Acknowledged(Vec::new())
+        rig.call(Request::Reopen(vec![(
+            partition,
+            Offset(offset),
+            Labels::default(),
+        )])) == Reply::Acknowledged(Vec::new())
     };
     assert_eq!(hold(&mut rig, 1), Reply::Hold(Offset(1)));
     rig.fail_over(0);

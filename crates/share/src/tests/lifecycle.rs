@@ -11,7 +11,7 @@ use crate::command::{CopyResult, Outcome};
 use crate::record::DeadCause;
 use crate::report::{Hindrance, Phase};
 use crate::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
-use crate::{Command, Grant, Limits, Receipt, Reply, Request, SessionId, Span};
+use crate::{Command, Grant, Labels, Limits, Receipt, Reply, Request, SessionId, Span};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -214,7 +214,11 @@ fn copy_needs_a_writable_state_and_is_void_after_a_redrive() {
         }
     };
     let late = reject(&mut rig);
-    rig.call(Request::Reopen(vec![(place().partition, Offset(0))]));
+    rig.call(Request::Reopen(vec![(
+        place().partition,
+        Offset(0),
+        Labels::default(),
+    )]));
     let current = reject(&mut rig);
     rig.submit(late);
     assert_eq!(rig.counts(), [0, 0, 0, 1]);

@@ -14,6 +14,8 @@ use tidelog_types::{
 };
 
 use crate::command::{Acknowledgement, Acquire, DeadLetters, Handout, Outcome};
+use crate::digest::Digest;
+use crate::labels::hash;
 use crate::report::{Counts, Phase, QueueReport};
 use crate::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
 use crate::{
@@ -93,6 +95,7 @@ pub(super) struct Rig {
     pub(super) is_writable: bool,
     pub(super) leader: LeaderLog,
     pub(super) headers: BTreeMap<u64, (&'static str, String)>,
+    pub(super) keys: BTreeMap<u64, String>,
     pub(super) scan: Option<(u64, Scan)>,
     pub(super) copies: Option<DeadLetters>,
     replies: BTreeMap<RequestId, Result<Reply, Refusal>>,
@@ -130,6 +133,7 @@ impl Rig {
                 end_of_epoch: Offset(0),
             },
             headers: BTreeMap::new(),
+            keys: BTreeMap::new(),
             scan: None,
             copies: None,
             replies: BTreeMap::new(),
@@ -214,7 +218,10 @@ impl Rig {
                     self.executor.advance(Offset(self.replicated as u64));
                 }
                 None => {
-                    let found = self.scan.and_then(|(job, scan)| Some((job, self.serve(scan)?)));
+                    let found = self
+                        .scan
+                        .clone()
+                        .and_then(|(job, scan)| Some((job, self.serve(scan)?)));
                     let Some((job, found)) = found else { return };
                     let (place, result) = (place(), Ok(found));
                     self.scan = None;
@@ -234,15 +241,31 @@ impl Rig {
             Plan::Wait => None,
             Plan::Respond(result) => Some(result),
             Plan::Read => {
+                let (is_filtered, is_lazy, end) =
+                    (!scan.filter.is_empty(), scan.is_lazy, self.leader.high_watermark);
                 let mut runs = Runs::new(scan, from, self.leader, self.now.wall_ms);
-                for offset in (from.0..self.leader.high_watermark.0).take(scan.max_records as usize) {
+                // Another queue's scan may have begun a digest earlier.
+                let first = Offset(from.0.saturating_sub(3));
+                let mut digest = Digest::new(first);
+                for offset in first.0..end.0 {
                     let header = self
                         .headers
                         .get(&offset)
                         .map(|(name, value)| (*name, Some(value.as_bytes())));
-                    runs.add(Offset(offset), self.now.wall_ms, header.into_iter());
+                    let (at, key) = (
+                        (Offset(offset), self.now.wall_ms),
+                        self.keys.get(&offset).map(String::as_bytes),
+                    );
+                    if is_filtered {
+                        digest.add(at, key, header.into_iter());
+                    } else if runs.is_full() {
+                        break;
+                    } else {
+                        runs.add(at, || key.map(hash), header.into_iter());
+                    }
                 }
-                Some(runs.finish(self.leader.high_watermark))
+                digest.finish(end).scan(&mut runs);
+                (!is_lazy || runs.run_count() > 0 || runs.is_full()).then(|| runs.finish(end))
             }
         }
     }
@@ -274,6 +297,7 @@ impl Rig {
             worker: "ada".into(),
             only: None,
             catch_up: None,
+            keeps_key_together: false,
         }
     }
 

@@ -4,11 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_cluster::command::CreateQueue;
+use tidelog_cluster::queue::filter::SUBJECT_HEADER;
 use tidelog_cluster::queue::{QueueSettings, configs};
 use tidelog_history::event::{Name, QueueRules};
+use tidelog_history::labelling::Labelling;
 use tidelog_share::Limits;
+use tidelog_share::labels::{Labels, PRIORITY_HEADER, hash};
 use tidelog_share::limits::CLOCK_SKEW_MS;
-use tidelog_types::{BrokerId, GroupId, PartitionIndex, QueueId, TopicId, TopicIdPartition, queue_partition};
+use tidelog_types::{
+    BrokerId, GroupId, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition, queue_partition,
+};
 
 use crate::random::Random;
 
@@ -49,6 +54,8 @@ pub(crate) struct QueueSpec {
     pub(crate) settings: QueueSettings,
     /// The queue's name in the history.
     pub(crate) name: Name,
+    /// The keys and headers that the queue's scans find.
+    pub(crate) labels: Labelling,
 }
 
 impl QueuesConfig {
@@ -82,6 +89,27 @@ impl QueuesConfig {
         }
     }
 
+    /// Gives the first queue some of a filter, order per key, priorities and fair shares.
+    pub(crate) fn add_ranking(&mut self, random: &mut Random) {
+        let labels = Labelling {
+            keys: random.between(12, 60) as u8,
+            max_priority: random.pick(&[0, 1, 3]).unwrap_or(0),
+            left_out: random.pick(&[0, 2, 5]).unwrap_or(0),
+        };
+        let subjects = if labels.left_out > 0 { "wanted.#" } else { "" };
+        let set = [
+            (configs::ORDER, random.pick(&["key", "none"]).unwrap_or_default()),
+            (configs::FAIR, random.pick(&["key", "none"]).unwrap_or_default()),
+            (configs::MAX_PRIORITY, &labels.max_priority.to_string()),
+            (configs::SUBJECTS, subjects),
+        ];
+        let all = &mut self.work.creation.configs;
+        all.extend(set.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        self.work.settings =
+            QueueSettings::validated(all).expect("the configs are drawn within their ranges");
+        self.work.labels = labels;
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = &QueueSpec> {
         [&self.work].into_iter().chain(&self.dead_letters)
     }
@@ -110,6 +138,8 @@ impl QueuesConfig {
             holds_retention: settings.holds_retention,
             has_dead_letter_topic,
             drops_dead: self.has_small_lists() && !has_dead_letter_topic && !settings.holds_retention,
+            is_ordered: settings.ranking.orders_by_key,
+            labels: queue.labels,
         }
     }
 }
@@ -125,6 +155,7 @@ impl QueueSpec {
             .collect();
         Self {
             name: name.as_str().into(),
+            labels: Labelling::default(),
             settings: QueueSettings::validated(&configs).expect("the configs are drawn within their ranges"),
             creation: CreateQueue {
                 queue_id: QueueId::from_slice(&[id; 16]).expect("sixteen bytes"),
@@ -146,6 +177,33 @@ impl QueueSpec {
             topic_id: state_topic(),
             partition: queue_partition(&self.creation.name),
         }
+    }
+}
+
+type Header = (&'static str, &'static [u8]);
+
+/// Returns the key and the headers of the record at an offset.
+pub(crate) fn envelope(labels: Labelling, offset: Offset) -> (Option<[u8; 8]>, [Header; 2]) {
+    let subject: &[u8] = if labels.matches(offset) {
+        b"wanted.here"
+    } else {
+        b"not.wanted"
+    };
+    let priority = &b"0123456789"[labels.priority(offset).into()..][..1];
+    let key = labels.key(offset).map(u64::to_be_bytes);
+    (key, [(SUBJECT_HEADER, subject), (PRIORITY_HEADER, priority)])
+}
+
+/// Returns the labels that the dead letter of the record at an offset carries.
+pub(crate) fn labels_of(queue: &QueueSpec, offset: Offset) -> Labels {
+    let (ranking, key) = (
+        &queue.settings.ranking,
+        envelope(queue.labels, offset).0.map(|key| hash(&key)),
+    );
+    Labels {
+        priority: queue.labels.priority(offset),
+        key: key.filter(|_| ranking.orders_by_key),
+        tenant: key.filter(|_| ranking.tenant.is_some()).unwrap_or(0),
     }
 }
 

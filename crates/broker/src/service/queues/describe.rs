@@ -21,6 +21,7 @@ use crate::service::Caller;
 use crate::service::access::Operation;
 use crate::share::calls::{Content, Read, unexpected};
 use crate::share::coordinators::QueueCoordinators;
+use crate::share::dispatcher::Demand;
 
 /// Maximum number of queues in a page of the list.
 pub const MAX_LISTED: usize = 200;
@@ -75,7 +76,7 @@ fn counts_of(report: &PartitionReport, readable: &Readable) -> Counts {
         log.end.0.saturating_sub(end.max(log.start).0)
     });
     Counts {
-        available: report.counts.available + unscanned,
+        available: report.counts.available + report.density.of(unscanned),
         ..report.counts
     }
 }
@@ -91,6 +92,10 @@ pub(super) fn unanswered(image: &ClusterImage, queue: &QueueImage, readable: &Re
 impl QueueService {
     pub async fn describe(&self, caller: &Caller, name: &GroupId) -> Result<QueueDescription, Refusal> {
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
+        if !queue.settings.filter.is_empty() {
+            self.catch_up(&queue, &self.readable(&image, &[&queue], TIMEOUT).await)
+                .await;
+        }
         let mut all = self
             .describe_all(Some(caller), &image, &[&queue], Duration::ZERO)
             .await;
@@ -285,7 +290,7 @@ impl QueueService {
         let (first, end) = partition
             .start
             .zip(partition.high_watermark)
-            .filter(|(first, end)| first < end)?;
+            .filter(|(first, end)| first < end && partition.counts != Counts::default())?;
         let place = Place {
             queue: queue.id,
             partition: partition.id,
@@ -315,6 +320,19 @@ impl QueueService {
             Reply::Queue(report) => Ok(*report),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Waits a moment for the queue to scan these offsets, because only a scan shows which records
+    /// match its filter (S11).
+    pub(super) async fn catch_up(&self, queue: &QueueImage, readable: &Readable) {
+        let demand = Demand {
+            wait: TIMEOUT / 2,
+            only: Some(Vec::new()),
+            catch_up: Some(readable.iter().map(|(id, log)| (*id, log.end)).collect()),
+            ..Demand::default()
+        };
+        let mut session = self.shared.dispatcher.session(queue.id, "count".into(), None);
+        let _ = session.acquire(demand, TIMEOUT).await;
     }
 
     /// Counts the records of all partitions.

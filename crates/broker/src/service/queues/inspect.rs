@@ -13,7 +13,9 @@ use tidelog_types::{
 
 pub use super::dead::Cursor;
 use super::dead::Page;
-use super::{QueueRecord, QueueService, authorize_topics, dead_letter_queue, invalid, kept_topic, topics_of};
+use super::{
+    PATIENCE, QueueRecord, QueueService, authorize_topics, dead_letter_queue, invalid, kept_topic, topics_of,
+};
 use crate::service::access::Operation;
 use crate::service::{Caller, TopicRef};
 use crate::share::calls::unexpected;
@@ -36,7 +38,7 @@ pub struct Position {
 pub struct RecordStatus {
     pub topic: TopicName,
     pub report: RecordReport,
-    /// Set if the log does not have the offset. It then says more than the report's phase.
+    /// Set if the log does not have the offset, or the filter leaves it out. It then says more than the report's phase.
     pub absence: Option<Absence>,
     /// The topic that a dead letter's copy is in, if the caller may know it.
     pub dead_letter_topic: Option<TopicName>,
@@ -48,6 +50,7 @@ pub struct RecordStatus {
 pub enum Absence {
     NotWritten,
     Deleted,
+    FilteredOut,
 }
 
 impl Position {
@@ -105,6 +108,10 @@ impl QueueService {
     ) -> Result<RecordStatus, Refusal> {
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         let ((topic, partition), offset) = (position.resolve(caller, (&image, &queue))?, position.offset);
+        if !queue.settings.filter.is_empty() {
+            self.catch_up(&queue, &self.readable(&image, &[&queue], PATIENCE / 8).await)
+                .await;
+        }
         let report = self
             .records(queue.id, Request::Inspect(partition, offset))
             .await?
@@ -123,11 +130,14 @@ impl QueueService {
         let mut status = status_of(caller, &queue, &topic, report);
         status.absence = absence;
         if absence.is_none() && caller.may(Operation::Read, &topic.name) {
-            status.preview = self
-                .previews(partition, [offset].into_iter())
-                .await
-                .unwrap_or_default()
-                .pop();
+            let previews = self.previews(partition, [offset].into_iter()).await;
+            status.preview = previews.unwrap_or_default().pop();
+            let (filter, mut preview) = (&queue.settings.filter, status.preview.iter());
+            if matches!(status.report.phase, Phase::Done(None))
+                && preview.any(|record| !filter.matches(record.header_pairs()))
+            {
+                status.absence = Some(Absence::FilteredOut);
+            }
         }
         Ok(status)
     }

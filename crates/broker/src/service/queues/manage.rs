@@ -8,10 +8,10 @@ use futures::future::join_all;
 use tidelog_cluster::command::{AlterQueue, CreateQueue};
 use tidelog_cluster::configs::MAX_MESSAGE_BYTES;
 use tidelog_cluster::decide::queue_exists;
-use tidelog_cluster::image::TopicImage;
+use tidelog_cluster::image::{MetadataIndex, TopicImage};
 use tidelog_cluster::level;
 use tidelog_cluster::proposal::{self, Proposal};
-use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, RETENTION_HOLD, START};
+use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, START, SUBJECTS};
 use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueSettings};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
@@ -183,6 +183,24 @@ impl QueueService {
         name: &GroupId,
         deadline: Instant,
     ) -> Result<(), Refusal> {
+        let stored = self.await_stored(id, MetadataIndex::default(), deadline).await;
+        stored.map_err(|why| {
+            let text = format!(
+                "queue \"{name}\" was created, but may miss records that are produced now, because its start \
+                 offsets are not stored yet. Cause: {why}"
+            );
+            Refusal::new(ErrorCode::RequestTimedOut, text)
+        })
+    }
+
+    /// Waits until the coordinator has this metadata, and has stored where the queue and its filter
+    /// begin. The error is the cause of the delay.
+    async fn await_stored(
+        &self,
+        id: QueueId,
+        metadata: MetadataIndex,
+        deadline: Instant,
+    ) -> Result<(), String> {
         let coordinators = self.shared.dispatcher.coordinators();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -190,24 +208,23 @@ impl QueueService {
                 .decide(id, Request::Describe, left.max(START_POLL))
                 .await
             {
-                Ok(Reply::Queue(report)) => {
-                    match report.partitions.iter().find(|one| one.offsets.is_none()) {
-                        None => return Ok(()),
-                        Some(one) => one
-                            .hindrance
-                            .as_ref()
-                            .map_or("a partition's leader is slow".to_owned(), ToString::to_string),
-                    }
+                Ok(Reply::Queue(report)) if report.metadata_index < metadata => {
+                    "the queue's coordinator has outdated metadata".to_owned()
                 }
-                Ok(_) => return Err(unexpected()),
+                Ok(Reply::Queue(report)) => {
+                    let mut partitions = report.partitions.into_iter();
+                    let Some(late) = partitions.find(|one| one.offsets.is_none() || one.is_filter_pending)
+                    else {
+                        return Ok(());
+                    };
+                    let slow = || "a partition's leader is slow, or the filter changes too often".to_owned();
+                    late.hindrance.map_or_else(slow, |why| why.to_string())
+                }
+                Ok(_) => unexpected().message,
                 Err(error) => error.message,
             };
             if left <= START_POLL {
-                let text = format!(
-                    "queue \"{name}\" was created, but may miss records that are produced now, because its \
-                     start offsets are not stored yet. Cause: {why}"
-                );
-                return Err(Refusal::new(ErrorCode::RequestTimedOut, text));
+                return Err(why);
             }
             sleep(START_POLL).await;
         }
@@ -306,6 +323,8 @@ impl QueueService {
             self.create_dead_letters(caller, (name, &topics), &QueueSettings::trusted(&all), deadline)
                 .await?;
         }
+        let mut changed = changes.set.keys().chain(&changes.remove);
+        let changes_filter = changed.any(|name| [SUBJECTS, HEADERS].contains(&name.as_str()));
         let command = AlterQueue {
             queue_id: queue.id,
             set: changes.set,
@@ -317,7 +336,17 @@ impl QueueService {
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)
             .await?;
         tracing::info!(%caller, queue = name.as_str(), "queue configs altered");
-        Ok(())
+        if !changes_filter {
+            return Ok(());
+        }
+        let stored = self.await_stored(queue.id, self.image().index, deadline).await;
+        stored.map_err(|why| {
+            let text = format!(
+                "queue \"{name}\" was altered, but its old filter may still apply to records that are \
+                 produced now; repeat the change to wait again. Cause: {why}"
+            );
+            Refusal::new(ErrorCode::RequestTimedOut, text)
+        })
     }
 
     /// Deletes a queue and its state. Its topics do not change.
@@ -355,6 +384,9 @@ impl QueueService {
                  and check the cluster's health"
             );
             return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
+        }
+        if !queue.settings.filter.is_empty() {
+            self.catch_up(&queue, &readable).await;
         }
         if is_preview {
             let counts = self.counts(&queue, &readable, PATIENCE).await?;

@@ -190,6 +190,7 @@ impl Run<'_> {
                 wait: SCAN_WAIT,
                 only: Some(vec![(partition, span)]),
                 catch_up: Some(vec![(partition, span.last.next())]),
+                keeps_key_together: true,
             };
             // If the step fails, dropping the session gives the dead letters back.
             let mut session = dispatcher.session(letter_queue, "redrive".into(), Some(LOCK));
@@ -257,10 +258,12 @@ impl Run<'_> {
 
     /// Returns the originals that are open again.
     async fn reopen(&self, letters: &[Letter]) -> Result<BTreeSet<Original>, Refusal> {
-        let present: Vec<_> = self
-            .confirm(letters.iter().map(original).collect())
-            .await?
-            .into_iter()
+        let present = self.confirm(letters.iter().map(original).collect()).await?;
+        let letters = letters
+            .iter()
+            .filter(|letter| present.contains(&original(letter)));
+        let present: Vec<_> = letters
+            .map(|Letter { origin, .. }| (origin.place.partition, origin.offset, origin.labels))
             .collect();
         let Reply::Acknowledged(failures) = self
             .service
@@ -271,7 +274,9 @@ impl Run<'_> {
         };
         let is_open = |index: &u32| failures.iter().all(|(failed, _)| failed != index);
         let open = (0..).zip(present).filter(|(index, _)| is_open(index));
-        Ok(open.map(|(_, one)| one).collect())
+        Ok(open
+            .map(|(_, (partition, offset, _))| (partition, offset))
+            .collect())
     }
 
     /// Returns the originals that their leaders have.

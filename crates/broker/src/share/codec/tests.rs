@@ -13,6 +13,7 @@ fn records() -> Vec<Record> {
             monotonic: Duration::ZERO,
         },
         expires_at_ms: Some(0),
+        labels: Labels::default(),
         deliveries: 2,
         first_delivery_ms: 1_800_000_000_000,
         grant: Some(Grant(u64::MAX)),
@@ -49,6 +50,20 @@ fn records() -> Vec<Record> {
         Change::Bounds(None),
         Change::Open(Offset(0), None),
         Change::Finished(Offset(7), None),
+        open(State {
+            labels: Labels {
+                priority: 9,
+                key: Some(0),
+                tenant: 2,
+            },
+            ..State::default()
+        }),
+        Change::Filters(Some(Filters {
+            earlier: vec![(Filter::parse("a.#", "b=c").unwrap().into(), Offset(5))],
+            current: Arc::default(),
+            known_at: MetadataIndex(12),
+        })),
+        Change::Filters(None),
     ];
     let place = Place {
         queue: QueueId::from_slice(&[1; 16]).unwrap(),

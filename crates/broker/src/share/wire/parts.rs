@@ -24,8 +24,7 @@ pub(super) fn partition_to(partition: TopicIdPartition) -> ShareRange {
     ShareRange {
         topic_id: Bytes::copy_from_slice(partition.topic_id.as_bytes()),
         partition: partition.partition.0,
-        first: 0,
-        last: 0,
+        ..ShareRange::default()
     }
 }
 

@@ -1,12 +1,13 @@
 //! Converts the replies of a coordinator.
 
+use tidelog_cluster::image::MetadataIndex;
 use tidelog_proto::internal::v1::share_answer::Answer as Wire;
 use tidelog_proto::internal::v1::share_hindrance::Kind;
 use tidelog_proto::internal::v1::{self as peer, SharePhase};
 use tidelog_share::Reply;
 use tidelog_share::command::{AcquiredRange, Handout};
 use tidelog_share::report::{
-    Counts, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
+    Counts, Density, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
 };
 use tidelog_types::{LeaderEpoch, Offset};
 
@@ -136,6 +137,9 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
             counts: Some(counts_to(one.counts)),
             entries: one.entries,
             hindrance: one.hindrance.map(hindrance_to),
+            density_records: one.density.records,
+            density_offsets: one.density.offsets,
+            is_filter_pending: one.is_filter_pending,
         }
     };
     let worker = |one: WorkerReport| peer::ShareWorkerReport {
@@ -153,6 +157,7 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
         rejected: report.totals.rejected,
         lost_to_deletion: report.totals.lost_to_deletion,
         lost_to_full_list: report.totals.lost_to_full_list,
+        metadata_index: report.metadata_index.0,
     }
 }
 
@@ -165,6 +170,11 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
             counts: counts_from(one.counts?),
             entries: one.entries,
             hindrance: one.hindrance.and_then(hindrance_from),
+            density: Density {
+                records: one.density_records,
+                offsets: one.density_offsets,
+            },
+            is_filter_pending: one.is_filter_pending,
         })
     };
     let worker = |one: peer::ShareWorkerReport| WorkerReport {
@@ -180,6 +190,7 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
             .collect::<Option<_>>()?,
         worker_count: report.worker_count,
         workers: report.workers.into_iter().map(worker).collect(),
+        metadata_index: MetadataIndex(report.metadata_index),
         totals: Totals {
             deliveries: report.deliveries,
             accepted: report.accepted,
@@ -195,7 +206,7 @@ fn record_to(report: &RecordReport) -> peer::ShareRecordReport {
     let (phase, dead, fate) = match report.phase {
         Phase::BeforeStart => (SharePhase::BeforeStart, None, None),
         Phase::NotScanned => (SharePhase::NotScanned, None, None),
-        Phase::Available => (SharePhase::Available, None, None),
+        Phase::Available | Phase::Behind(_) => (SharePhase::Available, None, None),
         Phase::Delayed => (SharePhase::Delayed, None, None),
         Phase::Acquired => (SharePhase::Acquired, None, None),
         Phase::Dead(cause) => (SharePhase::Dead, Some(cause), None),
@@ -204,6 +215,10 @@ fn record_to(report: &RecordReport) -> peer::ShareRecordReport {
     peer::ShareRecordReport {
         position: Some(position_to((report.partition, report.offset))),
         phase: phase.into(),
+        behind: match report.phase {
+            Phase::Behind(offset) => Some(offset.0),
+            _ => None,
+        },
         dead: cause_to(dead).into(),
         fate: fate.map(fate_to),
         deliveries: report.deliveries,
@@ -219,7 +234,7 @@ fn record_from(report: peer::ShareRecordReport) -> Option<RecordReport> {
         SharePhase::Unspecified => return None,
         SharePhase::BeforeStart => Phase::BeforeStart,
         SharePhase::NotScanned => Phase::NotScanned,
-        SharePhase::Available => Phase::Available,
+        SharePhase::Available => report.behind.map(Offset).map_or(Phase::Available, Phase::Behind),
         SharePhase::Delayed => Phase::Delayed,
         SharePhase::Acquired => Phase::Acquired,
         SharePhase::Dead => Phase::Dead(cause_from(report.dead())?),

@@ -9,6 +9,7 @@ use tidelog_share::{Grant, Request, SessionId};
 use tidelog_types::LeaderEpoch;
 
 use super::parts::{duration, ms, position_from, position_to, range_from, range_to};
+use crate::share::codec::{labels_from, labels_to};
 
 fn list_to<T>(all: Vec<T>, convert: fn(T) -> ShareRange) -> ShareRanges {
     ShareRanges {
@@ -31,6 +32,7 @@ pub(super) fn to(request: Request) -> Wire {
             worker: acquire.worker.to_string(),
             only: acquire.only.map(|only| list_to(only, range_to)),
             catch_up: acquire.catch_up.map(|ends| list_to(ends, position_to)),
+            keeps_key_together: acquire.keeps_key_together,
         }),
         Request::Acknowledge(all) => Wire::Acknowledge(peer::ShareAcknowledgements {
             all: all.into_iter().map(acknowledgement_to).collect(),
@@ -47,7 +49,12 @@ pub(super) fn to(request: Request) -> Wire {
             discard: action == DeadAction::Discard,
             only: only.map(|only| list_to(only, range_to)),
         }),
-        Request::Reopen(records) => Wire::Reopen(list_to(records, position_to)),
+        Request::Reopen(records) => {
+            Wire::Reopen(list_to(records, |(partition, offset, labels)| ShareRange {
+                labels: labels_to(labels),
+                ..position_to((partition, offset))
+            }))
+        }
         Request::Hold(partition, until) => Wire::Hold(position_to((partition, until))),
         Request::Describe => Wire::Describe(true),
         Request::Inspect(partition, offset) => Wire::Inspect(position_to((partition, offset))),
@@ -90,7 +97,10 @@ pub(super) fn from(request: Wire) -> Option<Request> {
                 None => Request::Dead(action, None),
             }
         }
-        Wire::Reopen(records) => Request::Reopen(list_from(&records, position_from)?),
+        Wire::Reopen(records) => Request::Reopen(list_from(&records, |range| {
+            let (partition, offset) = position_from(range)?;
+            Some((partition, offset, labels_from(range.labels)))
+        })?),
         Wire::Hold(at) => position_from(&at).map(|(partition, until)| Request::Hold(partition, until))?,
         Wire::Describe(_) => Request::Describe,
         Wire::Inspect(at) => {
@@ -118,6 +128,7 @@ fn acquire_from(acquire: peer::ShareAcquire) -> Option<Acquire> {
         lock: acquire.lock_ms.map(duration),
         wait: duration(acquire.wait_ms),
         worker: acquire.worker.into(),
+        keeps_key_together: acquire.keeps_key_together,
         only: match acquire.only {
             Some(only) => Some(list_from(&only, range_from)?),
             None => None,

@@ -1,16 +1,22 @@
 use std::time::Duration;
 
+use tidelog_cluster::queue::Filter;
 use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, DeadAction, Handout, Outcome};
 use tidelog_share::record::{DeadCause, Fate};
 use tidelog_share::report::{
-    Counts, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
+    Counts, Density, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
 };
-use tidelog_share::{Grant, Reply, Request, SessionId};
+use tidelog_share::{Grant, Labels, Reply, Request, SessionId};
 use tidelog_types::{ErrorCode, TopicId, TopicIdPartition};
 
 use super::*;
 
 const SPAN: Span = Span::new(Offset(4), Offset(9));
+const LABELS: Labels = Labels {
+    priority: 1,
+    key: Some(0),
+    tenant: 3,
+};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn partition() -> TopicIdPartition {
@@ -24,6 +30,7 @@ fn requests() -> Vec<Request> {
     let (at, reason) = ((partition(), Offset(5)), Some("why".into()));
     let acquire = |only| {
         Request::Acquire(Acquire {
+            keeps_key_together: true,
             session: SessionId(1),
             grant: Grant(2),
             max_records: 3,
@@ -68,7 +75,7 @@ fn requests() -> Vec<Request> {
         Request::SetStart(vec![at]),
         Request::Dead(DeadAction::Redrive, None),
         Request::Dead(DeadAction::Discard, Some(vec![(partition(), SPAN)])),
-        Request::Reopen(vec![at]),
+        Request::Reopen(vec![(at.0, at.1, LABELS)]),
         Request::Hold(at.0, at.1),
         Request::Describe,
         Request::Inspect(at.0, at.1),
@@ -97,6 +104,14 @@ fn calls_round_trip() {
             max_records: 5,
             delay: SECOND,
             time_to_live: Some(2 * SECOND),
+            filter: Filter::parse("a.*,#", "b=c").unwrap().into(),
+            until: Some(Offset(0)),
+            ranking: Ranking {
+                orders_by_key: true,
+                max_priority: 255,
+                tenant: Some(Tenant::Header("shop".into())),
+            },
+            is_lazy: true,
         })
     });
     let others = [
@@ -128,6 +143,7 @@ fn replies() -> Vec<Reply> {
     };
     let phases = [
         Phase::Delayed,
+        Phase::Behind(Offset(0)),
         Phase::Dead(DeadCause::Rejected),
         Phase::Done(None),
         Phase::Done(Some(Fate::Accepted)),
@@ -139,7 +155,13 @@ fn replies() -> Vec<Reply> {
             counts,
             entries: 5,
             hindrance: Some(Hindrance::ListFull(counts)),
+            density: Density {
+                records: 2,
+                offsets: 3,
+            },
+            is_filter_pending: true,
         }],
+        metadata_index: MetadataIndex(9),
         worker_count: 6,
         workers: vec![WorkerReport {
             name: "billing".into(),
@@ -180,11 +202,13 @@ fn answers_round_trip() {
         from: Offset(1),
         next: Offset(10),
         log_start: Offset(2),
+        high_watermark: Offset(11),
         leader_epoch: LeaderEpoch(3),
         runs: vec![Run {
             span: SPAN,
             visible_at_ms: 5,
             expires_at_ms: Some(0),
+            labels: LABELS,
         }],
     };
     let read = ReadResult {

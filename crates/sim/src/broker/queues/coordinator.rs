@@ -133,9 +133,15 @@ impl Kind for Queues {
     fn appended<'a>(
         _: &mut Jobs,
         executor: &Executor<Coordinator>,
-        _: impl Iterator<Item = (RecordPosition, &'a Record)>,
+        records: impl Iterator<Item = (RecordPosition, &'a Record)>,
         context: &mut Context,
     ) {
+        if let Some(&Command::Tend(queue, Task::Grant)) = executor.in_progress()
+            && context.config.queues().queue(queue).labels.max_priority > 0
+        {
+            let places = records.flat_map(|(_, record)| locked(record)).collect();
+            context.record_of_queue(queue, QueueEvent::Locked(places));
+        }
         let stats = &mut context.history.stats;
         let makes_room = matches!(executor.in_progress(), Some(Command::Tend(_, Task::MakeRoom(_))));
         stats.full_lists += u64::from(makes_room);
@@ -281,7 +287,7 @@ impl Process {
         scan: Scan,
         context: &mut Context,
     ) {
-        let purpose = Purpose::Scan(shard, place, job, scan);
+        let purpose = Purpose::Scan(shard, place, job, scan.clone());
         self.start_job((shard, scan.leader), QueueCall::Scan(scan), purpose, context);
     }
 
@@ -354,6 +360,18 @@ impl Process {
         };
         self.submit_to_shard::<Queues>(shard, command, context);
     }
+}
+
+/// Returns the records that a change leaves with a holder.
+fn locked(record: &Record) -> impl Iterator<Item = event::Place> {
+    let span = match &record.change {
+        Change::Open(last, Some(entry)) if entry.state.holder.is_some() => {
+            Some(Span::new(entry.first, *last))
+        }
+        _ => None,
+    };
+    let (partition, offsets) = (record.place.partition, span.into_iter().flat_map(Span::offsets));
+    offsets.map(move |offset| event::Place { partition, offset })
 }
 
 fn failed_copies(offsets: &[Offset], is_lasting: bool) -> impl Iterator<Item = (Offset, CopyResult)> {

@@ -1,18 +1,18 @@
 //! The leader's part in queues. It scans and reads, confirms records for a redrive, and stores dead
 //! letters.
 
-use std::iter;
-
 use tidelog_history::event::Place;
 use tidelog_replica::Replica;
 use tidelog_share::Span;
+use tidelog_share::digest::Digest;
 use tidelog_share::dispatch::Coverage;
+use tidelog_share::labels::hash;
 use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
 use tidelog_types::{ErrorCode, LeaderEpoch, Refusal, TopicIdPartition};
 
 use super::calls::{CALL_TIMEOUT, ParkedCall, Wait};
 use crate::broker::Process;
-use crate::config::queues::dead_letter_partition;
+use crate::config::queues::{dead_letter_partition, envelope};
 use crate::context::{Context, START_MS};
 use crate::message::{Address, QueueAnswer, QueueCall, QueueRead, QueueRecord};
 
@@ -60,7 +60,7 @@ impl Process {
 
     /// Looks again at the calls that wait for one partition, or for any.
     pub(in crate::broker) fn serve_parked(&mut self, only: Option<TopicIdPartition>, context: &mut Context) {
-        let is_meant = |call: &mut ParkedCall| match call.wait {
+        let is_meant = |call: &mut ParkedCall| match &call.wait {
             Wait::Scan(scan) => only.is_none_or(|only| only == scan.partition),
             Wait::Copies { .. } => only.is_none_or(|only| only == dead_letter_partition()),
         };
@@ -71,7 +71,7 @@ impl Process {
 
     fn serve_or_park(&mut self, call: ParkedCall, context: &mut Context) {
         let answer = match call.wait {
-            Wait::Scan(scan) => self
+            Wait::Scan(ref scan) => self
                 .scan_for_queue(scan, context)
                 .map(|found| found.map(QueueAnswer::Scan)),
             Wait::Copies {
@@ -105,7 +105,7 @@ impl Process {
     }
 
     /// Returns `None` if the scan must wait.
-    fn scan_for_queue(&self, scan: Scan, context: &mut Context) -> Result<Option<ScanResult>, Refusal> {
+    fn scan_for_queue(&self, scan: &Scan, context: &mut Context) -> Result<Option<ScanResult>, Refusal> {
         let image = self.manager.applied.image();
         if image.is_none_or(|image| image.index < scan.metadata_index) {
             return Ok(None);
@@ -139,20 +139,26 @@ impl Process {
             Plan::Respond(result) => Some(result),
             Plan::Read => {
                 let now_ms = self.stamp_ms(context) + context.config.queues().skew_ms(self.broker);
-                let (mut runs, mut until) = (Runs::new(scan, from, log, now_ms), from);
+                let (mut runs, mut until) = (Runs::new(scan.clone(), from, log, now_ms), from);
+                let (labels, mut digest) = (context.config.queues().work.labels, Digest::new(from));
                 for batch in self
                     .disk
                     .read(scan.partition, from, log.high_watermark, draw_batches(context))
                 {
-                    for record in batch.entry.records() {
-                        runs.add(
-                            record.offset,
-                            START_MS + batch.info.max_timestamp_ms,
-                            iter::empty(),
-                        );
+                    for record in batch.entry.records().filter(|record| record.offset >= from) {
+                        let at = (record.offset, START_MS + batch.info.max_timestamp_ms);
+                        let (key, headers) = envelope(labels, record.offset);
+                        let key = key.as_ref().map(<[u8; 8]>::as_slice);
+                        let headers = headers.iter().map(|(name, value)| (*name, Some(*value)));
+                        if scan.filter.is_empty() {
+                            runs.add(at, || key.map(hash), headers);
+                        } else {
+                            digest.add(at, key, headers);
+                        }
                     }
                     until = batch.info.end_offset();
                 }
+                digest.finish(until).scan(&mut runs);
                 Some(runs.finish(until))
             }
         })

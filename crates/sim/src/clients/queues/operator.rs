@@ -16,6 +16,7 @@ use tidelog_types::TopicIdPartition;
 
 use super::dispatcher::{Dispatcher, Notice};
 use crate::clients::leaders::PendingRequest;
+use crate::config::queues::labels_of;
 use crate::context::Context;
 use crate::message::{Address, ClientRequest, ClientResponse, QueueAnswer, QueueCall};
 
@@ -209,8 +210,9 @@ impl Operator {
         match (response.into_queue_answer(), self.step) {
             (Ok(QueueAnswer::HasRecord(true)), Step::Confirm) => {
                 self.step = Step::Reopen(self.begin_redrive(place, context));
+                let labels = labels_of(&context.config.queues().work, place.offset);
                 self.work
-                    .submit(Request::Reopen(vec![(place.partition, place.offset)]));
+                    .submit(Request::Reopen(vec![(place.partition, place.offset, labels)]));
             }
             // A real redrive leaves the letter of a deleted record. Here it would come for ever.
             (Ok(_), _) => self.accept_letter(context),

@@ -1,0 +1,274 @@
+//! Serves the scans of queues at a partition's leader.
+//!
+//! A scan without a filter reads the log itself. Those with one share [`Digest`]s, and stay here for
+//! a while if no record matches, because every result costs their coordinator a write.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tidelog_record::Record;
+use tidelog_share::digest::Digest;
+use tidelog_share::labels::hash;
+use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
+use tokio::time::{Instant, timeout_at};
+
+use super::batches::{Extent, Kept, OpenBatch, Opener, STEP_BYTES, are_quick};
+use super::pace::{self, Pace};
+use crate::partition::Partition;
+
+/// Time after which the scan of an idle partition returns nothing. It ends the scans whose
+/// cancellation was lost.
+pub(super) const MAX_SCAN_WAIT: Duration = Duration::from_mins(5);
+/// Time for which a lazy scan stays after its first record that does not match, in milliseconds. It
+/// is drawn, so that many queues do not write at once.
+const LINGER_MS: Range<u64> = 3000..7000;
+/// Maximum number of reads from the log in one look.
+const READS: usize = 8;
+/// Maximum number of digests in one look.
+const DIGESTS: usize = 256;
+/// Number of records up to which a digest is searched without a pause for other tasks.
+const QUICK_RECORDS: usize = 2000;
+
+/// A digest, and whether it ended at the high watermark of its time.
+struct Part(Digest, bool);
+
+impl Extent for Part {
+    fn offsets(&self) -> Range<Offset> {
+        self.0.offsets()
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.0.size_bytes()
+    }
+}
+
+pub(super) struct Scans {
+    opener: Arc<Opener>,
+    digests: Mutex<Kept<Part>>,
+    /// A partition's digests are made under one of these, so that none is made twice.
+    makers: [tokio::sync::Mutex<()>; 16],
+    pace: Pace,
+}
+
+impl Scans {
+    pub(super) fn new(opener: Arc<Opener>) -> Self {
+        Self {
+            opener,
+            digests: Mutex::default(),
+            makers: Default::default(),
+            pace: Pace::new(),
+        }
+    }
+
+    pub(super) fn expire_digests(&self) {
+        self.digests.lock().expire();
+    }
+
+    /// Describes the records from an offset on, once there are some. `since` is the epoch of the
+    /// leader that reported the offset.
+    pub(super) async fn serve(
+        &self,
+        partition: &Arc<Partition>,
+        scan: Scan,
+        (from, since): (Offset, Option<LeaderEpoch>),
+    ) -> Result<ScanResult, Refusal> {
+        let (epoch, deadline) = (scan.leader_epoch, Instant::now() + MAX_SCAN_WAIT);
+        let log = loop {
+            let log = log_of(partition, epoch, since)?;
+            match scan::plan(from, log) {
+                Plan::Respond(result) => return Ok(result),
+                Plan::Read => break log,
+                Plan::Wait if grows(partition, log, deadline).await? => {}
+                Plan::Wait => return Ok(ScanResult::empty(from, log)),
+            }
+        };
+        if scan.filter.is_empty() {
+            self.read(partition, scan, from, log).await
+        } else {
+            self.filter(partition, &scan, from).await
+        }
+    }
+
+    async fn read(
+        &self,
+        partition: &Arc<Partition>,
+        scan: Scan,
+        from: Offset,
+        log: LeaderLog,
+    ) -> Result<ScanResult, Refusal> {
+        // A queue that lets records overtake reads to the log's end, with or without workers.
+        let is_paced = scan.ranking.lets_overtake();
+        if is_paced {
+            self.pace.turn().await;
+        }
+        let mut runs = Runs::new(scan, from, log, self.opener.now_ms());
+        for _ in 0..READS {
+            if runs.is_full() || runs.next() >= log.high_watermark {
+                break;
+            }
+            let _reader = self.opener.admit().await;
+            let wanted = runs.next()..log.high_watermark;
+            let data = partition.read_range(log.leader_epoch, wanted, STEP_BYTES).await?;
+            if is_paced {
+                self.pace.charge(pace::KIB, kib(&data.batches));
+            }
+            let batches = data.batches;
+            runs = self
+                .opener
+                .run(are_quick(&batches), move || describe(runs, batches))
+                .await?;
+            runs.skip_to(data.next_offset);
+        }
+        Ok(runs.finish(from))
+    }
+
+    async fn filter(
+        &self,
+        partition: &Arc<Partition>,
+        scan: &Scan,
+        from: Offset,
+    ) -> Result<ScanResult, Refusal> {
+        let deadline = Instant::now() + Duration::from_millis(rand::random_range(LINGER_MS));
+        let mut next = from;
+        loop {
+            self.pace.turn().await;
+            let mut log = log_of(partition, scan.leader_epoch, None)?;
+            let is_trimmed = log.log_start > next;
+            // The records that were passed over are not lost, even if they are deleted by now.
+            log.log_start = log.log_start.min(from);
+            let mut runs = Runs::new(scan.clone(), from, log, self.opener.now_ms());
+            runs.skip_to(next);
+            if !is_trimmed {
+                self.look(partition, &mut runs, log).await?;
+            }
+            let has_moved = std::mem::replace(&mut next, runs.next()) < next;
+            let is_empty = runs.run_count() == 0 && !runs.is_full();
+            let stays = scan.is_lazy && has_moved && is_empty && Instant::now() < deadline;
+            if !stays || (next >= log.high_watermark && !grows(partition, log, deadline).await?) {
+                self.pace.charge(pace::RESULT, 1);
+                self.pace.charge(pace::ENTRY, runs.run_count());
+                return Ok(runs.finish(next));
+            }
+        }
+    }
+
+    /// Goes through the digests from the scan's position on, and makes those that are missing.
+    async fn look(&self, partition: &Arc<Partition>, runs: &mut Runs, log: LeaderLog) -> Result<(), Refusal> {
+        let (id, epoch) = (partition.id(), log.leader_epoch);
+        let kept = |offset| self.digests.lock().get(id, epoch, offset);
+        let (mut reads, mut was_newest) = (0, false);
+        for _ in 0..DIGESTS {
+            let next = runs.next();
+            if runs.is_full() || next >= log.high_watermark {
+                break;
+            }
+            let part = match kept(next) {
+                Some(part) => part,
+                // The first scan of the next round reads what is new, and so in one large digest.
+                None if (was_newest && runs.end_early()) || reads == READS => break,
+                None => {
+                    let maker = hash(id.topic_id.as_bytes()).wrapping_add(id.partition.0.into()) as usize;
+                    let _maker = self.makers[maker % self.makers.len()].lock().await;
+                    reads += 1;
+                    match kept(next) {
+                        Some(part) => part,
+                        None => {
+                            let part = self.digest(partition, next, log).await?;
+                            self.digests.lock().keep(id, epoch, part)
+                        }
+                    }
+                }
+            };
+            let tested = part.0.scan(runs);
+            self.pace.charge(pace::TEST, tested + 1);
+            if tested > QUICK_RECORDS {
+                tokio::task::yield_now().await;
+            }
+            was_newest = part.1;
+        }
+        Ok(())
+    }
+
+    async fn digest(
+        &self,
+        partition: &Arc<Partition>,
+        from: Offset,
+        log: LeaderLog,
+    ) -> Result<Part, Refusal> {
+        let _reader = self.opener.admit().await;
+        let wanted = from..log.high_watermark;
+        let data = partition.read_range(log.leader_epoch, wanted, STEP_BYTES).await?;
+        self.pace.charge(pace::KIB, kib(&data.batches));
+        let (batches, until) = (data.batches, data.next_offset);
+        let is_quick = are_quick(&batches);
+        let make = move || {
+            let mut digest = Digest::new(from);
+            for bytes in batches {
+                for record in OpenBatch::new(bytes)?.records(from) {
+                    let record = record?;
+                    digest.add(
+                        (record.offset, record.timestamp_ms),
+                        record.key.as_deref(),
+                        headers(&record),
+                    );
+                }
+            }
+            Ok(Part(digest.finish(until), until >= log.high_watermark))
+        };
+        self.opener.run(is_quick, make).await
+    }
+}
+
+/// Waits until the high watermark has risen. Returns false at the deadline.
+async fn grows(partition: &Arc<Partition>, log: LeaderLog, deadline: Instant) -> Result<bool, Refusal> {
+    let risen = partition.high_watermark_above(log.leader_epoch, log.high_watermark);
+    Ok(timeout_at(deadline, risen).await.ok().transpose()?.is_some())
+}
+
+fn kib(batches: &[Bytes]) -> usize {
+    batches.iter().map(Bytes::len).sum::<usize>() / 1024
+}
+
+fn headers(record: &Record) -> impl Iterator<Item = (&str, Option<&[u8]>)> + Clone {
+    let headers = record.headers.iter();
+    headers.filter_map(|header| Some((str::from_utf8(header.key).ok()?, header.value)))
+}
+
+fn describe(mut runs: Runs, batches: Vec<Bytes>) -> Result<Runs, Refusal> {
+    for bytes in batches {
+        for record in OpenBatch::new(bytes)?.records(runs.next()) {
+            let record = record?;
+            let key = || record.key.as_deref().map(hash);
+            runs.add((record.offset, record.timestamp_ms), key, headers(&record));
+            if runs.is_full() {
+                return Ok(runs);
+            }
+        }
+    }
+    Ok(runs)
+}
+
+/// Returns the log's state. `since` is the epoch whose end is asked for.
+pub(super) fn log_of(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    since: Option<LeaderEpoch>,
+) -> Result<LeaderLog, Refusal> {
+    let log_start = partition.log_start()?;
+    let high_watermark = partition.high_watermark(epoch)?;
+    let end = partition.end_of_epoch(Some(epoch), since.unwrap_or(epoch))?;
+    let (_, end_of_epoch) = end.ok_or_else(|| {
+        let text = "the partition's leader has just changed; retrying";
+        Refusal::new(ErrorCode::UnknownLeaderEpoch, text)
+    })?;
+    Ok(LeaderLog {
+        leader_epoch: epoch,
+        log_start,
+        high_watermark,
+        end_of_epoch,
+    })
+}

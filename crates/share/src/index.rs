@@ -1,0 +1,221 @@
+//! Finds a partition's entries by their state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidelog_cluster::queue::QueueSettings;
+use tidelog_types::Offset;
+use tidelog_types::mutant::{self, Mutant};
+
+use crate::ids::{Grant, SessionId};
+use crate::line::{Attempt, Lane, Line, put};
+use crate::record::{Entry, State};
+use crate::report::Counts;
+
+/// The configs that an index depends on. Entries may have labels from earlier configs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Rules {
+    delivery_limit: Option<u32>,
+    is_ordered: bool,
+    pub(crate) is_fair: bool,
+    max_priority: u8,
+}
+
+impl Rules {
+    pub(crate) const fn of(settings: &QueueSettings) -> Self {
+        Self {
+            delivery_limit: settings.delivery_limit,
+            is_ordered: settings.ranking.orders_by_key,
+            is_fair: settings.ranking.tenant.is_some(),
+            max_priority: settings.ranking.max_priority,
+        }
+    }
+}
+
+/// The keys of entries, by their state at the time `now`.
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    pub(crate) now: Duration,
+    pub(crate) rules: Rules,
+    /// Entries below this offset count as having no key. Only a mutant sets it.
+    pub(crate) keyless_below: Offset,
+    pub(crate) counts: Counts,
+    /// Visible, and not waiting for another record of their key.
+    pub(crate) line: Line,
+    /// Visible, and without a delivery left. They are about to be marked dead.
+    pub(crate) spent: BTreeSet<Offset>,
+    pub(crate) dead: BTreeSet<Offset>,
+    /// Not visible yet, by the time at which they will be.
+    pub(crate) timers: BTreeSet<(Duration, Offset)>,
+    /// Neither dead nor acquired, by the end of their time to live.
+    pub(crate) expiries: BTreeSet<(i64, Offset)>,
+    /// Not dead and not given back, even if the lock has ended.
+    pub(crate) holders: BTreeSet<(SessionId, Grant, Offset)>,
+    /// Acquired for their last repetition.
+    pub(crate) last_holders: BTreeSet<(SessionId, Offset)>,
+    /// Not dead, by the key that orders them.
+    by_key: BTreeSet<(u64, Offset)>,
+    /// Those of them that are acquired.
+    key_locks: BTreeSet<(u64, Offset)>,
+    /// For each key, its entry in `line`.
+    heads: BTreeMap<u64, (Attempt, Lane, Offset)>,
+    /// Number of available records that have a key.
+    keyed_available: u64,
+    /// With fair shares: the number of acquired records by tenant.
+    pub(crate) loads: BTreeMap<u64, u64>,
+    /// With fair shares: the tenants whose entries have changed since the queue last looked.
+    pub(crate) changed_tenants: BTreeSet<u64>,
+}
+
+impl Index {
+    pub(crate) fn new(now: Duration, rules: Rules, keyless_below: Offset) -> Self {
+        Self {
+            now,
+            rules,
+            keyless_below,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the key that orders an entry.
+    pub(crate) fn key(&self, last: Offset, state: &State) -> Option<u64> {
+        let is_ordered = self.rules.is_ordered && last >= self.keyless_below;
+        state.labels.key.filter(|_| is_ordered)
+    }
+
+    fn lane(&self, state: &State) -> Lane {
+        let priority = state.labels.priority.min(self.rules.max_priority);
+        Lane {
+            tenant: if self.rules.is_fair {
+                state.labels.tenant
+            } else {
+                0
+            },
+            priority: Reverse(if mutant::is_on(Mutant::ChooseByOffset) {
+                0
+            } else {
+                priority
+            }),
+        }
+    }
+
+    fn deliveries_left(&self, state: &State) -> Option<u32> {
+        let limit = self.rules.delivery_limit?;
+        Some(limit.saturating_sub(state.deliveries))
+    }
+
+    /// Returns the delivery that a record can get now, its key aside.
+    pub(crate) fn attempt(&self, state: &State) -> Option<Attempt> {
+        match (state.deliveries, self.deliveries_left(state)) {
+            _ if state.dead.is_some() || state.visible.monotonic > self.now => None,
+            (0, _) => Some(Attempt::First),
+            (_, Some(0)) => None,
+            (_, Some(1)) if !mutant::is_on(Mutant::BatchLastDelivery) => Some(Attempt::Last),
+            _ => Some(Attempt::Repeat),
+        }
+    }
+
+    /// Returns the number of available records that wait for no other of their key.
+    pub(crate) fn unblocked(&self) -> u64 {
+        self.counts.available - self.keyed_available + self.heads.len() as u64
+    }
+
+    /// Returns the entries of a key that are not dead, oldest first.
+    pub(crate) fn of_key(&self, key: u64) -> impl Iterator<Item = Offset> + use<'_> {
+        within_key(&self.by_key, key)
+    }
+
+    /// Returns the acquired entries of a key.
+    pub(crate) fn locks_of_key(&self, key: u64) -> impl Iterator<Item = Offset> + use<'_> {
+        within_key(&self.key_locks, key)
+    }
+
+    /// Adds an entry to the indexes for its state, or removes it from them. If it has a key, that is
+    /// returned, and must then be passed to [`Self::line_up`].
+    pub(crate) fn file(&mut self, last: Offset, entry: &Entry, adds: bool) -> Option<u64> {
+        let (state, records) = (&entry.state, entry.span(last).count());
+        let count = |count: &mut u64| *count = if adds { *count + records } else { *count - records };
+        if state.dead.is_some() {
+            put(&mut self.dead, last, adds);
+            count(&mut self.counts.dead);
+            return None;
+        }
+        let (key, lane, is_acquired) = (
+            self.key(last, state),
+            self.lane(state),
+            state.is_acquired(self.now),
+        );
+        if state.visible.monotonic > self.now {
+            put(&mut self.timers, (state.visible.monotonic, last), adds);
+            count(if is_acquired {
+                &mut self.counts.acquired
+            } else {
+                &mut self.counts.delayed
+            });
+        } else {
+            count(&mut self.counts.available);
+            match self.attempt(state) {
+                None => put(&mut self.spent, last, adds),
+                Some(attempt) if key.is_none() => self.line.file((attempt, lane, last), adds),
+                Some(_) => {}
+            }
+            if key.is_some() {
+                count(&mut self.keyed_available);
+            }
+        }
+        if let Some(at_ms) = state.expires_at_ms.filter(|_| !is_acquired) {
+            put(&mut self.expiries, (at_ms, last), adds);
+        }
+        if let (Some(session), Some(grant)) = (state.holder, state.grant) {
+            put(&mut self.holders, (session, grant, last), adds);
+            if is_acquired && state.deliveries > 1 && self.deliveries_left(state) == Some(0) {
+                put(&mut self.last_holders, (session, last), adds);
+            }
+        }
+        if is_acquired && self.rules.is_fair {
+            let load = self.loads.entry(lane.tenant).or_default();
+            count(load);
+            if *load == 0 {
+                self.loads.remove(&lane.tenant);
+            }
+        }
+        self.touch(lane);
+        put(&mut self.by_key, (key?, last), adds);
+        if is_acquired {
+            put(&mut self.key_locks, (key?, last), adds);
+        }
+        key
+    }
+
+    /// Puts a key's oldest entry into the line, unless a record of the key is acquired (Q7).
+    pub(crate) fn line_up(&mut self, key: u64, entries: &BTreeMap<Offset, Entry>) {
+        let oldest = self.of_key(key).next();
+        let head = oldest.filter(|_| self.locks_of_key(key).next().is_none());
+        let head = head.and_then(|last| {
+            let state = &entries[&last].state;
+            Some((self.attempt(state)?, self.lane(state), last))
+        });
+        let old = match head {
+            Some(head) => self.heads.insert(key, head),
+            None => self.heads.remove(&key),
+        };
+        for (place, adds) in [(old, false), (head, true)] {
+            if let Some(place) = place.filter(|_| old != head) {
+                self.line.file(place, adds);
+                self.touch(place.1);
+            }
+        }
+    }
+
+    fn touch(&mut self, lane: Lane) {
+        if self.rules.is_fair {
+            self.changed_tenants.insert(lane.tenant);
+        }
+    }
+}
+
+fn within_key(set: &BTreeSet<(u64, Offset)>, key: u64) -> impl Iterator<Item = Offset> + use<'_> {
+    let entries = set.range((key, Offset::ZERO)..=(key, Offset::MAX));
+    entries.map(|(_, last)| *last)
+}
