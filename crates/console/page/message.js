@@ -33,6 +33,7 @@ export const message = (status) => {
     ['Deliveries', status.deliveries > 0 && count(status.deliveries)],
     ['First delivery', status.first_delivery && clock(status.first_delivery, true)],
     ['Reason', status.reason],
+    ['Waits for', status.waits_for !== null && recordLink({ ...status, offset: status.waits_for })],
     ['Copy', status.dead_letter?.topic && recordLink(status.dead_letter)],
     ['Key', record && part(record, 'key', 4096)],
     ...headers

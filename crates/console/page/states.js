@@ -31,7 +31,7 @@
  * @typedef {Position & {
  *   state: string, deliveries: number, first_delivery: number | null, time: number | null,
  *   worker: string | null, reason: string | null, dead_letter: Position | null,
- *   record: {headers: object[]} | null, value_cut: boolean,
+ *   record: {headers: object[]} | null, value_cut: boolean, waits_for: number | null,
  * }} Status
  */
 
@@ -49,6 +49,8 @@ const STATES = {
   done: 'done',
   before_start: "before the queue's start, or purged",
   deleted: 'deleted from the topic',
+  behind_key: 'waiting for another record with the same key',
+  filtered_out: "left out by the queue's filter",
 };
 
 /** @type {(state: string) => string} */

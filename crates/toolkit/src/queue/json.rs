@@ -102,6 +102,7 @@ pub struct ShownStatus<'a> {
     worker: Option<&'a str>,
     reason: Option<&'a str>,
     dead_letter: Option<ShownPosition<'a>>,
+    waits_for: Option<u64>,
     record: Option<ShownRecord<'a>>,
     value_cut: bool,
 }
@@ -128,6 +129,8 @@ pub fn state_name(state: RecordState) -> &'static str {
         RecordState::Done => "done",
         RecordState::BeforeStart => "before_start",
         RecordState::Deleted => "deleted",
+        RecordState::BehindKey => "behind_key",
+        RecordState::FilteredOut => "filtered_out",
         _ => "unknown",
     }
 }
@@ -233,6 +236,7 @@ impl<'a> From<&'a RecordStatus> for ShownStatus<'a> {
             reason: status.reason.as_deref(),
             dead_letter: status.dead_letter.as_ref().map(Into::into),
             record: status.record.as_ref().map(Into::into),
+            waits_for: status.waits_for,
             value_cut: status.is_value_cut,
         }
     }

@@ -28,6 +28,15 @@ pub struct QueueOptions {
     pub ttl: Option<String>,
     /// True if the topics' `retention.ms` is to wait for the queue.
     pub hold: Option<bool>,
+    /// Patterns of subjects, of which a record must match one.
+    pub subjects: Vec<String>,
+    /// `NAME=VALUE` for each header that a record must have.
+    pub headers: Vec<String>,
+    /// `key` or `none`.
+    pub order: Option<String>,
+    /// `key`, `header:NAME` or `none`.
+    pub fair: Option<String>,
+    pub max_priority: Option<u8>,
     /// Configs by name. Their values may have units.
     pub configs: Vec<(String, String)>,
 }
@@ -67,7 +76,15 @@ impl QueueOptions {
     pub fn to_configs(&self) -> Result<BTreeMap<String, String>, String> {
         type Parser = fn(&str) -> Result<String, String>;
         let hold = self.hold.map(|hold| hold.to_string());
-        let options: [(&str, &Option<String>, &str, Parser); 9] = [
+        let max_priority = self.max_priority.map(|priority| priority.to_string());
+        let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
+        let (subjects, headers) = (list(&self.subjects), list(&self.headers));
+        let options: [(&str, &Option<String>, &str, Parser); 14] = [
+            ("subjects", &subjects, "share.filter.subjects", as_given),
+            ("headers", &headers, "share.filter.headers", as_given),
+            ("order", &self.order, "share.order", name_or_none),
+            ("fair", &self.fair, "share.fair", name_or_none),
+            ("max priority", &max_priority, "share.priority.max", as_given),
             ("lock", &self.lock, "share.record.lock.duration.ms", millis),
             ("attempts", &self.attempts, "share.delivery.count.limit", attempts),
             (
@@ -121,6 +138,11 @@ fn millis_or_none(text: &str) -> Result<String, String> {
 #[expect(clippy::unnecessary_wraps, reason = "all options' parsers have one type")]
 fn name_or_none(text: &str) -> Result<String, String> {
     Ok(if text == NONE { "" } else { text }.to_owned())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "all options' parsers have one type")]
+fn as_given(text: &str) -> Result<String, String> {
+    Ok(text.to_owned())
 }
 
 fn attempts(text: &str) -> Result<String, String> {

@@ -71,6 +71,10 @@ fn columns(status: &RecordStatus, wide: bool) -> Columns {
         ),
         ("first delivery", status.first_delivery_ms.map(moment)),
         (time_name, status.time_ms.map(moment)),
+        (
+            "waits for offset",
+            status.waits_for.map(|offset| offset.to_string()),
+        ),
         ("worker", status.worker.clone()),
         ("reason", status.reason.clone()),
         (
@@ -111,6 +115,8 @@ fn explain(state: RecordState) -> &'static str {
         RecordState::Done => "done; details forgotten",
         RecordState::BeforeStart => "before the queue's start, purged, or done and past retention.ms",
         RecordState::Deleted => "deleted by retention or a trim",
+        RecordState::BehindKey => "waiting: another record with the same key goes first",
+        RecordState::FilteredOut => "left out: it does not match the queue's present filter",
         _ => "unknown to this version of tidelog",
     }
 }

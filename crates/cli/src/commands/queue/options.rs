@@ -35,6 +35,22 @@ pub(super) struct OptionFlags {
     /// Let retention.ms delete unfinished records
     #[arg(long)]
     no_hold: bool,
+    /// Take only records whose header tidelog.subject matches this pattern, e.g. 'order.*.eu' or
+    /// 'order.#'; repeatable, and '' for all
+    #[arg(long, value_name = "PATTERN")]
+    subject: Vec<String>,
+    /// Take only records that have this header; repeatable, and '' for all
+    #[arg(long, value_name = "NAME=VALUE")]
+    header: Vec<String>,
+    /// With `key`, a record waits until the older ones of its key are finished; by default `none`
+    #[arg(long, value_name = "key|none")]
+    order: Option<String>,
+    /// Deliver records with a higher header tidelog.priority first, up to this value; by default 0
+    #[arg(long, value_name = "N")]
+    max_priority: Option<u8>,
+    /// Share the workers evenly between tenants, named by `key` or `header:NAME`; by default `none`
+    #[arg(long, value_name = "TENANT")]
+    fair: Option<String>,
     /// Queue config by its name, e.g. share.partition.max.record.locks=10000; repeatable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = name_and_value)]
     config: Vec<(String, String)>,
@@ -52,6 +68,11 @@ impl OptionFlags {
             delay: self.delay.clone(),
             ttl: self.ttl.clone(),
             hold: (self.hold || self.no_hold).then_some(self.hold),
+            subjects: self.subject.clone(),
+            headers: self.header.clone(),
+            order: self.order.clone(),
+            fair: self.fair.clone(),
+            max_priority: self.max_priority,
             configs: self.config.clone(),
         }
     }
