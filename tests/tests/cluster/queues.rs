@@ -6,6 +6,7 @@ mod faults;
 mod library;
 mod orders;
 mod protocols;
+mod routing;
 
 use std::time::Duration;
 

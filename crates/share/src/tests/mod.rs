@@ -3,6 +3,7 @@
 mod invariants;
 mod lifecycle;
 mod random;
+mod ranking;
 mod rig;
 
 use crate::command::Outcome;
