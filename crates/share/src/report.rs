@@ -27,6 +27,8 @@ pub struct PartitionReport {
     /// The lowest offset that is neither finished nor dead, and the first that is not scanned yet.
     /// `None` until the partition's start is stored.
     pub offsets: Option<(Offset, Offset)>,
+    /// The records below this offset cannot be opened again.
+    pub start: Offset,
     pub counts: Counts,
     pub entries: u32,
     pub hindrance: Option<Hindrance>,

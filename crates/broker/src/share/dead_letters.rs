@@ -40,6 +40,7 @@ const STEP_BYTES: usize = 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     pub place: Place,
+    queue_name: String,
     pub offset: Offset,
     pub deliveries: u32,
     pub reason: String,
@@ -58,6 +59,7 @@ impl Origin {
         let queue = QueueId(queue.parse().ok()?);
         Some(Self {
             place: Place { queue, partition },
+            queue_name: letter.header(GROUP)?.to_owned(),
             offset: Some(Offset(letter.header(OFFSET)?.parse().ok()?)).filter(|at| *at < Offset::MAX)?,
             deliveries: letter.header(DELIVERIES)?.parse().ok()?,
             reason: letter.header(MESSAGE)?.to_owned(),
@@ -67,6 +69,12 @@ impl Origin {
                 .and_then(|text| text.parse().ok())
                 .unwrap_or_default(),
         })
+    }
+
+    /// True if the record died in this queue, or in a deleted one of its name. Nothing else could
+    /// redrive those.
+    pub fn belongs_to(&self, queue: &QueueImage) -> bool {
+        self.place.queue == queue.id || self.queue_name == queue.name.as_str()
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
             let first = partition.list.first_alive().unwrap_or(bounds.end);
             (first.clamp(bounds.start, bounds.end), bounds.end)
         }),
+        start: partition.bounds.map_or(Offset::ZERO, |bounds| bounds.start),
         counts: partition.list.index().counts,
         entries: partition.list.entries().len() as u32,
         hindrance: partition.hindrance(settings, context.at.max_entries),

@@ -38,6 +38,10 @@ async fn records_are_retried_delayed_and_put_aside() -> Result<()> {
         ("renewal", renewal_and_close(client).boxed_local()),
         ("retries", retries_and_redrive_in_place(client).boxed_local()),
         ("dead letters", dead_letter_topic(client).boxed_local()),
+        (
+            "changed dead letters",
+            dead_letters_after_changes(client).boxed_local(),
+        ),
         ("times", times(client).boxed_local()),
         ("retention", retention_waits(client, &cluster).boxed_local()),
         ("lost topics", lost_topics(client).boxed_local()),
@@ -320,6 +324,51 @@ async fn history(client: &Client, cluster: &Cluster) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+async fn dead_letters_after_changes(client: &Client) -> Result<()> {
+    let queue = Queue::create(client, "changed", &[]).await?;
+    let (admin, name) = (&queue.admin, queue.name);
+    let letters_to = |topic| admin.alter_queue(name, QueueChange::default().dead_letters(topic));
+    letters_to("changed-dead").await?;
+    queue.send(&["a"]).await?;
+    let reject = Outcome::Reject {
+        reason: String::new(),
+    };
+    queue
+        .acknowledge(&queue.next(HOUR).await?.receipt, reject)
+        .await?;
+    queue.until_counts([0; 4]).await?;
+    let copy_topic = async || anyhow::Ok(queue.inspect(0).await?.dead_letter.and_then(|copy| copy.topic));
+    ensure!(
+        copy_topic()
+            .await?
+            .is_some_and(|topic| topic.as_str() == "changed-dead")
+    );
+    letters_to("changed-other").await?;
+    assert_eq!(copy_topic().await?, None, "the new topic has no copy");
+
+    admin.delete_queue(name).await?;
+    admin
+        .create_queue(NewQueue::new(name, [name]).dead_letters("changed-dead"))
+        .await?;
+    let redrive = async |preview, republish| {
+        let redrive = Redrive {
+            preview,
+            republish,
+            ..Redrive::default()
+        };
+        let counts = admin.redrive(name, &redrive, |_| {}).await?;
+        anyhow::Ok((counts.changed, counts.gone))
+    };
+    assert_eq!(
+        redrive(true, false).await?,
+        (0, 1),
+        "the original lies before the new queue's start"
+    );
+    assert_eq!(redrive(false, true).await?, (1, 0));
+    assert_eq!(queue.next(HOUR).await?.record.offset, 1);
+    Ok(())
 }
 
 async fn times(client: &Client) -> Result<()> {

@@ -135,7 +135,7 @@ impl QueueService {
             return Err(invalid(format!(
                 "the dead letters of queue \"{}\" cannot be listed or redriven, because its dead-letter \
                  queue is missing; create a queue on the dead-letter topic, with the same name as that \
-                 topic and starting from the beginning",
+                 topic and starting from the beginning, and first delete any queue that has that name",
                 queue.name
             )));
         }
@@ -175,7 +175,7 @@ impl QueueService {
         };
         let previews = self.previews(at, open.iter().map(|report| report.offset)).await?;
         let own = previews.into_iter().filter_map(|preview| {
-            let origin = Origin::of(&preview).filter(|origin| origin.place.queue == queue.id)?;
+            let origin = Origin::of(&preview).filter(|origin| origin.belongs_to(queue))?;
             let report = open
                 .iter()
                 .find(|report| report.offset == preview.offset)?

@@ -309,7 +309,11 @@ impl QueueService {
         at_ms
     }
 
-    async fn report(&self, queue: &QueueImage, patience: Duration) -> Result<QueueReport, Refusal> {
+    pub(super) async fn report(
+        &self,
+        queue: &QueueImage,
+        patience: Duration,
+    ) -> Result<QueueReport, Refusal> {
         match self
             .shared
             .dispatcher

@@ -19,7 +19,7 @@ use super::{
 use crate::service::access::Operation;
 use crate::service::{Caller, TopicRef};
 use crate::share::calls::unexpected;
-use crate::share::dead_letters;
+use crate::share::dead_letters::{self, Origin};
 
 /// Maximum number of dead records in a page.
 pub const MAX_LISTED: u32 = 40;
@@ -40,7 +40,8 @@ pub struct RecordStatus {
     pub report: RecordReport,
     /// Set if the log does not have the offset, or the filter leaves it out. It then says more than the report's phase.
     pub absence: Option<Absence>,
-    /// The topic that a dead letter's copy is in, if the caller may know it.
+    /// The topic that a dead letter's copy is in, if the queue still uses it, and the caller
+    /// may know it.
     pub dead_letter_topic: Option<TopicName>,
     /// `None` if it is deleted or unreadable, or without the right to read it.
     pub preview: Option<QueueRecord>,
@@ -129,6 +130,9 @@ impl QueueService {
         };
         let mut status = status_of(caller, &queue, &topic, report);
         status.absence = absence;
+        if !self.is_copy_in_place((&image, &queue), &status.report).await {
+            status.dead_letter_topic = None;
+        }
         if absence.is_none() && caller.may(Operation::Read, &topic.name) {
             let previews = self.previews(partition, [offset].into_iter()).await;
             status.preview = previews.unwrap_or_default().pop();
@@ -140,6 +144,39 @@ impl QueueService {
             }
         }
         Ok(status)
+    }
+
+    /// False if a record's copy is known not to be in the queue's present dead-letter topic.
+    async fn is_copy_in_place(
+        &self,
+        (image, queue): (&ClusterImage, &QueueImage),
+        report: &RecordReport,
+    ) -> bool {
+        let Phase::Done(Some(Fate::DeadLetter(partition, offset))) = report.phase else {
+            return true;
+        };
+        let topic = queue
+            .settings
+            .dead_letter_topic
+            .as_ref()
+            .and_then(|name| image.topic_by_name(name));
+        let Some(topic) = topic.filter(|topic| topic.partition(partition).is_some()) else {
+            return false;
+        };
+        match self.log_of(image, topic, partition).await {
+            Ok(log) if !log.contains(&offset) => return false,
+            Ok(_) => {}
+            Err(_) => return true,
+        }
+        let at = TopicIdPartition {
+            topic_id: topic.id,
+            partition,
+        };
+        let Ok(copies) = self.previews(at, [offset].into_iter()).await else {
+            return true;
+        };
+        let mut origins = copies.iter().filter_map(Origin::of);
+        origins.any(|origin| (origin.place.partition, origin.offset) == (report.partition, report.offset))
     }
 
     /// Lists dead records, and returns the position after them if there may be more.

@@ -169,7 +169,14 @@ impl Run<'_> {
         if self.request.action == DeadAction::Discard {
             return Ok(letters.len() as u64);
         }
-        let present = self.confirm(letters.iter().map(original).collect()).await?;
+        let mut present = self.confirm(letters.iter().map(original).collect()).await?;
+        let report = self.service.report(self.queue, PATIENCE).await?;
+        let starts: BTreeMap<_, _> = report
+            .partitions
+            .iter()
+            .map(|one| (one.partition, one.start))
+            .collect();
+        present.retain(|(partition, offset)| starts.get(partition).is_some_and(|start| start <= offset));
         let can_return = |letter: &&Letter| present.contains(&original(letter)) || self.may_republish(letter);
         Ok(letters.iter().filter(can_return).count() as u64)
     }

@@ -134,6 +134,7 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
         peer::SharePartitionReport {
             partition: Some(position_to((one.partition, first.unwrap_or_default()))),
             end: end.map(|end| end.0),
+            start: one.start.0,
             counts: Some(counts_to(one.counts)),
             entries: one.entries,
             hindrance: one.hindrance.map(hindrance_to),
@@ -167,6 +168,7 @@ fn queue_from(report: peer::ShareQueueReport) -> Option<QueueReport> {
         Some(PartitionReport {
             partition,
             offsets: one.end.map(|end| (first, Offset(end))),
+            start: Offset(one.start),
             counts: counts_from(one.counts?),
             entries: one.entries,
             hindrance: one.hindrance.and_then(hindrance_from),

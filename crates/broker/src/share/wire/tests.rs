@@ -153,6 +153,7 @@ fn replies() -> Vec<Reply> {
             partition: partition(),
             offsets: Some((Offset(1), Offset(2))),
             counts,
+            start: Offset(1),
             entries: 5,
             hindrance: Some(Hindrance::ListFull(counts)),
             density: Density {

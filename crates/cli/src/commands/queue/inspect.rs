@@ -7,7 +7,7 @@ use tidelog_toolkit::position::Position;
 use tidelog_toolkit::queue::json::ShownStatus;
 use tidelog_toolkit::queue::record_position;
 
-use super::cells::content;
+use super::cells::{content, report_hindrance};
 use super::search;
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, moment};
@@ -46,6 +46,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         position.clone()
     } else {
         let queue = for_queue(&admin, &flags.queue, admin.describe_queue(&flags.queue).await).await?;
+        report_hindrance(&queue.summary);
         let id = flags.id.as_deref().unwrap_or_default();
         search::by_id(&admin, &queue.summary.topics, id, flags.from).await?
     };

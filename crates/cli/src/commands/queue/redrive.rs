@@ -1,5 +1,7 @@
 //! `tidelog queue redrive`
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
@@ -85,14 +87,23 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         held,
     };
     output::done(flags.output.output, &shown, &sentence)?;
+    let why_gone = if flags.republish {
+        "the original records are deleted or purged, and their copies have no content or do not fit the \
+         topic; use --discard"
+    } else {
+        "the original records are deleted or purged; use --republish or --discard"
+    };
+    let named: BTreeSet<_> = flags.records.iter().map(ToString::to_string).collect();
     let reasons = [
-        (
-            gone,
-            "the original records are deleted or purged; use --republish or --discard",
-        ),
+        (gone, why_gone),
         (
             held,
-            "a worker of the dead-letter queue holds them or has delayed them; try again later",
+            "a worker of the dead-letter queue holds them or has delayed them, or an interrupted redrive \
+             holds them for up to a minute; try again later",
+        ),
+        (
+            (named.len() as u64).saturating_sub(changed + gone + held),
+            "the queue has none at the given position; `tidelog queue dead-letters` lists its dead letters",
         ),
     ];
     let reasons = reasons.iter().filter(|(count, _)| *count > 0);
