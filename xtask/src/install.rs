@@ -13,11 +13,18 @@ pub(crate) struct InstallArgs {
     /// The folder that the program is put into, by default the one of `cargo install`
     #[arg(long, value_name = "DIR", value_parser = absolute)]
     to: Option<PathBuf>,
+    /// Install the build of the tests, which saves a release build and is many times slower
+    #[arg(long)]
+    unoptimised: bool,
 }
 
 pub(crate) fn install(args: &InstallArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Binaries::product(Profile::Release)?;
+    let built = if args.unoptimised {
+        Binaries::for_tests()?
+    } else {
+        Binaries::product(Profile::Release)?
+    };
     let folder = match &args.to {
         Some(folder) => folder.clone(),
         None => cargo_home()?.join("bin"),

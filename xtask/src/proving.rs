@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::run::{Binaries, absolute, run};
+use crate::run::{Binaries, DemoArgs, absolute, demo, run};
 use crate::{prerequisites, releases};
 
 /// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
@@ -86,7 +86,7 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
 
 /// `cargo xtask nightly`: the checks that are too slow for every change. Runs each scenario with
 /// its rule broken, searches for every mutant from scratch, upgrades from the newest release,
-/// tortures real brokers, and runs every judge.
+/// tortures real brokers, runs the demo with a release build, and runs every judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
     let mut stories = Command::new(env!("CARGO"));
@@ -109,6 +109,7 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
         rest: Vec::new(),
     })?;
     charge_orders()?;
+    demo(&DemoArgs::default())?;
     judges(&JudgesArgs { rest: Vec::new() })
 }
 

@@ -58,8 +58,21 @@ pub(crate) struct DemoArgs {
     #[arg(long)]
     keep: bool,
     /// Duration of the load in seconds
-    #[arg(long, default_value_t = 20)]
+    #[arg(long, default_value_t = DemoArgs::default().seconds)]
     seconds: u32,
+    /// Use the build of the tests, which saves a release build and is many times slower
+    #[arg(long)]
+    unoptimised: bool,
+}
+
+impl Default for DemoArgs {
+    fn default() -> Self {
+        Self {
+            keep: false,
+            seconds: 20,
+            unoptimised: false,
+        }
+    }
 }
 
 #[derive(Args)]
@@ -91,8 +104,12 @@ pub(crate) fn absolute(path: &str) -> std::io::Result<PathBuf> {
 /// `cargo xtask demo`.
 pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
     prerequisites::for_build()?;
-    Profile::Release.announce();
-    let built = Binaries::build_programs(&FOR_DEMO)?;
+    let built = if args.unoptimised {
+        Binaries::for_tests()?
+    } else {
+        Profile::Release.announce();
+        Binaries::build_programs(&FOR_DEMO)?
+    };
     eprintln!("demo: {} s of load, a minute in all", args.seconds);
     let seconds = args.seconds.to_string();
     let mut demo = built.harness("demo")?;
