@@ -6,6 +6,7 @@
 //! `message.timestamp.type=LogAppendTime`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
@@ -27,6 +28,7 @@ pub const MIN_COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
 pub const MAX_COMPACTION_LAG_MS: &str = "max.compaction.lag.ms";
 pub const COMPRESSION_TYPE: &str = "compression.type";
 pub const DELETE_DELAY_MS: &str = "delete.delay.ms";
+pub const MESSAGE_ID_WINDOW_MS: &str = "message.id.window.ms";
 pub const MESSAGE_TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub const RETENTION_BYTES: &str = "retention.bytes";
 pub const RETENTION_MS: &str = "retention.ms";
@@ -39,6 +41,7 @@ pub const NAMES: &[&str] = &[
     DELETE_RETENTION_MS,
     MAX_COMPACTION_LAG_MS,
     MAX_MESSAGE_BYTES,
+    MESSAGE_ID_WINDOW_MS,
     MESSAGE_TIMESTAMP_TYPE,
     MIN_CLEANABLE_DIRTY_RATIO,
     MIN_COMPACTION_LAG_MS,
@@ -145,15 +148,19 @@ impl TopicConfigs {
         Ok(configs)
     }
 
-    /// Refuses a maximum compaction lag that is below the minimum lag.
+    /// Refuses a maximum compaction lag that is below the time for which compaction must wait.
     fn check_lags(&self) -> Result<(), Refusal> {
-        let (min, max) = (self.min_compaction_lag_ms(), self.max_compaction_lag_ms());
-        match max {
-            Some(max) if max < min => Err(invalid(format!(
-                "{MAX_COMPACTION_LAG_MS} = {max} must not be less than {MIN_COMPACTION_LAG_MS} = {min}"
-            ))),
-            _ => Ok(()),
+        let Some(max) = self.max_compaction_lag_ms() else {
+            return Ok(());
+        };
+        for name in [MIN_COMPACTION_LAG_MS, MESSAGE_ID_WINDOW_MS] {
+            if let Some(min) = self.limit(name).filter(|min| max < *min) {
+                return Err(invalid(format!(
+                    "{MAX_COMPACTION_LAG_MS} = {max} must not be less than {name} = {min}"
+                )));
+            }
         }
+        Ok(())
     }
 
     /// Refuses configs that have no effect under the topic's cleanup policy, as Tidelog versions
@@ -294,6 +301,22 @@ impl TopicConfigs {
         self.limit(RETENTION_MS).filter(|_| self.expires())
     }
 
+    /// Like [`Self::retention_ms`], but at least the window of message ids, because a new leader
+    /// reads those from the log.
+    pub fn kept_ms(&self) -> Option<i64> {
+        self.retention_ms().map(|ms| ms.max(self.message_id_window_ms()))
+    }
+
+    /// Time for which a record's message id makes later records with that id duplicates. Zero if
+    /// the topic has no window.
+    pub fn message_id_window(&self) -> Duration {
+        Duration::from_millis(self.message_id_window_ms().unsigned_abs())
+    }
+
+    fn message_id_window_ms(&self) -> i64 {
+        self.limit(MESSAGE_ID_WINDOW_MS).unwrap_or_default()
+    }
+
     /// Size of a partition's log above which its oldest records are deleted, in bytes. `None` means
     /// unlimited, as when the config is unset or the policy lacks `delete`.
     pub fn retention_bytes(&self) -> Option<u64> {
@@ -318,9 +341,11 @@ impl TopicConfigs {
         ratio.and_then(|value| value.parse().ok()).unwrap_or_default()
     }
 
-    /// Minimum time between a record's append and its removal by compaction, in milliseconds.
+    /// Minimum time between a record's append and its removal by compaction, in milliseconds. It
+    /// covers the window of message ids.
     pub fn min_compaction_lag_ms(&self) -> i64 {
-        self.limit(MIN_COMPACTION_LAG_MS).unwrap_or_default()
+        let lag_ms = self.limit(MIN_COMPACTION_LAG_MS).unwrap_or_default();
+        lag_ms.max(self.message_id_window_ms())
     }
 
     /// Maximum time that a superseded record may remain, in milliseconds. `None` means no limit.

@@ -419,7 +419,7 @@ impl ClusterImage {
         &'a self,
         earlier: &'a Self,
     ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
-        let retention = |topic: &TopicImage| (topic.configs.retention_ms(), topic.configs.retention_bytes());
+        let retention = |topic: &TopicImage| (topic.configs.kept_ms(), topic.configs.retention_bytes());
         self.topics.values().filter(move |topic| {
             let known = earlier.topics.get(&topic.id);
             known.is_some_and(|known| !Arc::ptr_eq(known, topic) && retention(known) != retention(topic))

@@ -19,8 +19,9 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 use crate::broker::DiskPace;
 use crate::command::{AlterTopicConfigs, Command};
 use crate::configs::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
-    MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
+    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS,
+    MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS,
+    UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
@@ -215,6 +216,8 @@ fn newest_config(set: &BTreeMap<String, String>, remove: &[String]) -> Option<(F
 fn level_of_name(name: &str) -> FeatureLevel {
     if FIRST_NAMES.contains(&name) || !is_known(name) {
         FeatureLevel::FIRST
+    } else if name == MESSAGE_ID_WINDOW_MS {
+        FOURTH
     } else if NAMES.contains(&name) || FILE_CONFIGS.contains(&name) {
         SECOND
     } else {

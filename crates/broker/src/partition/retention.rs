@@ -229,7 +229,7 @@ impl DeletionLog {
 
 fn policy(topic: &TopicImage) -> Policy {
     Policy {
-        ms: topic.configs.retention_ms(),
+        ms: topic.configs.kept_ms(),
         bytes: topic.configs.retention_bytes(),
     }
 }

@@ -327,3 +327,22 @@ fn config_applies_again_when_its_policy_returns() {
     let back = compacted.altered(&policy("delete"), &[], FeatureLevel::NEWEST);
     assert_eq!(back.unwrap().retention_ms(), Some(NEW_TOPIC_RETENTION_MS));
 }
+
+#[test]
+fn retention_and_compaction_wait_for_window_of_ids() {
+    let window = check(MESSAGE_ID_WINDOW_MS, "300000").unwrap();
+    assert_eq!(window.message_id_window(), Duration::from_mins(5));
+    assert_eq!(
+        (window.kept_ms(), window.min_compaction_lag_ms()),
+        (None, 300_000)
+    );
+    let with = |name: &str, value: &str| {
+        let set = [(name.to_owned(), value.to_owned())].into();
+        window.altered(&set, &[], FeatureLevel::NEWEST)
+    };
+    assert_eq!(with(RETENTION_MS, "60000").unwrap().kept_ms(), Some(300_000));
+    assert_eq!(with(RETENTION_MS, "400000").unwrap().kept_ms(), Some(400_000));
+    let refusal = with(MAX_COMPACTION_LAG_MS, "1000").unwrap_err();
+    assert!(refusal.message.contains(MESSAGE_ID_WINDOW_MS), "{refusal}");
+    assert!(check(MESSAGE_ID_WINDOW_MS, "3600001").is_err());
+}

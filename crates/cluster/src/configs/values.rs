@@ -7,9 +7,9 @@ use tidelog_types::{ErrorCode, Refusal};
 
 use super::{
     CLEANUP_POLICY, COMPRESSION_TYPE, DELETE, DELETE_DELAY_MS, DELETE_RETENTION_MS, MAX_COMPACTION_LAG_MS,
-    MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE, MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS,
-    MIN_INSYNC_REPLICAS, POLICIES, RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION, UNLIMITED,
-    is_known,
+    MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS, MESSAGE_TIMESTAMP_TYPE, MIN_CLEANABLE_DIRTY_RATIO,
+    MIN_COMPACTION_LAG_MS, MIN_INSYNC_REPLICAS, POLICIES, RETENTION_BYTES, RETENTION_MS,
+    UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
 };
 
 /// Kafka configs that have no effect here, with Kafka's defaults. They cover segment files, tiered
@@ -63,6 +63,8 @@ const COMPRESSIONS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "l
 /// Maximum time for which a deleted topic can be restored: thirty days. A deleted topic uses disk
 /// space until it is purged.
 const MAX_DELETE_DELAY_MS: u32 = 30 * 24 * 60 * 60 * 1000;
+/// Maximum time for which a leader remembers a message id: one hour.
+const MAX_MESSAGE_ID_WINDOW_MS: u32 = 60 * 60 * 1000;
 /// Default time for which tombstones are kept (`delete.retention.ms`): one day.
 const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
 /// Default of `max.compaction.lag.ms`: no limit.
@@ -86,6 +88,7 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
     match key {
         MAX_MESSAGE_BYTES => in_range(key, value, 1, MAX_MAX_MESSAGE_BYTES),
         DELETE_DELAY_MS => in_range(key, value, 0, MAX_DELETE_DELAY_MS),
+        MESSAGE_ID_WINDOW_MS => in_range(key, value, 0, MAX_MESSAGE_ID_WINDOW_MS),
         MIN_INSYNC_REPLICAS => in_range(key, value, 1, i16::MAX as u32),
         UNCLEAN_LEADER_ELECTION => one_of(key, value, &["true", "false"]),
         CLEANUP_POLICY => one_of(key, value, POLICIES),
@@ -228,7 +231,7 @@ pub(super) fn honoured_value(key: &str) -> Option<&'static str> {
     match key {
         CLEANUP_POLICY => Some(DELETE),
         MIN_CLEANABLE_DIRTY_RATIO => Some("0.5"),
-        MIN_COMPACTION_LAG_MS => Some("0"),
+        MIN_COMPACTION_LAG_MS | MESSAGE_ID_WINDOW_MS => Some("0"),
         MAX_COMPACTION_LAG_MS => Some(DEFAULT_MAX_COMPACTION_LAG_MS),
         DELETE_RETENTION_MS => Some(DEFAULT_DELETE_RETENTION_MS),
         COMPRESSION_TYPE => Some("producer"),

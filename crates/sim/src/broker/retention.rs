@@ -84,7 +84,7 @@ impl Process {
         let image = self.manager.applied.image();
         let topic = image.and_then(|image| image.topic(id.topic_id));
         topic.map_or_else(Policy::default, |topic| Policy {
-            ms: topic.configs.retention_ms(),
+            ms: topic.configs.kept_ms(),
             bytes: topic.configs.retention_bytes(),
         })
     }

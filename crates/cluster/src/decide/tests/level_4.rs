@@ -13,6 +13,16 @@ fn at_level_3() -> Log {
 }
 
 #[test]
+fn window_of_message_ids_needs_level_4() {
+    let mut log = at_level_3();
+    let create = Command::CreateTopic(topic("t", 1, 3, &[("message.id.window.ms", "1000")]));
+    let refusal = log.apply(create.clone()).unwrap_err();
+    assert!(refusal.message.contains("needs feature level 4"), "{refusal}");
+    log.apply(Command::RaiseFeatureLevel(FOURTH)).unwrap();
+    log.apply(create).unwrap();
+}
+
+#[test]
 fn share_group_state_is_reserved_only_from_level_4() {
     const NAME: &str = "__share_group_state";
     let mut log = at_level_3();
