@@ -6,7 +6,7 @@ use tidelog_types::{Offset, ProducerStamp};
 
 use crate::compress::compress;
 use crate::compression::Compression;
-use crate::header::seal;
+use crate::header::{ID_EXPIRY_MARK, seal};
 use crate::validate::NO_TIMESTAMP;
 use crate::varint::{len_i64, put_i64};
 use crate::{
@@ -99,6 +99,8 @@ pub struct BatchBuilder {
     record_count: u32,
     first_timestamp_ms: i64,
     max_timestamp_ms: i64,
+    /// True if `first_timestamp_ms` is the expiry of the message ids, not a record's timestamp.
+    has_id_expiry: bool,
 }
 
 impl BatchBuilder {
@@ -110,6 +112,20 @@ impl BatchBuilder {
             record_count: 0,
             first_timestamp_ms: NO_TIMESTAMP,
             max_timestamp_ms: NO_TIMESTAMP,
+            has_id_expiry: false,
+        }
+    }
+
+    /// Creates an empty builder for records whose message ids count until `expiry_ms`, in
+    /// milliseconds since 1970. Build it without a producer.
+    ///
+    /// That time becomes the base of the timestamp deltas, as Kafka's delete horizon does
+    /// (KIP-534). So every replica has it, and readers see unchanged records.
+    pub fn with_id_expiry(expiry_ms: i64) -> Self {
+        Self {
+            first_timestamp_ms: expiry_ms.max(0),
+            has_id_expiry: true,
+            ..Self::new(Compression::None)
         }
     }
 
@@ -150,7 +166,7 @@ impl BatchBuilder {
         }
         let timestamp_delta = self.timestamp_delta(record.timestamp_ms);
         if delta == 0 {
-            self.first_timestamp_ms = record.timestamp_ms;
+            self.first_timestamp_ms = record.timestamp_ms - timestamp_delta;
             self.buffer.resize(HEADER_BYTES, 0);
         }
         self.max_timestamp_ms = self.max_timestamp_ms.max(record.timestamp_ms);
@@ -230,7 +246,7 @@ impl BatchBuilder {
                 }
             }
         };
-        let header = BatchHeader {
+        let mut header = BatchHeader {
             base_offset: Offset::ZERO,
             size_bytes: buffer.len() as u32,
             leader_epoch: None,
@@ -245,6 +261,9 @@ impl BatchBuilder {
             record_count: self.record_count,
         }
         .with_producer(producer);
+        if self.has_id_expiry && producer.is_none() {
+            header.base_sequence = ID_EXPIRY_MARK;
+        }
         let header = seal(&mut buffer, header);
         Ok(Batch::sealed(header, buffer.into()))
     }
@@ -254,10 +273,10 @@ impl BatchBuilder {
         1 + len_i64(timestamp_delta) + len_i64(i64::from(self.record_count)) + fields.bytes
     }
 
-    /// Returns the timestamp relative to the first record's timestamp. Timestamps lie in
+    /// Returns the timestamp relative to the batch's first timestamp. Timestamps lie in
     /// `-1..i64::MAX`, so the difference cannot overflow.
     fn timestamp_delta(&self, timestamp_ms: i64) -> i64 {
-        if self.is_empty() {
+        if self.is_empty() && !self.has_id_expiry {
             0
         } else {
             timestamp_ms - self.first_timestamp_ms

@@ -86,6 +86,10 @@ impl Attributes {
     }
 }
 
+/// Base sequence of a batch whose first timestamp is the expiry of its message ids. Readers ignore
+/// the sequence of a batch without a producer, whereas older ones refuse unknown attribute bits.
+pub(crate) const ID_EXPIRY_MARK: i32 = -0x746c_6964;
+
 /// A decoded batch header. Decoding checks the framing, so its offsets and sizes are always
 /// consistent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -197,6 +201,14 @@ impl BatchHeader {
     /// Returns the producer stamp, if the batch is idempotent and its producer fields are valid.
     pub fn producer(&self) -> Option<ProducerStamp> {
         ProducerStamp::from_wire(self.producer_id, self.producer_epoch, self.base_sequence)
+    }
+
+    /// If a leader checked this batch's message ids, returns the time until which they count, in
+    /// milliseconds since 1970. See [`BatchBuilder::with_id_expiry`](crate::BatchBuilder).
+    pub fn id_expiry_ms(&self) -> Option<i64> {
+        let is_marked = (self.producer_id, self.base_sequence) == (-1, ID_EXPIRY_MARK)
+            && self.attributes.compression() == Some(Compression::None);
+        is_marked.then_some(self.first_timestamp_ms)
     }
 
     /// Converts the header to `BatchInfo`, the summary that other crates use. A batch without a

@@ -8,6 +8,7 @@ use tidelog_types::{BatchInfo, BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Of
 
 use crate::effect::{Effect, LostProduces};
 use crate::fetch_result::{DivergingEpoch, FetchResult, LogRange};
+use crate::ids::MessageIds;
 use crate::isr::{InFlight, IsrChangeOutcome, IsrProposal};
 use crate::log::ReplicaLog;
 use crate::messages::{AppendOutcome, AppendRequest, Assignment, FollowerDurable, FollowerFetch};
@@ -43,6 +44,7 @@ pub struct Leader {
     in_flight: Option<InFlight>,
     /// After a refused proposal, no new one is made before this time.
     hold_until: Duration,
+    pub(crate) ids: MessageIds,
 }
 
 /// A follower's replication progress.
@@ -128,6 +130,7 @@ impl Leader {
             slow: None,
             in_flight: None,
             hold_until: Duration::ZERO,
+            ids: MessageIds::default(),
         };
         leader.update_followers(assignment, log, now);
         leader

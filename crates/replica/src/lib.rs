@@ -30,6 +30,7 @@
 //!   appended, replicated or replayed
 //! - [`effect`]: actions for the driver
 //! - [`messages`], [`fetch_result`]: input and output types
+//! - [`ids`]: leaving out records whose message id is already stored
 //! - [`retention`]: deletion of old records by age or log size
 //! - [`compaction`]: selection of the newest record of each key
 //!
@@ -47,6 +48,7 @@ pub mod epochs;
 pub mod feed;
 pub mod fetch_result;
 pub mod follower;
+pub mod ids;
 pub mod isr;
 pub mod leader;
 pub mod link;

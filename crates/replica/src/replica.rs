@@ -1,6 +1,8 @@
 //! One partition replica: its role, its log state, and the methods through which the driver passes
 //! events to it.
 
+mod ids;
+
 use std::cmp::Ordering;
 use std::time::Duration;
 
@@ -61,7 +63,7 @@ pub struct Replica {
 
 #[derive(Debug, Clone)]
 enum Role {
-    Leader(Leader),
+    Leader(Box<Leader>),
     Follower(Follower),
     Offline(Offline),
 }
@@ -614,7 +616,7 @@ impl Replica {
                 });
                 leader.advance(&mut self.log, effects);
                 leader.raise_delete_horizon(&mut self.log, effects);
-                *role = Role::Leader(leader);
+                *role = Role::Leader(Box::new(leader));
             }
         }
     }

@@ -162,6 +162,8 @@ error_codes! {
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false;
     /// The topic does not accept one of the records.
     InvalidRecord = 87, "INVALID_RECORD", false;
+    /// The broker remembers as many message ids as it can. Nothing was appended.
+    ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED", true;
     /// The user or credential does not exist.
     ResourceNotFound = 91, "RESOURCE_NOT_FOUND", false;
     /// The request names the same user or credential twice, or the user exists already.

@@ -18,6 +18,7 @@
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
 //! - [`GroupLag`]: the rule for a consumer group's lag
+//! - [`message_id()`]: the id by which a record counts as a duplicate
 //! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
 //! - [`crash`]: points at which tests kill a process
@@ -35,6 +36,7 @@ pub mod ids;
 mod lag;
 pub mod limits;
 pub mod log_state;
+mod message_id;
 mod murmur2;
 pub mod mutant;
 pub mod names;
@@ -59,6 +61,7 @@ pub use log_state::{
     EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState, RememberedBatch,
     UNKNOWN_APPEND_MS,
 };
+pub use message_id::{MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, RecordOffset, message_id};
 pub use murmur2::{coordinator_partition, murmur2, partition_for_key, queue_partition};
 pub use mutant::Mutant;
 pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};

@@ -15,6 +15,8 @@ pub const MAX_PARTITIONS_PER_CLUSTER: u32 = 100_000;
 pub const MAX_TOPICS: u32 = 20_000;
 /// Maximum number of partitions in one produce or fetch request.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
+/// Maximum number of records with message ids that one request appends to a partition.
+pub const MAX_IDS_PER_BATCH: usize = 10_000;
 /// Maximum number of topics in one metadata request.
 pub const MAX_TOPICS_PER_REQUEST: usize = 10_000;
 /// Maximum size of a fetch response (fetch.max.bytes), in bytes.

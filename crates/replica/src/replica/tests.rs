@@ -4,6 +4,7 @@ mod compaction;
 mod deletion;
 mod divergence;
 mod isr;
+mod message_ids;
 
 use std::collections::BTreeMap;
 
