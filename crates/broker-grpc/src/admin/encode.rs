@@ -173,6 +173,7 @@ fn topic_metadata(topic: &Arc<TopicImage>) -> v1::TopicMetadata {
         error: None,
         internal: topic.is_internal,
         partitions: partitions.collect(),
+        message_id_window_ms: topic.configs.message_id_window().as_millis() as u32,
     }
 }
 

@@ -54,6 +54,11 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
     let data = match produce.data {
         Some(Data::Batch(bytes)) => ProduceData::Batch(bytes),
         Some(Data::Records(records)) => ProduceData::Records(plain_records(records)?),
+        Some(Data::Once(records)) if records.producer.is_some() => {
+            let text = "records in `once` cannot have a producer; omit it, or send them in `records`";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        Some(Data::Once(records)) => ProduceData::Once(plain_records(records)?),
         None => {
             let text = "the produce request has no data; send a batch or plain records";
             return Err(Refusal::new(ErrorCode::InvalidRecord, text));

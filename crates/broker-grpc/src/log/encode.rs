@@ -62,11 +62,17 @@ pub(super) fn produced(
                 leader_epoch,
                 log_start,
                 duplicate,
+                records,
             }) => v1::PartitionProduced {
                 base_offset: base_offset.0,
                 leader_epoch: leader_epoch.0,
                 log_start_offset: log_start.0,
                 duplicate,
+                offsets: records.iter().map(|record| record.offset.0).collect(),
+                duplicates: (0..)
+                    .zip(&records)
+                    .filter_map(|(index, record)| record.is_duplicate.then_some(index))
+                    .collect(),
                 ..key
             },
             Err(error) => v1::PartitionProduced {

@@ -92,6 +92,8 @@ impl MetricsCollector {
             compacted_bytes: self.replicas.compacted_bytes(),
             uncleanable_partitions: self.replicas.uncleanable_partitions(),
             damaged_partitions: self.replicas.damaged_partitions(),
+            remembered_ids: self.replicas.remembered_ids(),
+            duplicate_records: self.replicas.duplicate_records(),
             erasure: self.replicas.pending_erasure(),
         }
     }

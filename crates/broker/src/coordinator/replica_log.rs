@@ -95,7 +95,7 @@ impl StateLog for ReplicaLog {
         };
         // Do not wait for the acknowledgement here. The coordinator task waits for the high
         // watermark instead.
-        let appended = self.partition(partition)?.append(produce)?.produced();
+        let appended = self.partition(partition)?.append(produce)?.produced().clone();
         Ok(appended.base_offset + info.offset_count())
     }
 

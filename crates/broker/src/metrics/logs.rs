@@ -41,6 +41,10 @@ pub struct LogStats {
     pub uncleanable_partitions: u64,
     /// Number of logs in which reads have found damage.
     pub damaged_partitions: u64,
+    /// Number of message ids that this broker's leaders have in memory.
+    pub remembered_ids: u64,
+    /// Number of records that were left out for their message ids.
+    pub duplicate_records: u64,
     /// Removed records that are still on the disk.
     pub erasure: PendingErasure,
 }
@@ -92,6 +96,13 @@ impl LogStats {
             "Bytes that compaction removed from the logs on this broker's disk",
             compacted,
         );
+        let duplicates = Counter::<u64>::default();
+        duplicates.inc_by(self.duplicate_records);
+        registry.register(
+            "message_id_duplicates",
+            "Records that this broker left out, because their message id was already stored",
+            duplicates,
+        );
         self.register_gauges(&mut registry);
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("writing to a String cannot fail");
@@ -109,6 +120,11 @@ impl LogStats {
                 "damaged_partitions",
                 "Logs on this broker's disk in which a read has found damage",
                 self.damaged_partitions,
+            ),
+            (
+                "message_ids",
+                "Message ids that this broker remembers for the partitions that it leads",
+                self.remembered_ids,
             ),
             (
                 "erasure_pending_partitions",
@@ -183,6 +199,8 @@ mod tests {
             compacted_bytes: 9,
             uncleanable_partitions: 1,
             damaged_partitions: 2,
+            remembered_ids: 6,
+            duplicate_records: 8,
             erasure: PendingErasure {
                 partitions: 3,
                 bytes: 4,
@@ -197,6 +215,8 @@ mod tests {
             "tidelog_compaction_removed_bytes_total 9",
             "tidelog_uncleanable_partitions 1",
             "tidelog_damaged_partitions 2",
+            "tidelog_message_ids 6",
+            "tidelog_message_id_duplicates_total 8",
             "tidelog_erasure_pending_partitions 3",
             "tidelog_erasure_pending_bytes 4",
             "tidelog_erasure_pending_seconds 5",

@@ -17,7 +17,6 @@
 mod step;
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,10 +24,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_cluster::image::TopicImage;
 use tidelog_log::{Replace, Replacement, StoreError};
-use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, RecordView};
-use tidelog_replica::compaction::{
-    CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
-};
+use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
+use tidelog_replica::compaction::{CleanableRange, CleanerState, OffsetMap, Policy, RetainedStats};
 use tidelog_replica::retention::Moment;
 use tidelog_types::TopicIdPartition;
 use tokio::time::{Instant, sleep_until};
@@ -36,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::step::{RetainFilter, Step, removed_bytes};
 use super::context::DiskUse;
+use super::key_hasher::KeyHasher;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
 use crate::ticks;
@@ -72,25 +70,6 @@ struct Log {
     backoff: Option<(Policy, Instant)>,
     /// True if a pass found corruption and no pass has completed since.
     is_damaged: bool,
-}
-
-/// Hashes keys to 128 bits with a random seed, so that producers cannot provoke collisions. In a
-/// log with a billion keys, the probability of a collision is below 1 in 10^20.
-#[derive(Clone, Default)]
-struct KeyHasher(RandomState, RandomState);
-
-impl KeyHasher {
-    fn hash(&self, key: Option<&[u8]>) -> Option<KeyHash> {
-        key.map(|key| (self.0.hash_one(key), self.1.hash_one(key)))
-    }
-
-    fn record(&self, record: &RecordView<'_>) -> Record {
-        Record {
-            offset: record.offset,
-            key: self.hash(record.key),
-            is_deletion: record.value.is_none(),
-        }
-    }
 }
 
 /// Reason why a pass stopped before the end of its log.

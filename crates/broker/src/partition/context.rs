@@ -32,6 +32,7 @@ use tokio_util::task::TaskTracker;
 
 use super::event_log::{PartitionEvent, PendingEvents};
 use super::fetch_budget::FetchBudget;
+use super::id_budget::IdBudget;
 use super::readers::Readers;
 use super::retention_schedule::Retention;
 use crate::clock::WallClock;
@@ -145,6 +146,8 @@ pub struct Limits {
     pub unwritten_fetched_bytes: usize,
     /// Limit on bytes read for consumers but not yet handed to the transport.
     pub fetch_response_bytes: u32,
+    /// Limit on the message ids that leaders remember. Records with further ids are refused.
+    pub message_ids: usize,
     /// Maximum number of concurrent disk reads.
     pub concurrent_disk_reads: usize,
     /// Interval for checkpointing changed high watermarks to disk.
@@ -159,6 +162,7 @@ impl Default for Limits {
             unwritten_produce_bytes: 4 * 1024 * 1024,
             unwritten_fetched_bytes: 4 * 1024 * 1024,
             fetch_response_bytes: 256 * 1024 * 1024,
+            message_ids: 1_000_000,
             concurrent_disk_reads: 4,
             checkpoint_interval: Duration::from_secs(5),
             tick_interval: Duration::from_millis(500),
@@ -197,6 +201,7 @@ pub(crate) struct Context {
     /// Partition events waiting to be logged.
     pub(crate) events: Mutex<PendingEvents>,
     pub(crate) retention: Retention,
+    pub(crate) ids: IdBudget,
     /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,
     /// Number of logs whose last compaction found corruption.

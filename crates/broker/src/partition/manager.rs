@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use super::context::{Context, FollowerLinks, Hooks, Limits};
 use super::fetch::{self, FetchRequest, FetchResponse};
 use super::fetch_budget::FetchBudget;
+use super::id_budget::IdBudget;
 use super::partition::Partition;
 use super::produce::{AppendPermit, Produce, ProduceCompletion};
 use super::purged_index::PurgedIndex;
@@ -68,6 +69,7 @@ impl ReplicaManager {
             ticking: Mutex::default(),
             events: Mutex::default(),
             retention: Retention::default(),
+            ids: IdBudget::default(),
             compacted_bytes: AtomicU64::new(0),
             uncleanable_partitions: AtomicU64::new(0),
             serving: watch::Sender::new(()),

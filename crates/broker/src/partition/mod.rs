@@ -28,6 +28,8 @@
 //! - `effects`: performs a replica's effects
 //! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: operations on
 //!   a partition
+//! - `ids`, `id_recall`, `id_budget`: leave out records whose message id is already stored
+//! - `key_hasher`: hashes keys and message ids
 //! - `damage`: failed reads
 //! - `context`: state shared by all partitions
 //! - `event_log`: summarizes an event on many partitions in one log line
@@ -48,7 +50,11 @@ mod fetch_budget;
 mod followers;
 mod high_watermark;
 mod holds;
+mod id_budget;
+mod id_recall;
+mod ids;
 mod image;
+mod key_hasher;
 mod manager;
 mod offsets;
 #[expect(
@@ -76,6 +82,7 @@ pub use fetch::{FetchRequest, FetchResponse, PartitionData, PartitionFetch};
 pub use fetch_budget::FetchPermit;
 pub use followers::{CopiedBatches, FetchResponseError};
 pub use holds::HoldQuestion;
+pub use ids::{ProduceOnce, id_window};
 pub use manager::ReplicaManager;
 pub use offsets::{OffsetQuery, QueriedOffset};
 pub use partition::Partition;
@@ -84,3 +91,4 @@ pub use purged_index::PurgedIndex;
 pub use retention_schedule::DeletedBytes;
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
+pub use tidelog_types::RecordOffset;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::Batch;
 use tidelog_replica::{AppendOutcome, AppendRequest, IfForgotten};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use super::context::DiskUse;
 use super::partition::Partition;
-use super::state::{Acknowledgement, Acks, indeterminate};
+use super::state::{Acknowledgement, Acks, State, indeterminate};
 
 /// Buffer space for produced bytes that are not yet written, from
 /// [`super::ReplicaManager::reserve`].
@@ -37,7 +37,7 @@ pub struct Produce {
 }
 
 /// Position of an appended batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of the batch's first record.
     pub base_offset: Offset,
@@ -47,6 +47,8 @@ pub struct AppendInfo {
     pub log_start: Offset,
     /// True if the batch was already stored (R9).
     pub duplicate: bool,
+    /// The place of each record if the batch's message ids were checked, else empty.
+    pub records: Vec<RecordOffset>,
 }
 
 /// The pending acknowledgement of an appended batch. Dropping it does not undo the append.
@@ -59,10 +61,18 @@ pub struct ProduceCompletion {
 }
 
 impl ProduceCompletion {
+    pub(super) fn new(produced: AppendInfo, done: Option<Acknowledgement>) -> Self {
+        Self {
+            produced,
+            done,
+            since: Instant::now(),
+        }
+    }
+
     /// Returns the offsets assigned to the batch. They are final only once the batch is
     /// acknowledged.
-    pub fn produced(&self) -> AppendInfo {
-        self.produced
+    pub fn produced(&self) -> &AppendInfo {
+        &self.produced
     }
 
     /// Waits for the acknowledgement until `timeout` after the append. Every error is
@@ -93,14 +103,25 @@ impl Partition {
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND means that the batch is a duplicate that an earlier call
     /// already appended.
     pub fn append(self: &Arc<Self>, produce: Produce) -> Result<ProduceCompletion, Refusal> {
+        let acks = produce.acks;
+        let mut state = self.state.lock();
+        self.check(&state)?;
+        let (produced, end) = self.enqueue(&mut state, produce)?;
+        Ok(ProduceCompletion::new(produced, state.acknowledgement(acks, end)))
+    }
+
+    /// Does the work of [`Self::append`] under the lock. Also returns the batch's end offset.
+    pub(super) fn enqueue(
+        &self,
+        state: &mut State,
+        produce: Produce,
+    ) -> Result<(AppendInfo, Offset), Refusal> {
         let request = AppendRequest {
             leader_epoch: produce.leader_epoch,
             batch: (&produce.batch.info()).into(),
             acks_all: produce.acks == Acks::All,
             if_forgotten: produce.if_forgotten,
         };
-        let mut state = self.state.lock();
-        self.check(&state)?;
         let size_bytes = request.batch.size_bytes as usize;
         let disk = self.context.hooks.disk();
         // A duplicate batch needs no space, so a full disk is no reason to refuse it.
@@ -140,6 +161,7 @@ impl Partition {
                         leader_epoch,
                         log_start,
                         duplicate: false,
+                        records: Vec::new(),
                     },
                     info.end_offset(),
                 )
@@ -154,16 +176,12 @@ impl Partition {
                     leader_epoch,
                     log_start,
                     duplicate: true,
+                    records: Vec::new(),
                 },
                 end,
             ),
         };
-        self.tick_later(&mut state);
-        let done = state.acknowledgement(produce.acks, end);
-        Ok(ProduceCompletion {
-            produced,
-            done,
-            since: Instant::now(),
-        })
+        self.tick_later(state);
+        Ok((produced, end))
     }
 }

@@ -1,4 +1,5 @@
-//! The single timer for lagging followers, high watermark checkpoints and producer expiry.
+//! The single timer for lagging followers, high watermark checkpoints, and the expiry of producers
+//! and message ids.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -50,6 +51,7 @@ impl ReplicaManager {
             self.each(Partition::tick);
         }
         self.resume_fetching();
+        self.expire_ids();
         self.log_events(now);
         let mut staying = std::mem::take(&mut *self.context.ticking.lock());
         staying.retain(|id| {

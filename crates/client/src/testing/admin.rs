@@ -132,5 +132,6 @@ fn topic(model: &Model, name: String) -> v1::TopicMetadata {
         name,
         internal: false,
         partitions,
+        message_id_window_ms: 0,
     }
 }

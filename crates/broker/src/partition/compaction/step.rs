@@ -8,7 +8,7 @@ use tidelog_replica::compaction::{OffsetMap, RetainedStats};
 use tidelog_replica::producers::NeededStamps;
 use tidelog_types::{BatchInfo, Offset};
 
-use super::KeyHasher;
+use crate::partition::key_hasher::KeyHasher;
 
 /// Approximate size of a record without its key and value, in bytes.
 const RECORD_BYTES: usize = 8;

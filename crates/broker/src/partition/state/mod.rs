@@ -12,7 +12,8 @@ use std::sync::{Arc, Weak};
 
 use tidelog_replica::{LostProduces, Replica};
 use tidelog_types::{BrokerId, ErrorCode, Offset, Refusal, TopicIdPartition};
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::time::Instant;
 
 use super::context::DiskUse;
 use consumers::Consumers;
@@ -24,6 +25,14 @@ pub use followers::FollowerWaker;
 pub use produces::Acks;
 pub(crate) use produces::indeterminate;
 pub(crate) use waiters::Acknowledgement;
+
+/// A task that reads a leader's message ids from its log.
+#[derive(Clone)]
+pub(crate) struct IdRecall {
+    pub(crate) since: Instant,
+    /// `None` while the task runs.
+    pub(crate) outcome: watch::Receiver<Option<Result<(), Refusal>>>,
+}
 
 /// One replica and the requests that wait for it.
 pub(crate) struct State {
@@ -54,6 +63,7 @@ pub(crate) struct State {
     /// True once this replica, as leader, has been seen to know the latest offset. A new leader
     /// knows it only after its high watermark has reached the start of its epoch (R4).
     knows_latest: bool,
+    id_recall: Option<IdRecall>,
 }
 
 impl State {
@@ -73,6 +83,7 @@ impl State {
             is_deleted: false,
             leads: false,
             knows_latest: false,
+            id_recall: None,
         }
     }
 
@@ -111,6 +122,12 @@ impl State {
             Acks::Leader => log.durable_end(),
         };
         (reached < end).then(|| self.produces.wait(acks, end))
+    }
+
+    /// Returns the running recall of message ids, which `begin` starts if there is none.
+    pub(crate) fn id_recall(&mut self, begin: impl FnOnce() -> IdRecall) -> IdRecall {
+        self.id_recall.take_if(|recall| recall.outcome.borrow().is_some());
+        self.id_recall.get_or_insert_with(begin).clone()
     }
 
     /// Returns a receiver that completes once the deletion below `log_start` is irreversible.

@@ -9,7 +9,7 @@ use tidelog_record::{
     Batch, BatchBuilder, Compression, CompressionError, DEFAULT_OPENED_BYTES, HeaderRef, NewRecord,
     OpenError, Record,
 };
-use tidelog_types::{ErrorCode, Offset, ProducerStamp, Refusal};
+use tidelog_types::{ErrorCode, Offset, ProducerStamp, Refusal, message_id};
 
 /// Maximum number of decoded records and headers in one response. Each takes up to fifty times its
 /// stored size in memory.
@@ -24,6 +24,15 @@ pub struct PlainRecords {
 }
 
 impl PlainRecords {
+    /// True if a record has a message id that a topic with a window would check.
+    pub(super) fn has_ids(&self) -> bool {
+        let has_id = |record: &PlainRecord| {
+            let headers = record.headers.iter();
+            message_id(headers.map(|(name, value)| (name.as_bytes(), value.as_deref()))).is_some()
+        };
+        self.producer.is_none() && self.records.iter().any(has_id)
+    }
+
     /// Returns the approximate size of the batch that these records make.
     pub(super) fn size_bytes(&self) -> usize {
         /// Smallest size of the lengths and deltas around a record in a batch.

@@ -14,7 +14,7 @@ use super::plain::PlainRecords;
 use super::{LogService, Target, plain};
 use crate::clock::machine_ms;
 use crate::metrics::Metrics;
-use crate::partition::{Acks, AppendInfo, DiskUse, Produce, ProduceCompletion};
+use crate::partition::{Acks, AppendInfo, DiskUse, Produce, ProduceCompletion, ProduceOnce, id_window};
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
 use crate::service::{Caller, DecodeResult, TopicRef};
@@ -57,8 +57,12 @@ pub enum ProduceData {
     /// One RecordBatch v2. It is stored unchanged, except that a wrong maximum timestamp in its
     /// header is corrected.
     Batch(Bytes),
-    /// Records from which this broker builds a batch.
+    /// Records from which this broker builds a batch. A topic with a window for message ids leaves
+    /// out duplicates, unless the records have a producer.
     Records(PlainRecords),
+    /// Records that are refused unless duplicates can be left out: each needs a message id, and
+    /// the topic a window.
+    Once(PlainRecords),
 }
 
 impl ProduceData {
@@ -66,7 +70,7 @@ impl ProduceData {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Batch(bytes) => bytes.len(),
-            Self::Records(records) => records.size_bytes(),
+            Self::Records(records) | Self::Once(records) => records.size_bytes(),
         }
     }
 }
@@ -101,7 +105,10 @@ impl LogService {
         for produce in request.partitions {
             let mut size_bytes = 0;
             let completion = match produce {
-                Ok(produce) => self.append_one(caller, produce, acks, &mut size_bytes).await,
+                Ok(produce) => {
+                    self.append_one(caller, produce, (acks, began), &mut size_bytes)
+                        .await
+                }
                 Err(refused) => Err(refused),
             };
             partitions.push(PendingPartition {
@@ -121,7 +128,7 @@ impl LogService {
         &self,
         caller: &Caller,
         produce: PartitionProduce,
-        acks: Acks,
+        (acks, began): (Acks, Instant),
         size_bytes: &mut usize,
     ) -> Result<ProduceCompletion, Refusal> {
         let target = self.resolve(caller, Operation::Write, &produce.topic, produce.partition)?;
@@ -129,12 +136,16 @@ impl LogService {
             target.topic.configs.max_message_bytes(),
             target.topic.is_compacted(),
         );
+        let needs_ids = matches!(produce.data, ProduceData::Once(_));
+        let checks_ids = needs_ids
+            || matches!(&produce.data, ProduceData::Records(records)
+                if !target.topic.configs.message_id_window().is_zero() && records.has_ids());
         let batch = match produce.data {
             ProduceData::Batch(bytes) => {
                 let batch = Batch::from_producer(bytes, max_bytes)?;
                 self.shared.validator.check(batch, needs_keys).await?
             }
-            ProduceData::Records(records) => {
+            ProduceData::Records(records) | ProduceData::Once(records) => {
                 let batch = plain::build(&records, max_bytes, machine_ms())?;
                 if needs_keys {
                     self.shared.validator.check(batch, needs_keys).await?
@@ -145,6 +156,18 @@ impl LogService {
         };
         *size_bytes = batch.bytes().len();
         let replicas = &self.shared.replicas;
+        if checks_ids {
+            let once = ProduceOnce {
+                leader_epoch: produce.leader_epoch,
+                batch,
+                acks,
+                window: id_window(&self.image(), target.id.topic_id),
+                needs_ids,
+                began: began.into(),
+            };
+            // Boxed, so that the future of every other produce stays small.
+            return Box::pin(replicas.append_once(target.id, once)).await;
+        }
         let if_forgotten = match (produce.continues_sequence, produce.follows_refusal) {
             (_, true) => IfForgotten::MustWait,
             (false, _) => IfForgotten::BumpsEpoch,
