@@ -9,6 +9,8 @@ import { clock, count, sentence } from './text.js';
 
 const MAX_HEADERS = 200;
 const ID_HEADER = 'tidelog.message-id';
+/** The headers with the id of a record and of a dead letter. */
+const ID_HEADERS = [ID_HEADER, `__dlq.original.${ID_HEADER}`];
 /** Maximum number of requests with which one topic is searched. */
 const MAX_STEPS = 20;
 const POSITION = /^(?:([^:]+):)?(\d+):(\d+)$/;
@@ -64,11 +66,11 @@ export const message = (status) => {
  */
 const search = async (page, topics, id) => {
   const pattern = id.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
-  const wish = { filter_header: `${ID_HEADER}=^${pattern}$`, from: '-1h', order: 'newest', limit: 1 };
   /** @type {{position: string, timestamp: number} | undefined} */
   let newest;
   let isWhole = true;
-  for (const topic of topics) {
+  for (const [topic, header] of topics.flatMap((one) => ID_HEADERS.map((name) => [one, name]))) {
+    const wish = { filter_header: `${header}=^${pattern}$`, from: '-1h', order: 'newest', limit: 1 };
     /** @type {{records: (Position & {timestamp: number})[], more: boolean, before?: string, partitions_missing?: number[]}} */
     let answer = { records: [], more: true };
     for (let step = 0; step < MAX_STEPS && answer.more && !answer.records.length; step++) {

@@ -5,7 +5,7 @@ use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_share::{Reply, Request, Span};
 use tidelog_types::{
-    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition,
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal, TopicIdPartition,
 };
 
 /// Memory that a record or a header takes beside its bytes. It also covers their encoding.
@@ -21,6 +21,8 @@ pub(super) enum Call {
     Read(Read),
     /// Appends a batch, and waits until it is replicated.
     Publish(TopicIdPartition, Bytes),
+    /// Like `Publish`, but leaves out the records whose message id is already stored.
+    PublishOnce(TopicIdPartition, Bytes),
     /// Asks a group coordinator whether a consumer group has this id.
     HasGroup(GroupId),
 }
@@ -32,6 +34,7 @@ pub(super) enum Answer {
     Read(ReadResult),
     /// The base offset of the batch.
     Publish(Offset),
+    PublishOnce(Vec<RecordOffset>),
     HasGroup(bool),
 }
 

@@ -9,7 +9,10 @@ use tidelog_record::{BatchBuilder, Compression, HeaderRef, NewRecord};
 use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
 use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use tidelog_share::{Command, Labels, Place, Span, dispatch};
-use tidelog_types::{ErrorCode, Offset, PartitionIndex, QueueId, Refusal, TopicId, TopicIdPartition};
+use tidelog_types::{
+    ErrorCode, MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, Offset, PartitionIndex, QueueId, Refusal,
+    TopicId, TopicIdPartition,
+};
 
 use super::calls::{Content, QueueRecord, Read};
 use super::leaders::PartitionLeaders;
@@ -78,8 +81,14 @@ impl Origin {
     }
 }
 
-/// Removes the headers that a copy has gained.
+/// Removes the headers that a copy has gained, and gives it its message id back. That makes no
+/// duplicate of it, because [`PartitionLeaders::publish`] does not check ids.
 pub fn strip(letter: &mut QueueRecord) {
+    for (name, _) in &mut letter.headers {
+        if name == ORIGINAL_MESSAGE_ID_HEADER {
+            MESSAGE_ID_HEADER.clone_into(name);
+        }
+    }
     letter.headers.retain(|(name, _)| !name.starts_with(PREFIX));
 }
 
@@ -95,6 +104,8 @@ fn copy_of(
         // The copy must neither wait nor expire by its original's times.
         if [DELIVER_AT_HEADER, EXPIRES_AT_HEADER].contains(&name.as_str()) {
             *name = format!("{PREFIX}original.{name}");
+        } else if name == MESSAGE_ID_HEADER {
+            ORIGINAL_MESSAGE_ID_HEADER.clone_into(name);
         }
     }
     let own = [

@@ -10,14 +10,14 @@ use tidelog_record::Batch;
 use tidelog_replica::IfForgotten;
 use tidelog_share::scan::{Scan, ScanResult, ScanStart};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::{Instant, timeout};
 
 use super::batches::{Kept, OpenBatch, Opener, STEP_BYTES, are_quick};
 use super::calls::{Read, ReadResult};
 use super::scans::{Scans, log_of};
 use super::selection::Selection;
-use crate::partition::{Acks, DiskUse, OffsetQuery, Produce, ReplicaManager};
+use crate::partition::{Acks, DiskUse, OffsetQuery, Produce, ProduceOnce, ReplicaManager, id_window};
 
 /// Time that a call waits for this broker's metadata to reach the caller's.
 const METADATA_WAIT: Duration = Duration::from_secs(1);
@@ -129,6 +129,24 @@ impl Leader {
         };
         let completion = self.replicas.append(partition, produce)?;
         Ok(completion.wait(PUBLISH_TIMEOUT).await?.base_offset)
+    }
+
+    /// Like [`Self::publish`], but leaves out duplicates. Returns the place of each record.
+    pub(super) async fn publish_once(
+        &self,
+        partition: TopicIdPartition,
+        batch: Bytes,
+    ) -> Result<Vec<RecordOffset>, Refusal> {
+        let produce = ProduceOnce {
+            leader_epoch: None,
+            batch: Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?,
+            acks: Acks::All,
+            window: id_window(&self.metadata.image(), partition.topic_id),
+            needs_ids: true,
+            began: Instant::now(),
+        };
+        let completion = self.replicas.append_once(partition, produce).await?;
+        Ok(completion.wait(PUBLISH_TIMEOUT).await?.records)
     }
 }
 

@@ -7,13 +7,14 @@ use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_share::Span;
 use tidelog_share::scan::{Scan, ScanResult};
-use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::timeout;
 
 use super::calls::{Answer, Call, QueueRecord, Read, ReadResult, unexpected};
 use super::leader::{Leader, PUBLISH_TIMEOUT};
 use super::link::Links;
 use super::scans::MAX_SCAN_WAIT;
+use crate::partition::id_window;
 
 /// Time that a leader gets to answer, beyond what the call itself waits for.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,6 +101,42 @@ impl PartitionLeaders {
             }
         };
         within(PUBLISH_TIMEOUT, leader, publishing).await
+    }
+
+    /// Like [`Self::publish`], but leaves out the records whose message id is already stored, and
+    /// returns the place of each record. Each needs an id, and the topic a window for them. The call
+    /// may be repeated after any retriable error.
+    pub async fn publish_once(
+        &self,
+        partition: TopicIdPartition,
+        batch: Batch,
+    ) -> Result<Vec<RecordOffset>, Refusal> {
+        let ((leader, _), batch) = (self.leader_of(partition)?, batch.into_bytes());
+        let publishing = async {
+            if leader == self.metadata.broker() {
+                return self.local.publish_once(partition, batch).await;
+            }
+            match self
+                .links
+                .call(leader, Call::PublishOnce(partition, batch))
+                .await?
+            {
+                Answer::PublishOnce(records) => Ok(records),
+                _ => Err(unexpected()),
+            }
+        };
+        let has_window = || {
+            !id_window(&self.metadata.image(), partition.topic_id)
+                .length
+                .is_zero()
+        };
+        match within(PUBLISH_TIMEOUT, leader, publishing).await {
+            Err(error) if error.code == ErrorCode::InvalidConfig && has_window() => {
+                let text = format!("broker {leader}, the partition's leader, has outdated metadata; retry");
+                Err(Refusal::new(ErrorCode::LeaderNotAvailable, text))
+            }
+            result => result,
+        }
     }
 
     fn leader_of(&self, partition: TopicIdPartition) -> Result<(BrokerId, LeaderEpoch), Refusal> {

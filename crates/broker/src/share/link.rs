@@ -54,7 +54,10 @@ impl Links {
     /// Makes a call. Dropping the future cancels it. After a retriable error it may or may not have
     /// taken effect.
     pub(super) async fn call(&self, broker: BrokerId, call: Call) -> Result<Answer, Refusal> {
-        let link = self.link(broker, matches!(call, Call::Read(_) | Call::Publish(..)));
+        let link = self.link(
+            broker,
+            matches!(call, Call::Read(_) | Call::Publish(..) | Call::PublishOnce(..)),
+        );
         let id = link.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         if let Some(waiters) = &mut *link.waiters.lock() {

@@ -119,6 +119,9 @@ impl ShareService {
             Call::Publish(to, batch) => {
                 async move { leader.publish(to, batch).await.map(Answer::Publish) }.boxed()
             }
+            Call::PublishOnce(to, batch) => {
+                async move { leader.publish_once(to, batch).await.map(Answer::PublishOnce) }.boxed()
+            }
             Call::HasGroup(group) => {
                 let coordinators = self.coordinators.clone();
                 async move { coordinators.has_group_here(&group).await.map(Answer::HasGroup) }.boxed()

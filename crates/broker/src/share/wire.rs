@@ -20,7 +20,7 @@ use tidelog_proto::v1;
 use tidelog_share::Span;
 use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Run, Scan, ScanResult, ScanStart};
-use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal};
+use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal};
 
 use self::parts::{duration, ms, partition_from, partition_to, span};
 use super::calls::{Answer, Call, Content, QueueRecord, Read, ReadResult, unexpected};
@@ -39,6 +39,10 @@ pub(super) fn call_to(call: Call) -> WireCall {
             partition: Some(partition_to(partition)),
             batch,
         }),
+        Call::PublishOnce(partition, batch) => WireCall::PublishOnce(peer::SharePublish {
+            partition: Some(partition_to(partition)),
+            batch,
+        }),
         Call::HasGroup(group) => WireCall::HasGroup(group.to_string()),
     }
 }
@@ -53,6 +57,7 @@ pub(super) fn call_from(call: WireCall) -> Option<Call> {
         WireCall::Scan(scan) => Call::Scan(scan_from(scan)?),
         WireCall::Read(read) => Call::Read(read_from(read)?),
         WireCall::Publish(publish) => Call::Publish(partition_from(&publish.partition?)?, publish.batch),
+        WireCall::PublishOnce(once) => Call::PublishOnce(partition_from(&once.partition?)?, once.batch),
         WireCall::HasGroup(group) => Call::HasGroup(group.parse().ok()?),
     })
 }
@@ -69,6 +74,15 @@ pub(super) fn answer_to(answer: Result<Answer, Refusal>) -> WireAnswer {
             is_full: found.coverage.is_full,
         }),
         Ok(Answer::Publish(offset)) => WireAnswer::Published(offset.0),
+        Ok(Answer::PublishOnce(records)) => {
+            let records = records.iter().map(|record| peer::ShareRecordOffset {
+                offset: record.offset.0,
+                is_duplicate: record.is_duplicate,
+            });
+            WireAnswer::PublishedOnce(peer::ShareRecordOffsets {
+                records: records.collect(),
+            })
+        }
         Ok(Answer::HasGroup(exists)) => WireAnswer::HasGroup(exists),
     }
 }
@@ -79,6 +93,13 @@ pub(super) fn answer_from(answer: Option<WireAnswer>) -> Result<Answer, Refusal>
         WireAnswer::Scanned(found) => scan_result_from(found).map(Answer::Scan),
         WireAnswer::Read(found) => read_result_from(found).map(Answer::Read),
         WireAnswer::Published(offset) => Some(Answer::Publish(Offset(offset))),
+        WireAnswer::PublishedOnce(list) => {
+            let records = list.records.iter().map(|record| RecordOffset {
+                offset: Offset(record.offset),
+                is_duplicate: record.is_duplicate,
+            });
+            Some(Answer::PublishOnce(records.collect()))
+        }
         WireAnswer::HasGroup(exists) => Some(Answer::HasGroup(exists)),
         reply => replies::from(reply).map(Answer::Decision),
     };

@@ -47,7 +47,12 @@ pub(super) fn from(reply: Wire) -> Option<Reply> {
         Wire::Records(list) => {
             Reply::Records(list.records.into_iter().map(record_from).collect::<Option<_>>()?)
         }
-        Wire::Error(_) | Wire::Scanned(_) | Wire::Read(_) | Wire::Published(_) | Wire::HasGroup(_) => {
+        Wire::Error(_)
+        | Wire::Scanned(_)
+        | Wire::Read(_)
+        | Wire::Published(_)
+        | Wire::PublishedOnce(_)
+        | Wire::HasGroup(_) => {
             return None;
         }
     })

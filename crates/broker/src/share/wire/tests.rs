@@ -117,6 +117,7 @@ fn calls_round_trip() {
     let others = [
         Call::Read(Read::new(partition(), vec![SPAN], 9)),
         Call::Publish(partition(), "batch".into()),
+        Call::PublishOnce(partition(), "batch".into()),
         Call::HasGroup("billing".parse().unwrap()),
     ];
     for call in requests().into_iter().map(decide).chain(scans).chain(others) {
@@ -231,6 +232,10 @@ fn answers_round_trip() {
         Answer::Scan(scan),
         Answer::Read(read),
         Answer::Publish(Offset(0)),
+        Answer::PublishOnce(vec![RecordOffset {
+            offset: Offset(7),
+            is_duplicate: true,
+        }]),
         Answer::HasGroup(false),
     ];
     for answer in replies().into_iter().map(Answer::Decision).chain(others) {

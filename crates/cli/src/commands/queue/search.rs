@@ -5,13 +5,17 @@ use tidelog_client::{
     Admin, OffsetAt, PartitionIndex, RecordPosition, TopicDescription, TopicName, TopicPartition,
 };
 use tidelog_toolkit::position::Position;
-use tidelog_types::plural;
+use tidelog_types::{MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, plural};
 use tokio::time::Instant;
 
 use crate::exit::{Exit, Failure};
 use crate::{report, waiting};
 
-const ID_HEADER: &str = "tidelog.message-id";
+/// The headers with the id of a record and of a dead letter.
+const ID_HEADERS: [&[u8]; 2] = [
+    MESSAGE_ID_HEADER.as_bytes(),
+    ORIGINAL_MESSAGE_ID_HEADER.as_bytes(),
+];
 /// Size of one read, in bytes.
 const READ_BYTES: u32 = 1024 * 1024;
 
@@ -52,7 +56,7 @@ pub(super) async fn by_id(
     }
     let missing = || {
         let text = format!(
-            "no record has the header {ID_HEADER}={id:?} among the {} searched; use --from to search \
+            "no record has the header {MESSAGE_ID_HEADER}={id:?} among the {} searched; use --from to search \
              further back",
             plural(search.records, "record")
         );
@@ -112,7 +116,7 @@ impl Search<'_> {
                 let id = record
                     .headers
                     .iter()
-                    .filter(|header| header.key == ID_HEADER.as_bytes())
+                    .filter(|header| ID_HEADERS.contains(&header.key))
                     .last();
                 if id.and_then(|header| header.value) == Some(self.id.as_bytes()) {
                     let position = RecordPosition {
