@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_types::{ErrorCode, TopicPartition};
+use tidelog_types::{ErrorCode, TopicId, TopicPartition};
 use tokio::time::Instant;
 
 use crate::client::Inner;
@@ -89,8 +89,21 @@ fn no_leader<W: LeaderOperation>(
         partition, topic_id, ..
     } = query;
     client.metadata.want(&partition.topic);
+    let error = missing_leader(snapshot, &partition, topic_id);
+    PartitionResult {
+        partition,
+        outcome: Err(RefusalWithHint::new(error)),
+    }
+}
+
+/// Returns the reason why `snapshot` has no leader for a partition.
+pub(crate) fn missing_leader(
+    snapshot: &Snapshot,
+    partition: &TopicPartition,
+    topic_id: Option<TopicId>,
+) -> Error {
     let gone = topic_id.filter(|id| snapshot.is_deleted(*id));
-    let error = match (gone, snapshot.topic(&partition.topic)) {
+    match (gone, snapshot.topic(&partition.topic)) {
         (Some(gone), _) => topic_deleted(&partition.topic, gone, snapshot),
         (None, Some(Err(error))) => error.clone(),
         (None, Some(Ok(entry))) if entry.partitions.len() <= partition.partition.0 as usize => {
@@ -100,10 +113,6 @@ fn no_leader<W: LeaderOperation>(
             ErrorKind::Refused(ErrorCode::LeaderNotAvailable),
             format!("partition {partition} currently has no leader"),
         ),
-    };
-    PartitionResult {
-        partition,
-        outcome: Err(RefusalWithHint::new(error)),
     }
 }
 

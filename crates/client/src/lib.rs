@@ -128,10 +128,10 @@ pub use consumer::{
 };
 pub use error::{Error, ErrorKind, Result};
 pub use offsets::{OffsetAt, PartitionOffset};
-pub use producer::{DeliveryFuture, Producer, ProducerBuilder, SendError};
+pub use producer::{DeliveryFuture, OnceFuture, Producer, ProducerBuilder, SendError};
 pub use queue::{Confirmation, Message, Worker, WorkerBuilder};
 pub use queue_types::{
     Acknowledgement, Hindrance, Outcome, QueueMessage, QueueRecord, ReceiveOptions, ReceivedMessages,
     RecordPosition,
 };
-pub use record::{ConsumedRecord, Header, Record, RecordMetadata};
+pub use record::{ConsumedRecord, Header, OnceMetadata, Record, RecordMetadata};

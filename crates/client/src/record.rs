@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tidelog_record::Headers;
-use tidelog_types::{PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidelog_types::{MESSAGE_ID_HEADER, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 /// A record's header. Keys may repeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,6 +109,19 @@ impl Record {
         self
     }
 
+    /// Sets the id by which [`Producer::send_once`](crate::Producer::send_once) detects duplicates.
+    /// It is the header `tidelog.message-id`.
+    #[must_use]
+    pub fn message_id(self, id: impl Into<Bytes>) -> Self {
+        self.header(MESSAGE_ID_HEADER, id)
+    }
+
+    /// Returns the message id, if the record has one that is not empty.
+    pub fn id(&self) -> Option<&[u8]> {
+        let headers = self.headers.iter();
+        tidelog_types::message_id(headers.map(|header| (header.key.as_bytes(), header.value.as_deref())))
+    }
+
     /// Asks queues not to deliver the record before this time, in milliseconds since 1970.
     /// Consumers of the log see it at once.
     #[must_use]
@@ -152,6 +165,16 @@ pub struct RecordMetadata {
     pub offset: u64,
     /// The record's timestamp, in milliseconds since 1970.
     pub timestamp_ms: i64,
+}
+
+/// The outcome of [`Producer::send_once`](crate::Producer::send_once).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OnceMetadata {
+    /// The location of the first record with this id. The timestamp is that of the sent record.
+    pub stored: RecordMetadata,
+    /// True if the id was already stored, perhaps by an earlier attempt of the same call.
+    pub is_duplicate: bool,
 }
 
 /// A consumed record. Its key, value and header values are slices of the fetched batch, so holding

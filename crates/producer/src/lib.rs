@@ -13,5 +13,5 @@ pub mod send_queue;
 
 pub use send_queue::{
     AttemptOutcome, BatchId, Cause, Effect, FailureReason, Identity, NewBatch, Part, SendQueue,
-    SendQueueSettings,
+    SendQueueSettings, is_indeterminate,
 };

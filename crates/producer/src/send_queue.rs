@@ -645,7 +645,7 @@ fn is_about_sequences(code: ErrorCode) -> bool {
 }
 
 /// True for errors that leave open whether the batch was appended to the log (R2).
-fn is_indeterminate(code: ErrorCode) -> bool {
+pub fn is_indeterminate(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotEnoughReplicasAfterAppend

@@ -7,6 +7,7 @@
 //! id. If a newer response contains the old id again, under any name, the topic was restored.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::time::Duration;
 
 use tidelog_types::{
     BrokerId, ClusterId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition, plural,
@@ -40,6 +41,8 @@ pub(crate) struct PartitionLeader {
 pub(crate) struct TopicEntry {
     pub(crate) topic_id: TopicId,
     pub(crate) partitions: Vec<PartitionLeader>,
+    /// The topic's `message.id.window.ms`, or zero.
+    pub(crate) id_window: Duration,
 }
 
 /// An Admin.Metadata response, in domain types.
@@ -241,6 +244,9 @@ impl CachedTopic {
     fn merge(&mut self, info: Result<TopicEntry>, index: u64) -> Option<TopicId> {
         match (&mut self.entry, info) {
             (Ok(known), Ok(info)) if known.topic_id == info.topic_id => {
+                if index >= self.index {
+                    known.id_window = info.id_window;
+                }
                 known.advance(info);
                 self.index = self.index.max(index);
                 None

@@ -30,6 +30,7 @@ fn answer(index: u64, leader: u32, epoch: u32) -> MetadataResponse {
 
 fn entry(id: u8, leader: u32, epoch: u32) -> TopicEntry {
     TopicEntry {
+        id_window: Duration::ZERO,
         topic_id: topic_id(id),
         partitions: vec![PartitionLeader {
             leader: BrokerId::new(leader),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use tidelog_record::HEADER_BYTES;
 use tidelog_types::{ErrorCode, TopicName};
 use tokio::sync::{SemaphorePermit, TryAcquireError};
@@ -10,6 +11,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::delivery::DeliveryFuture;
 use super::driver::Driver;
+use super::lanes::OnceFuture;
+use super::once::{OnceSender, no_window};
 use super::send_error::SendError;
 use super::settings::Settings;
 use super::shared::Shared;
@@ -17,7 +20,7 @@ use super::topics::Topic;
 use super::topics::queue::{EnqueueError, closed};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::record::{Record, RecordMetadata};
+use crate::record::{OnceMetadata, Record, RecordMetadata};
 
 /// Time for which a record waits for an unknown topic. Capped by the delivery timeout.
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +55,7 @@ const RECREATION_TIMEOUT: Duration = Duration::from_millis(400);
 ///
 /// Retriable errors are retried until the delivery timeout, without reordering. If a record still
 /// fails, [`Error::maybe_written`] shows whether it may be in the log. If the application resends
-/// such a record, it may be stored twice.
+/// such a record, it may be stored twice, unless it uses [`send_once`](Self::send_once).
 ///
 /// When a topic is deleted, its pending records fail permanently with `UNKNOWN_TOPIC_ID`. They
 /// never go to a new topic of the same name, but records enqueued afterwards do.
@@ -150,6 +153,91 @@ impl Producer {
         }
     }
 
+    /// Sends a record, which is stored unless its partition has stored the same
+    /// [message id](Record::message_id) within the topic's `message.id.window.ms`. So the
+    /// application may send it again after any error, or after its own restart.
+    ///
+    /// ```no_run
+    /// # async fn example(producer: tidelog_client::Producer) -> tidelog_client::Result<()> {
+    /// use tidelog_client::Record;
+    ///
+    /// let record = Record::to("payments").key("ada").value("12.50").message_id("order-7");
+    /// let sent = producer.send_once(record).await?;
+    /// println!("at {}; sent before: {}", sent.stored.offset, sent.is_duplicate);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// - A topic without a window fails with `INVALID_CONFIG`, and a record without an id with
+    ///   [`ErrorKind::InvalidArgument`].
+    /// - Send an id always with the same key. Without key and partition, the id chooses the
+    ///   partition.
+    /// - Errors are retried until the delivery timeout. A record that may be stored is retried only
+    ///   within the window.
+    /// - Such records keep their order among each other, but not with those of
+    ///   [`send`](Self::send). They do not linger, and are not compressed.
+    pub async fn send_once(&self, record: Record) -> Result<OnceMetadata> {
+        self.enqueue_once(record).await?.await
+    }
+
+    /// Like [`send_once`](Self::send_once), but waits only for room in the buffer, as
+    /// [`enqueue`](Self::enqueue) does. Cancel-safe: the record is enqueued only if this returns.
+    pub async fn enqueue_once(&self, mut record: Record) -> Result<OnceFuture> {
+        let Handle {
+            shared,
+            settings,
+            client,
+        } = &*self.handle;
+        let charge = self.charge(&record)?;
+        let id = record.id().ok_or_else(|| {
+            Error::invalid(format!(
+                "the record for topic {} has no message id; set one",
+                record.topic
+            ))
+        })?;
+        tokio::task::coop::consume_budget().await;
+        let (topic, window) = self.windowed_topic(&record.topic).await?;
+        if window.is_zero() {
+            return Err(no_window(topic.name()));
+        }
+        let queue = topic.queue_by(record.partition, Some(record.key.as_deref().unwrap_or(id)))?;
+        self.reserve(charge).await?.forget();
+        record.timestamp_ms.get_or_insert_with(now_ms);
+        let (outcome, is_new) = shared.lanes.push(queue.id, record, charge as usize);
+        if is_new {
+            let producer = (client.clone(), *settings, Arc::clone(shared));
+            tokio::spawn(OnceSender::new(producer, queue.id, queue.partition.clone(), topic.id).run());
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the topic's `message.id.window.ms`. Zero means that it has none, which a broker has
+    /// then just confirmed. This needs only the right to describe the topic.
+    pub async fn message_id_window(&self, topic: &str) -> Result<Duration> {
+        Ok(self.windowed_topic(topic).await?.1)
+    }
+
+    async fn windowed_topic(&self, name: &str) -> Result<(Arc<Topic>, Duration)> {
+        let metadata = &self.handle.client.inner.metadata;
+        let mut is_fresh = false;
+        loop {
+            let topic = match self.handle.shared.topics.get(name) {
+                Some(topic) => topic,
+                None => self.topic(name).await?,
+            };
+            let snapshot = metadata.snapshot();
+            let window = snapshot
+                .entry(topic.name(), topic.id)
+                .map(|entry| entry.id_window);
+            let window = window.unwrap_or_default();
+            if is_fresh || !window.is_zero() {
+                return Ok((topic, window));
+            }
+            metadata.refresh_topics([], self.topic_deadline()).await?;
+            is_fresh = true;
+        }
+    }
+
     /// Waits for room in the buffer.
     async fn reserve(&self, charge: u32) -> Result<SemaphorePermit<'_>> {
         let room = &self.handle.shared.room;
@@ -184,10 +272,21 @@ impl Producer {
     /// Cancelling this does not affect the records.
     pub async fn flush(&self) -> Result<()> {
         let mut outcome = Ok(());
-        for batch in self.handle.shared.flush(false) {
-            outcome = outcome.and(batch.settled().await);
+        for settled in self.pending(false) {
+            outcome = outcome.and(settled.await);
         }
         outcome
+    }
+
+    /// Makes lingering batches due, and returns the outcomes of everything that is pending.
+    fn pending(&self, closing: bool) -> Vec<BoxFuture<'static, Result<()>>> {
+        let shared = &self.handle.shared;
+        let batches = shared.flush(closing).into_iter();
+        let batches = batches.map(|batch| async move { batch.settled().await }.boxed());
+        let once = shared.lanes.outcomes().into_iter();
+        batches
+            .chain(once.map(|outcome| outcome.map_ok(drop).boxed()))
+            .collect()
     }
 
     /// Stops accepting records, and waits until the enqueued records are acknowledged or have
@@ -198,11 +297,9 @@ impl Producer {
         let shared = &self.handle.shared;
         let end = Instant::now() + deadline;
         shared.room.close();
-        let batches = shared.flush(true);
         let mut outcome = Ok(());
-        for batch in batches {
-            let settled = timeout_at(end, batch.settled()).await;
-            let Ok(settled) = settled else {
+        for settled in self.pending(true) {
+            let Ok(settled) = timeout_at(end, settled).await else {
                 let message = format!(
                     "closing the producer timed out after {deadline:?}, before the record was acknowledged"
                 );

@@ -8,13 +8,18 @@
 //!    stream ([`links`]).
 //! 3. A state machine per partition ([`tidelog_producer::SendQueue`]) decides which batches are
 //!    sent, retried or failed.
+//!
+//! Records whose message id is to be checked share only the buffer memory with that path. They wait
+//! in [`lanes`], and [`once`] sends them.
 
 mod builder;
 mod context;
 mod delivery;
 mod driver;
 mod handle;
+mod lanes;
 mod links;
+mod once;
 mod partition;
 mod send_error;
 mod settings;
@@ -29,4 +34,5 @@ mod topics;
 pub use builder::ProducerBuilder;
 pub use delivery::DeliveryFuture;
 pub use handle::Producer;
+pub use lanes::OnceFuture;
 pub use send_error::SendError;

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::delivery::Completion;
+use super::lanes::Lanes;
 use super::settings::Settings;
 use super::topics::queue::PartitionQueue;
 use super::topics::{Topic, Topics};
@@ -17,6 +18,8 @@ use crate::metadata::Metadata;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) topics: Topics,
+    pub(super) lanes: Lanes,
+    pub(super) started: Instant,
     /// Semaphore with one permit per free byte of buffer memory. It is closed once the producer
     /// stops accepting records.
     pub(crate) room: Arc<Semaphore>,
@@ -36,6 +39,8 @@ impl Shared {
     pub(crate) fn new(metadata: Arc<Metadata>, settings: &Settings) -> Self {
         Self {
             topics: Topics::new(metadata, settings.batches()),
+            lanes: Lanes::default(),
+            started: Instant::now(),
             room: Arc::new(Semaphore::new(settings.buffer_memory)),
             scheduled: Mutex::default(),
             wake: Notify::new(),

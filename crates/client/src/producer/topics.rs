@@ -176,9 +176,14 @@ impl Topic {
 
     /// Returns the queue of the partition that `record` goes to.
     pub(crate) fn queue_for(&self, record: &Record) -> Result<Arc<PartitionQueue>> {
+        self.queue_by(record.partition, record.key.as_deref())
+    }
+
+    /// Returns the queue of `partition`, or else that of the partition which `key` maps to.
+    pub(crate) fn queue_by(&self, partition: Option<u32>, key: Option<&[u8]>) -> Result<Arc<PartitionQueue>> {
         let queues = self.queues.read();
         let count = queues.len();
-        let index = match (record.partition, &record.key) {
+        let index = match (partition, key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partition_for_key(key, count as u32).0,
             (None, None) => self.turn().partition().0,

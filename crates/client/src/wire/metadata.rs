@@ -91,5 +91,9 @@ fn topic(topic: v1::TopicMetadata, index: u64) -> Result<TopicUpdate> {
             epoch: LeaderEpoch(item.leader_epoch),
         };
     }
-    Ok(item(Ok(TopicEntry { topic_id, partitions })))
+    Ok(item(Ok(TopicEntry {
+        topic_id,
+        partitions,
+        id_window: Duration::from_millis(topic.message_id_window_ms.into()),
+    })))
 }

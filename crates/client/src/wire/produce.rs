@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_producer::Identity;
 use tidelog_proto::v1;
-use tidelog_types::{LeaderEpoch, ProducerStamp, TopicId, TopicPartition};
+use tidelog_types::{LeaderEpoch, Offset, ProducerStamp, RecordOffset, TopicId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,6 +15,7 @@ use super::{RefusalWithHint, id_bytes, log, malformed, refused, request, status_
 use crate::acks::Acks;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
+use crate::record::Record;
 
 /// One partition's batch in a request.
 #[derive(Debug, Clone)]
@@ -84,11 +85,6 @@ fn outcome(proto: v1::PartitionProduced) -> Result<u64, RefusalWithHint> {
 }
 
 fn message(request: ProduceRequest) -> v1::ProduceRequest {
-    let acks = match request.acks {
-        Acks::All => v1::Acks::All,
-        Acks::Leader => v1::Acks::Leader,
-        Acks::None => v1::Acks::None,
-    };
     let partition = |batch: BatchToProduce| v1::PartitionProduce {
         topic: batch.partition.topic.into(),
         partition: batch.partition.partition.0,
@@ -98,10 +94,82 @@ fn message(request: ProduceRequest) -> v1::ProduceRequest {
     };
     v1::ProduceRequest {
         correlation_id: request.correlation_id,
-        acks: acks.into(),
+        acks: acks(request.acks).into(),
         timeout_ms: (request.timeout.as_millis() as u32).max(1),
         partitions: request.batches.into_iter().map(partition).collect(),
     }
+}
+
+const fn acks(acks: Acks) -> v1::Acks {
+    match acks {
+        Acks::All => v1::Acks::All,
+        Acks::Leader => v1::Acks::Leader,
+        Acks::None => v1::Acks::None,
+    }
+}
+
+/// Records with message ids, for one partition.
+#[derive(Debug)]
+pub(crate) struct OnceRequest {
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) acks: Acks,
+    pub(crate) timeout: Duration,
+    pub(crate) records: Vec<Record>,
+}
+
+/// Appends the records that are no duplicates, and returns the place of each record.
+pub(crate) async fn produce_once(
+    channel: Channel,
+    once: OnceRequest,
+) -> Result<Vec<RecordOffset>, RefusalWithHint> {
+    let count = once.records.len();
+    let record = |record: Record| {
+        let headers = record.headers.into_iter();
+        v1::Record {
+            key: record.key,
+            value: record.value,
+            headers: headers
+                .map(|header| v1::Header {
+                    key: header.key,
+                    value: header.value,
+                })
+                .collect(),
+            timestamp_ms: record.timestamp_ms,
+            ..Default::default()
+        }
+    };
+    let records = v1::PlainRecords {
+        records: once.records.into_iter().map(record).collect(),
+        producer: None,
+    };
+    let message = v1::ProduceRequest {
+        correlation_id: 0,
+        acks: acks(once.acks).into(),
+        // Nine tenths of the client's timeout, so that the leader can report its own timeout first.
+        timeout_ms: u32::try_from(once.timeout.as_millis() / 10 * 9)
+            .unwrap_or(u32::MAX)
+            .max(1),
+        partitions: vec![v1::PartitionProduce {
+            topic: once.partition.topic.into(),
+            partition: once.partition.partition.0,
+            topic_id: Some(id_bytes(once.topic_id)),
+            leader_epoch: Some(once.leader_epoch.0),
+            data: Some(v1::partition_produce::Data::Once(records)),
+        }],
+    };
+    let response = log::client(channel).produce(request(message, once.timeout)).await;
+    let response = response.map_err(|status| RefusalWithHint::new(status_error(&status)))?;
+    let invalid = || RefusalWithHint::new(malformed("list of offsets").with_maybe_written(true));
+    let produced = response.into_inner().partitions.pop().ok_or_else(invalid)?;
+    refused(produced.error)?;
+    let place = |(index, offset): (u32, &u64)| RecordOffset {
+        offset: Offset(*offset),
+        is_duplicate: produced.duplicates.binary_search(&index).is_ok(),
+    };
+    let places: Vec<_> = (0..).zip(&produced.offsets).map(place).collect();
+    (places.len() == count).then_some(places).ok_or_else(invalid)
 }
 
 /// Requests a new producer id, or the epoch after `current`.
