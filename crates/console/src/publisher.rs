@@ -14,22 +14,48 @@ const KNOWN_FOR: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct Publisher {
     producer: tokio::sync::Mutex<Option<Producer>>,
-    /// The partition counts of topics that were seen since that time.
-    known: Mutex<Option<(Instant, HashMap<String, usize>)>>,
+    /// The topics that were seen since that time.
+    known: Mutex<Option<(Instant, HashMap<String, KnownTopic>)>>,
+}
+
+#[derive(Clone, Copy)]
+struct KnownTopic {
+    partitions: usize,
+    /// True if it was found to have no window for message ids.
+    lacks_window: bool,
 }
 
 impl Publisher {
     /// Returns the partition count of a topic that was seen recently.
     pub(crate) fn partition_count(&self, topic: &str) -> Option<usize> {
+        self.with_known(topic, |known| known.partitions)
+    }
+
+    /// True if the topic leaves out duplicates. A topic without a window is not looked up for each
+    /// request.
+    pub(crate) async fn has_window(&self, producer: &Producer, topic: &str) -> Result<bool> {
+        if self.with_known(topic, |known| known.lacks_window) == Some(true) {
+            return Ok(false);
+        }
+        let lacks_window = producer.message_id_window(topic).await?.is_zero();
+        self.with_known(topic, |known| known.lacks_window = lacks_window);
+        Ok(!lacks_window)
+    }
+
+    fn with_known<T>(&self, topic: &str, work: impl FnOnce(&mut KnownTopic) -> T) -> Option<T> {
         let mut known = self.known.lock();
         known.take_if(|(since, _)| since.elapsed() > KNOWN_FOR);
-        known.as_ref().and_then(|(_, counts)| counts.get(topic).copied())
+        known.as_mut()?.1.get_mut(topic).map(work)
     }
 
     pub(crate) fn remember(&self, topic: TopicDescription) {
         let mut known = self.known.lock();
-        let (_, counts) = known.get_or_insert_with(|| (Instant::now(), HashMap::new()));
-        counts.insert(topic.name, topic.partitions.len());
+        let (_, topics) = known.get_or_insert_with(|| (Instant::now(), HashMap::new()));
+        let seen = KnownTopic {
+            partitions: topic.partitions.len(),
+            lacks_window: false,
+        };
+        topics.insert(topic.name, seen);
     }
 
     pub(crate) fn forget_topics(&self) {

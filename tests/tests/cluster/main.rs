@@ -19,6 +19,7 @@ mod kafka_clients;
 mod log_volume;
 mod logging;
 mod lost_disk;
+mod message_ids;
 mod one_way;
 mod packages;
 mod produce_consume;

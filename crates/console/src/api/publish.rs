@@ -9,8 +9,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use futures::future::Either;
 use serde::Serialize;
-use tidelog_client::{ErrorKind, Producer, Record};
+use tidelog_client::{DeliveryFuture, ErrorKind, OnceFuture, Producer, Record};
 use tokio::time::{Instant, timeout_at};
 
 use self::lines::Lines;
@@ -31,12 +32,16 @@ const PARSED_BYTES: usize = 256 * 1024;
 /// The place of a stored record.
 #[derive(Default, Serialize)]
 struct Receipt {
+    /// Present if the record's message id was checked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicate: Option<bool>,
     offset: u64,
     partition: u32,
     timestamp: i64,
 }
 
 type Outcome = Result<Receipt, ApiError>;
+type Delivery = Result<Either<DeliveryFuture, OnceFuture>, ApiError>;
 
 /// Fails unless a partition exists. A producer would wait for it, once for each record.
 async fn check(session: &Session, topic: &str, partition: u32) -> Result<(), ApiError> {
@@ -73,8 +78,19 @@ pub(super) async fn publish(
             .await?,
         upload.claim.is_some(),
     );
+    let checks_ids = upload.lines.has_ids
+        && timeout_at(began + TIMEOUT, session.publisher.has_window(&producer, &topic))
+            .await
+            .map_err(|_| ApiError::unavailable("looking up the topic timed out; nothing was published"))??;
     let sending = async move {
-        let outcomes = send(&session, &producer, &topic, &upload.lines, began + TIMEOUT).await;
+        let outcomes = send(
+            &session,
+            &producer,
+            (&topic, checks_ids),
+            &upload.lines,
+            began + TIMEOUT,
+        )
+        .await;
         if outcomes.iter().any(Result::is_err) {
             session.publisher.reset().await;
         }
@@ -96,7 +112,7 @@ fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
         _ => ("application/x-ndjson", ["", "\n", "\n"]),
     };
     let text = |outcome: &Outcome| match outcome {
-        Ok(receipt) => serde_json::to_string(receipt).expect("the value contains only numbers"),
+        Ok(receipt) => serde_json::to_string(receipt).expect("the value contains no text"),
         Err(error) => error.to_json().to_string(),
     };
     let texts: Vec<_> = outcomes.iter().map(text).collect();
@@ -116,22 +132,35 @@ fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
 async fn send(
     session: &Session,
     producer: &Producer,
-    topic: &str,
+    (topic, checks_ids): (&str, bool),
     lines: &Arc<Lines>,
     deadline: Instant,
 ) -> Vec<Outcome> {
-    let (mut deliveries, mut obstacle) = (Vec::with_capacity(lines.count()), None);
+    let mut outcomes = Vec::with_capacity(lines.count());
+    let (mut deliveries, mut obstacle, mut was_once) = (Vec::new(), None, false);
     let mut parsed = Vec::new().into_iter();
-    while deliveries.len() < lines.count() {
+    for index in 0..lines.count() {
         if let Some(error) = &obstacle {
             deliveries.push(Err(ApiError::clone(error)));
             continue;
         }
-        let Some(record) = parsed.next() else {
-            parsed = parse(session, lines, deliveries.len(), topic).await.into_iter();
-            continue;
+        if parsed.len() == 0 {
+            parsed = parse(session, lines, index, topic).await.into_iter();
+        }
+        let record = parsed.next().expect("at least one record is parsed");
+        let is_once = checks_ids && record.id().is_some();
+        if std::mem::replace(&mut was_once, is_once) != is_once {
+            // The producer keeps no order between the two kinds of records.
+            settle(std::mem::take(&mut deliveries), &mut outcomes, deadline).await;
+        }
+        let enqueuing = async {
+            if is_once {
+                producer.enqueue_once(record).await.map(Either::Right)
+            } else {
+                producer.enqueue(record).await.map(Either::Left)
+            }
         };
-        deliveries.push(match timeout_at(deadline, producer.enqueue(record)).await {
+        deliveries.push(match timeout_at(deadline, enqueuing).await {
             Ok(Ok(delivery)) => Ok(delivery),
             Ok(Err(error)) if is_about_one_record(&error) => Err(error.into()),
             // The later records would each wait for the same failure.
@@ -143,10 +172,22 @@ async fn send(
                 .clone()),
         });
     }
-    let mut outcomes = Vec::with_capacity(deliveries.len());
+    settle(deliveries, &mut outcomes, deadline).await;
+    outcomes
+}
+
+/// Adds the outcomes of these deliveries, by the deadline.
+async fn settle(deliveries: Vec<Delivery>, outcomes: &mut Vec<Outcome>, deadline: Instant) {
     for delivery in deliveries {
         let outcome = async {
-            let stored = timeout_at(deadline, delivery?).await.map_err(|_| {
+            let delivery = delivery?;
+            let acknowledged = async {
+                match delivery {
+                    Either::Left(plain) => plain.await.map(|stored| (stored, None)),
+                    Either::Right(once) => once.await.map(|sent| (sent.stored, Some(sent.is_duplicate))),
+                }
+            };
+            let (stored, duplicate) = timeout_at(deadline, acknowledged).await.map_err(|_| {
                 ApiError::unavailable(
                     "timed out waiting for the broker to acknowledge the record; it may have been written, \
                      so a retry may duplicate it",
@@ -155,6 +196,7 @@ async fn send(
                 .with_detail("maybe_written", true)
             })??;
             Ok(Receipt {
+                duplicate,
                 offset: stored.offset,
                 partition: stored.partition,
                 timestamp: stored.timestamp_ms,
@@ -162,7 +204,6 @@ async fn send(
         };
         outcomes.push(outcome.await);
     }
-    outcomes
 }
 
 /// Returns the next few records. Those of a large body are parsed on another thread.

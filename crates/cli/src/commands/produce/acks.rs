@@ -20,6 +20,9 @@ struct ShownAck<'a> {
     /// Null with acks=0, because the broker sends no response.
     offset: Option<u64>,
     timestamp: i64,
+    /// Present if message ids are checked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicate: Option<bool>,
 }
 
 /// Prints acknowledgements in the order in which they arrive.
@@ -43,13 +46,19 @@ impl Acks {
         }
     }
 
-    pub(super) fn note(&mut self, record: u64, stored: &RecordMetadata) -> Result<()> {
+    pub(super) fn note(
+        &mut self,
+        record: u64,
+        stored: &RecordMetadata,
+        duplicate: Option<bool>,
+    ) -> Result<()> {
         let shown = ShownAck {
             record,
             topic: stored.topic.as_str(),
             partition: stored.partition,
             offset: self.has_offsets.then_some(stored.offset),
             timestamp: stored.timestamp_ms,
+            duplicate,
         };
         write_json_line(&mut self.buffer, &shown)
     }

@@ -55,6 +55,10 @@ pub(super) struct InputFlags {
     /// --deliver-at
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = coming_moment)]
     expires_at: Option<i64>,
+    /// Header that holds each record's message id. A record is left out if its id was stored within
+    /// the topic's message.id.window.ms
+    #[arg(long, value_name = "NAME")]
+    pub(super) id_header: Option<String>,
 }
 
 /// The format of the input lines.
@@ -95,6 +99,9 @@ impl InputFlags {
         }
         record.partition = self.partition.or(record.partition);
         record.timestamp_ms = self.timestamp.or(record.timestamp_ms);
+        if let Some(name) = &self.id_header {
+            record = with_id(record, name)?;
+        }
         let record = self.deliver_at.into_iter().fold(record, Record::deliver_at_ms);
         Ok(Some(
             self.expires_at.into_iter().fold(record, Record::expires_at_ms),
@@ -121,6 +128,20 @@ impl InputFlags {
         }
         Ok(record)
     }
+}
+
+/// Makes the value of the header `name` the record's message id.
+fn with_id(record: Record, name: &str) -> Result<Record, String> {
+    let header = record.headers.iter().rfind(|header| header.key == name);
+    let id = header
+        .and_then(|header| header.value.clone())
+        .filter(|id| !id.is_empty());
+    let id = id.ok_or_else(|| format!("its header {name} is missing or empty, but --id-header needs it"))?;
+    Ok(if record.id() == Some(&id) {
+        record
+    } else {
+        record.message_id(id)
+    })
 }
 
 fn of_json(topic: &str, line: &[u8]) -> Result<Record, InvalidRecord> {

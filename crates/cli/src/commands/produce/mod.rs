@@ -56,7 +56,7 @@ enum AckFormat {
     #[default]
     None,
     /// One JSON object per line, in acknowledgement order: {record, topic, partition, offset,
-    /// timestamp}; `record` counts from 1
+    /// timestamp}; `record` counts from 1. --id-header adds `duplicate`
     Json,
 }
 
@@ -64,17 +64,24 @@ enum AckFormat {
 #[derive(Debug, Args)]
 struct ProducerFlags {
     /// Compression type for batches
-    #[arg(short = 'z', long, value_enum, value_name = "CODEC", default_value_t)]
+    #[arg(
+        short = 'z',
+        long,
+        value_enum,
+        value_name = "CODEC",
+        default_value_t,
+        conflicts_with = "id_header"
+    )]
     compression: Codec,
     /// Acknowledgement level: after fsync on all in-sync replicas, after fsync on the leader, or
     /// when the leader has received the record
     #[arg(long, value_enum, default_value_t)]
     acks: AcksFlag,
     /// Disable idempotence: a retried record may be stored twice
-    #[arg(long)]
+    #[arg(long, conflicts_with = "id_header")]
     no_idempotence: bool,
     /// Time in milliseconds that a batch waits for more records
-    #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=60_000))]
+    #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=60_000), conflicts_with = "id_header")]
     linger: u64,
     /// Maximum batch size in bytes before compression, e.g. 256KiB
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize::kib(256))]

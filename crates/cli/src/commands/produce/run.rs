@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
+use futures::future::Either;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use tidelog_client::{Client, DeliveryFuture, Error, ErrorCode, ErrorKind, Producer, Record, RecordMetadata};
+use tidelog_client::{
+    Client, DeliveryFuture, Error, ErrorCode, ErrorKind, OnceFuture, Producer, Record, RecordMetadata,
+};
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
 
@@ -58,14 +61,15 @@ pub(super) struct Run<'a> {
 struct PendingRecord {
     record: u64,
     bytes: u64,
-    delivery: DeliveryFuture,
+    delivery: Either<DeliveryFuture, OnceFuture>,
 }
 
 /// A record whose delivery has ended.
 struct FinishedRecord {
     record: u64,
     bytes: u64,
-    outcome: tidelog_client::Result<RecordMetadata>,
+    /// The record's place and, if its message id was checked, whether it is a duplicate.
+    outcome: tidelog_client::Result<(RecordMetadata, Option<bool>)>,
 }
 
 /// The work that was unfinished when a signal arrived.
@@ -105,7 +109,13 @@ impl Future for PendingRecord {
     type Output = FinishedRecord;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<FinishedRecord> {
-        self.delivery.poll_unpin(context).map(|outcome| FinishedRecord {
+        let outcome = match &mut self.delivery {
+            Either::Left(plain) => plain.poll_unpin(context).map_ok(|stored| (stored, None)),
+            Either::Right(once) => once
+                .poll_unpin(context)
+                .map_ok(|sent| (sent.stored, Some(sent.is_duplicate))),
+        };
+        outcome.map(|outcome| FinishedRecord {
             record: self.record,
             bytes: self.bytes,
             outcome,
@@ -239,7 +249,11 @@ impl<'a> Run<'a> {
         }
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len) as u64;
         let bytes = length(&record.key) + length(&record.value);
-        let enqueued = self.settings.producer.enqueue(record).await;
+        let producer = &self.settings.producer;
+        let enqueued = match self.settings.input.id_header {
+            Some(_) => producer.enqueue_once(record).await.map(Either::Right),
+            None => producer.enqueue(record).await.map(Either::Left),
+        };
         self.sent += 1;
         self.unsent -= 1;
         match enqueued {
@@ -336,10 +350,11 @@ impl<'a> Run<'a> {
 
     fn count(&mut self, settled: FinishedRecord) -> Result<()> {
         match settled.outcome {
-            Ok(stored) => {
+            Ok((stored, duplicate)) => {
+                self.tally.duplicates += u64::from(duplicate == Some(true));
                 self.tally.acknowledge(settled.bytes);
                 if let Some(acks) = &mut self.settings.acks {
-                    acks.note(settled.record, &stored)?;
+                    acks.note(settled.record, &stored, duplicate)?;
                 }
             }
             Err(error) => self.fail(&error)?,
@@ -350,7 +365,7 @@ impl<'a> Run<'a> {
     /// Counts a failure. Returns it as the run's error if all further records would fail too.
     fn fail(&mut self, error: &Error) -> Result<()> {
         let message = self.tally.fail(error);
-        if error.is_denied() {
+        if error.is_denied() || error.code() == Some(ErrorCode::InvalidConfig) {
             return Err(error.clone().into());
         }
         if let Some(message) = message {
@@ -376,6 +391,10 @@ impl<'a> Run<'a> {
     fn report_figures(&self) {
         for kind in self.tally.kinds() {
             report!("tidelog: {}", crate::exit::in_flags(&kind));
+        }
+        if self.tally.duplicates > 0 {
+            let duplicates = plural(self.tally.duplicates, "duplicate");
+            report!("tidelog: {duplicates} acknowledged without being stored again");
         }
         report!("{}", self.tally.figures(self.began.elapsed()));
     }

@@ -15,6 +15,8 @@ pub(super) struct Tally {
     /// Total size of the keys and values of acknowledged records, in bytes.
     pub(super) bytes: u64,
     pub(super) failed: u64,
+    /// Number of acknowledged records that were left out for their message id.
+    pub(super) duplicates: u64,
     kinds: Vec<Kind>,
     /// Number of failures that did not fit into `kinds` because it was full.
     others: u64,

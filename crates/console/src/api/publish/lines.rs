@@ -18,6 +18,8 @@ pub(super) struct Lines {
     records: Vec<Range<usize>>,
     pub(super) is_array: bool,
     pub(super) highest_partition: u32,
+    /// True if a record has a message id.
+    pub(super) has_ids: bool,
 }
 
 impl Lines {
@@ -30,7 +32,7 @@ impl Lines {
             .trim_ascii_start();
         let is_array = text.starts_with(b"[");
         let mut rest = text[usize::from(is_array)..].trim_ascii_start();
-        let (mut records, mut highest_partition) = (Vec::new(), 0);
+        let (mut records, mut highest_partition, mut has_ids) = (Vec::new(), 0, false);
         let end: &[u8] = if is_array { b"]" } else { b"" };
         while rest.trim_ascii_end() != end {
             let number = records.len() + 1;
@@ -48,6 +50,7 @@ impl Lines {
             }
             let (length, record) = first_record(rest).map_err(|why| invalid(&why))?;
             highest_partition = highest_partition.max(record.partition.unwrap_or(0));
+            has_ids |= record.to("").id().is_some();
             let start = body.len() - rest.len();
             records.push(start..start + length);
             rest = rest[length..].trim_ascii_start();
@@ -62,6 +65,7 @@ impl Lines {
             records,
             is_array,
             highest_partition,
+            has_ids,
         })
     }
 
