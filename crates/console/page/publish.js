@@ -50,8 +50,8 @@ export const publish = (page, topic, original = {}) => {
       headers: fields.headers.value.split('\n').filter((line) => line.trim()).map(parseHeader),
       partition: fields.partition.value ? Number(fields.partition.value) : undefined,
     };
-    const { partition, offset } = await call('POST', ['topics', topic, 'records'], { body });
-    page.say('Published as ', link(['topics', topic, partition, offset], `offset ${offset} of partition ${partition}`), '.');
+    const { partition, offset, duplicate } = await call('POST', ['topics', topic, 'records'], { body });
+    page.say(duplicate ? 'Not published, because its message id is already stored as ' : 'Published as ', link(['topics', topic, partition, offset], `offset ${offset} of partition ${partition}`), '.');
     page.onPublished?.();
     page.refresh();
   };
