@@ -101,6 +101,8 @@ enum Measurement {
     Queue(queue::compare::Options),
     /// The brokers' memory and the workers' speed with a large backlog and with a small one
     Backlog(queue::backlog::Options),
+    /// A producer's speed while 1,000 queues pick its records by subject, and without queues
+    Routing(queue::routing::Options),
     /// How long producers wait when a leader is killed, paused, cut off or stopped
     Failover {
         /// How many times each fault is injected
@@ -214,6 +216,7 @@ async fn run() -> Result<()> {
         } => throughput::measure(seconds, retained_mib).await,
         Measurement::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
         Measurement::Queue(options) => queue::compare::measure(&options).await,
+        Measurement::Routing(options) => queue::routing::measure(&options).await,
         Measurement::Backlog(options) => queue::backlog::measure(&options).await,
         Measurement::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,
         Measurement::Storm { members, kills } => groups::storm::measure(members, kills).await,

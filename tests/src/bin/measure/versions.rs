@@ -54,7 +54,7 @@ pub(crate) async fn measure(
     Ok(())
 }
 
-fn flood(cluster: &Cluster, seconds: u64, partitions: u32, bytes: u32) -> Result<[(&'static str, f64); 5]> {
+fn flood(cluster: &Cluster, seconds: u64, partitions: u32, bytes: u32) -> Result<[(&'static str, f64); 6]> {
     let [seconds, partitions, bytes] =
         [seconds, partitions.into(), bytes.into()].map(|number| number.to_string());
     let produce = [
@@ -80,5 +80,9 @@ fn flood(cluster: &Cluster, seconds: u64, partitions: u32, bytes: u32) -> Result
         ("memory, MB", process::pss_bytes(cluster)? as f64 / 1e6),
         ("CPU s a GB", used.cpu.as_secs_f64() * 1e9 / sent_bytes),
         ("bytes written a byte", written),
+        (
+            "reading it back, MB/s",
+            number(&bench(cluster, &["consume", "flood"])?["mb_per_second"])?,
+        ),
     ])
 }

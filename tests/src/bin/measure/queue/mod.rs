@@ -1,6 +1,6 @@
 //! Measures queues on three brokers, with each record acknowledged by itself.
 //!
-//! - [`compare`] and [`backlog`] are the measurements, and `load` defines their loads.
+//! - [`compare`], [`backlog`] and [`routing`] are the measurements, and `load` defines their loads.
 //! - `tidelog` puts a load on Tidelog, and `peer` on another system.
 //! - `programs` installs the other systems. `rabbitmq` and `nats` start them as `servers`.
 
@@ -11,5 +11,6 @@ mod nats;
 mod peer;
 mod programs;
 mod rabbitmq;
+pub(crate) mod routing;
 mod servers;
 mod tidelog;
