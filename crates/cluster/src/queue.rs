@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tidelog_types::{GroupId, QueueId, TopicId};
 
-pub use self::configs::{QueueSettings, QueueStart, Ranking, Tenant};
+pub use self::configs::{Precedence, QueueSettings, QueueStart, Tenant};
 pub use self::filter::Filter;
 
 /// Maximum number of queues in a cluster.

@@ -14,7 +14,7 @@ use tidelog_types::{
     ProducerStamp, ProducerState, TopicId, TopicIdPartition,
 };
 
-use crate::labelling::Labelling;
+use crate::label_scheme::LabelScheme;
 
 /// One event of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -556,7 +556,7 @@ pub struct QueueRules {
     /// True if the list may become full, and then drops dead records.
     pub drops_dead: bool,
     pub is_ordered: bool,
-    pub labels: Labelling,
+    pub labels: LabelScheme,
 }
 
 /// A record as a worker got it.

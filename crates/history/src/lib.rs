@@ -63,7 +63,7 @@ pub mod event;
 mod hash;
 pub mod invariant;
 mod invariants;
-pub mod labelling;
+pub mod label_scheme;
 mod paged;
 mod render;
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::labels::{hash, significant};
 use crate::scan::Runs;
 
 /// The hash of a word or a header, and the index of a record that has it.
-type Posting = (u32, u32);
+type Occurrence = (u32, u32);
 
 #[derive(Debug)]
 pub struct Digest {
@@ -24,7 +24,7 @@ pub struct Digest {
     names: String,
     values: Vec<u8>,
     /// Sorted by [`Digest::finish`].
-    postings: Vec<Posting>,
+    occurrences: Vec<Occurrence>,
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Digest {
             headers: Vec::new(),
             names: String::new(),
             values: Vec::new(),
-            postings: Vec::new(),
+            occurrences: Vec::new(),
         }
     }
 
@@ -78,7 +78,7 @@ impl Digest {
             ));
             let words = words(value.filter(|_| name == SUBJECT_HEADER)).map(word_term);
             let terms = words.chain(value.map(|value| header_term(name, value)));
-            self.postings.extend(terms.map(|term| (term, index)));
+            self.occurrences.extend(terms.map(|term| (term, index)));
         }
         self.records.push(Brief {
             offset,
@@ -93,7 +93,7 @@ impl Digest {
     #[must_use]
     pub fn finish(mut self, until: Offset) -> Self {
         self.offsets.end = self.offsets.end.max(until);
-        self.postings.sort_unstable();
+        self.occurrences.sort_unstable();
         self
     }
 
@@ -107,7 +107,7 @@ impl Digest {
             + self.headers.capacity() * size_of::<(Range<u32>, Option<Range<u32>>)>()
             + self.names.capacity()
             + self.values.capacity()
-            + self.postings.capacity() * size_of::<Posting>()
+            + self.occurrences.capacity() * size_of::<Occurrence>()
     }
 
     /// Adds the records that the scan takes. The digest must not begin after the scan's position.
@@ -120,7 +120,7 @@ impl Digest {
                 .flatten()
                 .map(|(_, index)| *index as usize)
                 .collect(),
-            None => Vec::from_iter(first..self.records.len()),
+            None => (first..self.records.len()).collect::<Vec<_>>(),
         };
         indexes.retain(|index| *index >= first);
         indexes.sort_unstable();
@@ -139,10 +139,10 @@ impl Digest {
     }
 
     /// Returns lists that together have every matching record, or `None` if any record may match.
-    fn candidates(&self, filter: &Filter) -> Option<Vec<&[Posting]>> {
+    fn candidates(&self, filter: &Filter) -> Option<Vec<&[Occurrence]>> {
         let rarest = |terms: &mut dyn Iterator<Item = u32>| {
             terms
-                .map(|term| self.postings_of(term))
+                .map(|term| self.occurrences_of(term))
                 .min_by_key(|list| list.len())
         };
         let headers = filter.required_headers().iter();
@@ -156,8 +156,8 @@ impl Digest {
         choices.min_by_key(|lists| lists.iter().map(|list| list.len()).sum::<usize>())
     }
 
-    fn postings_of(&self, term: u32) -> &[Posting] {
-        let rest = &self.postings[self.postings.partition_point(|(own, _)| *own < term)..];
+    fn occurrences_of(&self, term: u32) -> &[Occurrence] {
+        let rest = &self.occurrences[self.occurrences.partition_point(|(own, _)| *own < term)..];
         &rest[..rest.partition_point(|(own, _)| *own == term)]
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::MetadataIndex;
-use tidelog_cluster::queue::{Filter, Ranking, Tenant};
+use tidelog_cluster::queue::{Filter, Precedence, Tenant};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
@@ -41,7 +41,7 @@ pub struct Scan {
     pub filter: Arc<Filter>,
     /// The offset at which another filter takes over.
     pub until: Option<Offset>,
-    pub ranking: Ranking,
+    pub ranking: Precedence,
     /// True if the leader may keep the scan for a while as long as no record matches.
     pub is_lazy: bool,
 }

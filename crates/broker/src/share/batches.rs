@@ -148,13 +148,13 @@ impl Extent for OpenBatch {
 }
 
 /// The batches that stay open, or their digests. The oldest goes first.
-pub(super) struct Kept<T> {
+pub(super) struct Shelf<T> {
     batches: BTreeMap<Key, Arc<T>>,
     by_age: VecDeque<(Instant, Key)>,
     size_bytes: usize,
 }
 
-impl<T> Default for Kept<T> {
+impl<T> Default for Shelf<T> {
     fn default() -> Self {
         Self {
             batches: BTreeMap::new(),
@@ -164,7 +164,7 @@ impl<T> Default for Kept<T> {
     }
 }
 
-impl<T: Extent> Kept<T> {
+impl<T: Extent> Shelf<T> {
     /// Returns the batch that contains an offset.
     pub(super) fn get(
         &self,
@@ -237,11 +237,11 @@ mod tests {
             topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
             partition: PartitionIndex(0),
         };
-        let (mut kept, epoch) = (Kept::default(), LeaderEpoch(1));
+        let (mut kept, epoch) = (Shelf::default(), LeaderEpoch(1));
         for base in [0, 10, 20, 40] {
             kept.keep(partition, epoch, batch(base, 10, &vec![0; 1024 * 1024]));
         }
-        let has = |kept: &Kept<OpenBatch>, offset| kept.get(partition, epoch, Offset(offset)).is_some();
+        let has = |kept: &Shelf<OpenBatch>, offset| kept.get(partition, epoch, Offset(offset)).is_some();
         assert_eq!(
             [9, 10, 29, 30, 49, 50].map(|at| has(&kept, at)),
             [false, true, true, false, true, false]

@@ -13,7 +13,7 @@ use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::{Instant, timeout};
 
-use super::batches::{Kept, OpenBatch, Opener, STEP_BYTES, are_quick};
+use super::batches::{OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
 use super::calls::{Read, ReadResult};
 use super::scans::{Scans, log_of};
 use super::selection::Selection;
@@ -28,7 +28,7 @@ const LONG_READ: Duration = Duration::from_secs(1);
 pub(super) struct Leader {
     replicas: Arc<ReplicaManager>,
     metadata: Metadata,
-    kept: Mutex<Kept<OpenBatch>>,
+    kept: Mutex<Shelf<OpenBatch>>,
     opener: Arc<Opener>,
     scans: Scans,
 }

@@ -16,7 +16,7 @@ use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, timeout_at};
 
-use super::batches::{Extent, Kept, OpenBatch, Opener, STEP_BYTES, are_quick};
+use super::batches::{Extent, OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
 use super::pace::{self, Pace};
 use crate::partition::Partition;
 
@@ -48,7 +48,7 @@ impl Extent for Part {
 
 pub(super) struct Scans {
     opener: Arc<Opener>,
-    digests: Mutex<Kept<Part>>,
+    digests: Mutex<Shelf<Part>>,
     /// A partition's digests are made under one of these, so that none is made twice.
     makers: [tokio::sync::Mutex<()>; 16],
     pace: Pace,

@@ -11,7 +11,7 @@ mod requests;
 mod tests;
 
 use tidelog_cluster::image::MetadataIndex;
-use tidelog_cluster::queue::{Ranking, Tenant};
+use tidelog_cluster::queue::{Precedence, Tenant};
 use tidelog_proto::internal::v1 as peer;
 use tidelog_proto::internal::v1::share_answer::Answer as WireAnswer;
 use tidelog_proto::internal::v1::share_call::Call as WireCall;
@@ -152,7 +152,7 @@ fn scan_from(scan: peer::ShareScan) -> Option<Scan> {
         time_to_live: scan.time_to_live_ms.map(duration),
         filter: filter_from(&filter)?,
         until: filter.until.map(Offset),
-        ranking: Ranking {
+        ranking: Precedence {
             orders_by_key: scan.orders_by_key,
             max_priority: scan.max_priority.try_into().ok()?,
             tenant: scan.tenant.map(|tenant| match tenant {

@@ -89,12 +89,12 @@ pub struct QueueSettings {
     /// True if the topics' `retention.ms` waits for unfinished records.
     pub holds_retention: bool,
     pub filter: Arc<Filter>,
-    pub ranking: Ranking,
+    pub ranking: Precedence,
 }
 
 /// The rules by which a record can go before an older one, or must wait for it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Ranking {
+pub struct Precedence {
     /// True if a record waits for the older ones of its key.
     pub orders_by_key: bool,
     /// Higher priorities count as this one.
@@ -103,7 +103,7 @@ pub struct Ranking {
     pub tenant: Option<Tenant>,
 }
 
-impl Ranking {
+impl Precedence {
     /// True if the newest record may be the next to go.
     pub const fn lets_overtake(&self) -> bool {
         self.max_priority > 0 || self.tenant.is_some()
@@ -141,7 +141,7 @@ impl Default for QueueSettings {
             copies_content: true,
             holds_retention: false,
             filter: Arc::default(),
-            ranking: Ranking::default(),
+            ranking: Precedence::default(),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Q13: a record gets its first lock only with or after the older ones of its partition that have a
 //! higher priority. Those were scanned before it. Only a simulation sees locks.
 
+use std::collections::BTreeSet;
+
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
@@ -10,7 +12,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct UrgentFirst {
-    locked: Map<(Name, Place), ()>,
+    locked: BTreeSet<(Name, Place)>,
     /// The newest record of each priority that has had a lock.
     newest: Map<(Name, TopicIdPartition, u8), Offset>,
 }
@@ -26,7 +28,7 @@ impl Check for UrgentFirst {
         }
         let (name, labels) = (&queue.name, queue.rules.labels);
         let mut new = places.clone();
-        new.retain(|place| self.locked.insert((name.clone(), *place), ()).is_none());
+        new.retain(|place| self.locked.insert((name.clone(), *place)));
         for &place in new
             .iter()
             .filter(|place| !queue.is_redriven(**place) && !world.may_lack(**place))

@@ -72,7 +72,8 @@ impl<'a> Supply<'a> {
         wanted: Span,
     ) -> Option<Offer> {
         let (index, mut from) = (self.list.index(), (first, Offset::ZERO));
-        while self.locks > 0 {
+        (self.locks > 0).then_some(())?;
+        loop {
             let (lane, last) = index.line.first(attempts, from)?;
             let lowest = next
                 .get(&lane)
@@ -87,7 +88,6 @@ impl<'a> Supply<'a> {
                 Some(span) => return Some(Offer { lane, last, span }),
             };
         }
-        None
     }
 
     /// Takes up to `most` records, and returns their number. Of a key it takes one, or with

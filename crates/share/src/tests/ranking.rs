@@ -182,7 +182,7 @@ fn changed_filter_begins_at_the_log_end() {
     rig.follow(metadata(11, Some(settings(&[(SUBJECTS, "new")]))));
     assert!(!rig.report().partitions[0].is_filter_pending);
     publish_subjects(&mut rig, &["old", "new"]);
-    // The next coordinator has not heard of the change.
+    // The next coordinator has older metadata.
     rig.metadata = older;
     rig.fail_over(0);
     publish_subjects(&mut rig, &["old", "new"]);

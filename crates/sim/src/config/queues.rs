@@ -7,7 +7,7 @@ use tidelog_cluster::command::CreateQueue;
 use tidelog_cluster::queue::filter::SUBJECT_HEADER;
 use tidelog_cluster::queue::{QueueSettings, configs};
 use tidelog_history::event::{Name, QueueRules};
-use tidelog_history::labelling::Labelling;
+use tidelog_history::label_scheme::LabelScheme;
 use tidelog_share::Limits;
 use tidelog_share::labels::{Labels, PRIORITY_HEADER, hash};
 use tidelog_share::limits::CLOCK_SKEW_MS;
@@ -55,7 +55,7 @@ pub(crate) struct QueueSpec {
     /// The queue's name in the history.
     pub(crate) name: Name,
     /// The keys and headers that the queue's scans find.
-    pub(crate) labels: Labelling,
+    pub(crate) labels: LabelScheme,
 }
 
 impl QueuesConfig {
@@ -91,7 +91,7 @@ impl QueuesConfig {
 
     /// Gives the first queue some of a filter, order per key, priorities and fair shares.
     pub(crate) fn add_ranking(&mut self, random: &mut Random) {
-        let labels = Labelling {
+        let labels = LabelScheme {
             keys: random.between(12, 60) as u8,
             max_priority: random.pick(&[0, 1, 3]).unwrap_or(0),
             left_out: random.pick(&[0, 2, 5]).unwrap_or(0),
@@ -155,7 +155,7 @@ impl QueueSpec {
             .collect();
         Self {
             name: name.as_str().into(),
-            labels: Labelling::default(),
+            labels: LabelScheme::default(),
             settings: QueueSettings::validated(&configs).expect("the configs are drawn within their ranges"),
             creation: CreateQueue {
                 queue_id: QueueId::from_slice(&[id; 16]).expect("sixteen bytes"),
@@ -183,7 +183,7 @@ impl QueueSpec {
 type Header = (&'static str, &'static [u8]);
 
 /// Returns the key and the headers of the record at an offset.
-pub(crate) fn envelope(labels: Labelling, offset: Offset) -> (Option<[u8; 8]>, [Header; 2]) {
+pub(crate) fn envelope(labels: LabelScheme, offset: Offset) -> (Option<[u8; 8]>, [Header; 2]) {
     let subject: &[u8] = if labels.matches(offset) {
         b"wanted.here"
     } else {

@@ -106,7 +106,7 @@ fn calls_round_trip() {
             time_to_live: Some(2 * SECOND),
             filter: Filter::parse("a.*,#", "b=c").unwrap().into(),
             until: Some(Offset(0)),
-            ranking: Ranking {
+            ranking: Precedence {
                 orders_by_key: true,
                 max_priority: 255,
                 tenant: Some(Tenant::Header("shop".into())),

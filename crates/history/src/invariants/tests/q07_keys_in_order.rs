@@ -2,15 +2,15 @@
 
 use super::Cases;
 use crate::event::QueueRules;
-use crate::labelling::Labelling;
+use crate::label_scheme::LabelScheme;
 use crate::script::queue::*;
 
 pub(super) fn cases() -> Cases {
     let rules = QueueRules {
         is_ordered: true,
-        labels: Labelling {
+        labels: LabelScheme {
             keys: 2,
-            ..Labelling::default()
+            ..LabelScheme::default()
         },
         ..QueueRules::default()
     };

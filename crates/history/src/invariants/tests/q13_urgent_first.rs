@@ -2,14 +2,14 @@
 
 use super::Cases;
 use crate::event::{QueueEvent, QueueRules};
-use crate::labelling::Labelling;
+use crate::label_scheme::LabelScheme;
 use crate::script::queue::*;
 
 pub(super) fn cases() -> Cases {
     let rules = QueueRules {
-        labels: Labelling {
+        labels: LabelScheme {
             max_priority: 1,
-            ..Labelling::default()
+            ..LabelScheme::default()
         },
         ..QueueRules::default()
     };

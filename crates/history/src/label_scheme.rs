@@ -5,7 +5,7 @@ use tidelog_types::Offset;
 
 /// With the default, no record has a key or a priority, and all match the queue's filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Labelling {
+pub struct LabelScheme {
     /// Number of keys. Neighbours share theirs in pairs, and some have none.
     pub keys: u8,
     pub max_priority: u8,
@@ -13,7 +13,7 @@ pub struct Labelling {
     pub left_out: u8,
 }
 
-impl Labelling {
+impl LabelScheme {
     pub fn key(self, offset: Offset) -> Option<u64> {
         Some(offset.0 / 2 % (u64::from(self.keys) + 1)).filter(|key| *key < self.keys.into())
     }
