@@ -131,8 +131,8 @@ impl Index {
         within_key(&self.key_locks, key)
     }
 
-    /// Adds an entry to the indexes for its state, or removes it from them. If it has a key, that is
-    /// returned, and must then be passed to [`Self::line_up`].
+    /// Adds an entry to the indexes for its state, or removes it from them. If it has a key, that
+    /// is returned, and must then be passed to [`Self::line_up`].
     pub(crate) fn file(&mut self, last: Offset, entry: &Entry, adds: bool) -> Option<u64> {
         let (state, records) = (&entry.state, entry.span(last).count());
         let count = |count: &mut u64| *count = if adds { *count + records } else { *count - records };

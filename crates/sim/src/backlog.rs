@@ -63,7 +63,7 @@ impl World {
                         *first = entry.first.min(*first);
                     }
                 }
-                Change::Open(_, None) | Change::Finished(..) => {}
+                Change::Filters(_) | Change::Open(_, None) | Change::Finished(..) => {}
             }
         }
         let unfinished = firsts

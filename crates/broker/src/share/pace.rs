@@ -1,5 +1,6 @@
-//! Limits the work of the scans that read far more than workers take: those of queues with a filter,
-//! priorities or fair shares. However many of them there are, producers keep most of the broker.
+//! Limits the work of the scans that read far more than workers take: those of queues with a
+//! filter, priorities or fair shares. However many of them there are, producers keep most of the
+//! broker.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Serves the scans of queues at a partition's leader.
 //!
-//! A scan without a filter reads the log itself. Those with one share [`Digest`]s, and stay here for
-//! a while if no record matches, because every result costs their coordinator a write.
+//! A scan without a filter reads the log itself. Those with one share [`Digest`]s, and stay here
+//! for a while if no record matches, because every result costs their coordinator a write.
 
 use std::ops::Range;
 use std::sync::Arc;

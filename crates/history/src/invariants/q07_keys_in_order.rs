@@ -1,5 +1,5 @@
-//! Q7: with order per key, a record goes out only with or after the older ones of its key, and never
-//! while another request holds one of that key.
+//! Q7: with order per key, a record goes out only with or after the older ones of its key, and
+//! never while another request holds one of that key.
 //!
 //! That an older record was still open shows when it is delivered later.
 

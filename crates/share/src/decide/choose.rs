@@ -258,8 +258,8 @@ impl<'a> Stock<'a> {
         })
     }
 
-    /// Takes the best records for a request. Among equals it uses as few partitions as possible, and
-    /// their turns then come last.
+    /// Takes the best records for a request. Among equals it uses as few partitions as possible,
+    /// and their turns then come last.
     pub(super) fn take(&mut self, acquire: &Acquire) -> Vec<Choice<'a>> {
         let mut left = u64::from(acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS));
         let (mut chosen, mut passed, mut current) = (Vec::new(), Vec::new(), None);

@@ -38,7 +38,8 @@ pub struct Position {
 pub struct RecordStatus {
     pub topic: TopicName,
     pub report: RecordReport,
-    /// Set if the log does not have the offset, or the filter leaves it out. It then says more than the report's phase.
+    /// Set if the log does not have the offset, or the filter leaves it out. It then says more than
+    /// the report's phase.
     pub absence: Option<Absence>,
     /// The topic that a dead letter's copy is in, if the queue still uses it, and the caller
     /// may know it.

@@ -48,7 +48,7 @@ pub(super) struct ParkedCall {
     pub(super) wait: Wait,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) enum Wait {
     Scan(Scan),
     /// Copies that this leader appended from `first` to `end`, and that are not replicated yet.
