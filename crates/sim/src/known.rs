@@ -12,7 +12,7 @@ use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 65] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 67] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
