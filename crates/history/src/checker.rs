@@ -44,7 +44,8 @@ impl std::error::Error for Violation {}
 pub struct Checker {
     world: World,
     checks: Vec<(Invariant, Box<dyn Check>)>,
-    /// The checks of queues. They join `checks` with the first queue, and cost nothing before.
+    /// The checks of queues and message ids. They join `checks` with the first event of either, and
+    /// cost nothing before.
     dormant: Vec<(Invariant, Box<dyn Check>)>,
     taken: usize,
     last_at: Duration,
@@ -92,7 +93,7 @@ impl Checker {
         };
         self.taken += 1;
         self.last_at = event.at;
-        if matches!(event.kind, EventKind::Queue { .. }) {
+        if matches!(event.kind, EventKind::Queue { .. } | EventKind::IdsSent { .. }) {
             self.checks.append(&mut self.dormant);
         }
         for (invariant, check) in &mut self.checks {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tidelog_types::{
     BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionRegistration,
-    ProducerStamp, ProducerState, TopicId, TopicIdPartition,
+    ProducerStamp, ProducerState, RecordOffset, TopicId, TopicIdPartition,
 };
 
 use crate::label_scheme::LabelScheme;
@@ -182,6 +182,19 @@ pub enum EventKind {
     SendRefused { send: SendId },
     /// The sender gave up on the batch without knowing the outcome. It may be stored, now or later.
     SendUnknown { send: SendId },
+    /// The send that has just begun has message ids, and goes to a topic with a window for them.
+    IdsSent {
+        send: SendId,
+        /// The id of each record.
+        ids: Vec<u64>,
+        /// The topic's `message.id.window.ms`.
+        window: Duration,
+    },
+    /// The sender of [`EventKind::IdsSent`] received the place of each record.
+    IdsAcknowledged {
+        send: SendId,
+        records: Vec<RecordOffset>,
+    },
 
     // ---- readers
     /// A reader requests the log end that is visible to consumers.

@@ -50,6 +50,7 @@ mod q06_not_before_visible;
 mod q07_keys_in_order;
 mod q08_copied_before_removed;
 mod q09_last_is_alone;
+mod q10_ids_stored_once;
 mod q11_all_worked_off;
 mod q12_retention_waits;
 mod q13_urgent_first;
@@ -130,6 +131,7 @@ checks! {
     Q7: q07_keys_in_order::KeysInOrder,
     Q8: q08_copied_before_removed::CopiedBeforeRemoved,
     Q9: q09_last_is_alone::LastIsAlone,
+    Q10: q10_ids_stored_once::IdsStoredOnce,
     Q11: q11_all_worked_off::AllWorkedOff,
     Q12: q12_retention_waits::RetentionWaits,
     Q13: q13_urgent_first::UrgentFirst,

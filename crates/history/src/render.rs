@@ -74,6 +74,20 @@ impl EventKind {
             ),
             Self::SendRefused { send } => write!(f, "send {} refused", send.0),
             Self::SendUnknown { send } => write!(f, "send {} of unknown fate", send.0),
+            Self::IdsSent { send, ids, window } => {
+                write!(f, "send {} has the ids {ids:?} for {window:?}", send.0)
+            }
+            Self::IdsAcknowledged { send, records } => {
+                let places: Vec<_> = records
+                    .iter()
+                    .map(|one| (one.offset.0, one.is_duplicate))
+                    .collect();
+                write!(
+                    f,
+                    "send {} acknowledged as (offset, duplicate) {places:?}",
+                    send.0
+                )
+            }
             _ => return None,
         })
     }

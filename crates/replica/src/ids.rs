@@ -19,6 +19,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, RecordOffset};
 
 use crate::compaction::KeyHash;
@@ -179,7 +180,9 @@ impl MessageIds {
                 plan.new.extend(id.map(|id| (id, offset)));
                 next = next.next();
             }
-            plan.end = plan.end.max(offset.next());
+            if !(is_duplicate && mutant::is_on(Mutant::AnswerDuplicatesEarly)) {
+                plan.end = plan.end.max(offset.next());
+            }
             plan.records.push(RecordOffset { offset, is_duplicate });
         }
         Some(plan)

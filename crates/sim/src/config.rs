@@ -20,6 +20,11 @@ pub const fn has_queues(seed: u64) -> bool {
     seed % 4 == 3
 }
 
+/// True if the run of this seed has records with message ids. No such run has queues.
+pub const fn has_ids(seed: u64) -> bool {
+    matches!(seed % 16, 9 | 13 | 14)
+}
+
 /// A topic of the run.
 #[derive(Debug, Clone)]
 pub(crate) struct TopicSpec {
@@ -36,6 +41,8 @@ pub(crate) struct TopicSpec {
     pub(crate) is_compacted: bool,
     /// `delete.retention.ms`, for a compacted topic.
     pub(crate) delete_retention_ms: u64,
+    /// `message.id.window.ms`.
+    pub(crate) id_window_ms: Option<u64>,
 }
 
 /// The id and partition count of the offsets topic in this run. Its other settings have their
@@ -232,6 +239,14 @@ impl Config {
         self.queues = Some(QueuesConfig::draw(topics, self.brokers, self.faulty, random));
     }
 
+    /// Gives the topics of a configuration that was drawn a window for message ids.
+    pub(crate) fn add_ids(&mut self, random: &mut Random) {
+        self.feature_level = FeatureLevel::NEWEST;
+        for topic in &mut self.topics {
+            topic.id_window_ms = Some(random.between(3_000, 25_000));
+        }
+    }
+
     /// Returns the queues of a run that has some.
     pub(crate) fn queues(&self) -> &QueuesConfig {
         self.queues.as_ref().expect("the run has queues")
@@ -306,6 +321,7 @@ fn topic(number: u8, partitions: u32, replication_factor: u32, min_insync_replic
         retention_bytes: None,
         is_compacted: false,
         delete_retention_ms: 1_000,
+        id_window_ms: None,
     }
 }
 

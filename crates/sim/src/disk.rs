@@ -25,6 +25,15 @@ pub(crate) struct Batch {
     pub(crate) records: Option<CoordinatorRecords>,
     /// Wall clock time at which the leader appended the batch.
     pub(crate) append_ms: i64,
+    pub(crate) ids: Option<Arc<BatchIds>>,
+}
+
+/// The message ids of a batch.
+#[derive(Debug)]
+pub(crate) struct BatchIds {
+    /// One id for each offset.
+    pub(crate) ids: Vec<u64>,
+    pub(crate) expiry_ms: i64,
 }
 
 impl Batch {
@@ -56,6 +65,7 @@ impl Batch {
             entry: Arc::new(entry),
             records: None,
             append_ms: self.append_ms,
+            ids: None,
         }
     }
 }

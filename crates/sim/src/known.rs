@@ -7,12 +7,13 @@ use std::fmt::Display;
 use tidelog_history::Invariant;
 use tidelog_types::mutant::Mutant;
 
+use crate::config::{has_ids, has_queues};
 use crate::recorder::FailureKind;
 use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 67] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 68] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -78,6 +79,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 67] = [
     (Mutant::ForgetKeysOnLoad, 7, By(Invariant::Q7)),
     (Mutant::ChooseByOffset, 47, By(Invariant::Q13)),
     (Mutant::BatchLastDelivery, 3, By(Invariant::Q9)),
+    (Mutant::AnswerDuplicatesEarly, 9, By(Invariant::Q10)),
     (Mutant::ForgetToWake, 3, By(Invariant::Q11)),
     (Mutant::KeepOldHold, 159, By(Invariant::Q12)),
 ];
@@ -160,6 +162,7 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         Mutant::ForgetKeysOnLoad => Some(Invariant::Q7),
         Mutant::ChooseByOffset => Some(Invariant::Q13),
         Mutant::BatchLastDelivery => Some(Invariant::Q9),
+        Mutant::AnswerDuplicatesEarly => Some(Invariant::Q10),
         Mutant::ForgetToWake => Some(Invariant::Q11),
         Mutant::KeepOldHold => Some(Invariant::Q12),
         _ => None,
@@ -168,7 +171,15 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
 
 /// True if only a run with queues can catch the mutant.
 pub fn needs_queues(mutant: Mutant) -> bool {
-    own(mutant).is_some_and(|invariant| invariant >= Invariant::Q1)
+    own(mutant).is_some_and(|invariant| invariant >= Invariant::Q1 && invariant != Invariant::Q10)
+}
+
+/// True if the run of this seed has what it takes to catch the mutant.
+pub fn can_catch(seed: u64, mutant: Mutant) -> bool {
+    match own(mutant) {
+        Some(Invariant::Q10) => has_ids(seed),
+        _ => has_queues(seed) || !needs_queues(mutant),
+    }
 }
 
 /// Returns the mutants that the simulation must catch.

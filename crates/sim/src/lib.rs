@@ -45,6 +45,8 @@
 //! - **Queues**: every fourth seed has some ([`has_queues`]), and scenarios have none. A dispatcher
 //!   runs on its worker's machine. Records have no headers. No queue is purged, deleted or given a
 //!   new start, and no dead record is discarded by an operator.
+//! - **Message ids**: three seeds in sixteen have some ([`has_ids`]). No window is changed, and no
+//!   broker runs out of room for ids.
 //! - **Threads**: the handling of one event is never interrupted. A broker's background reads and
 //!   writes run as separate events at random later times.
 
@@ -69,7 +71,7 @@ pub mod scenario;
 mod schedule;
 mod world;
 
-pub use config::has_queues;
+pub use config::{has_ids, has_queues};
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
 pub use scenario::{Cluster, Scenario};

@@ -191,9 +191,9 @@ mod mutants {
 mod mutants {
     use std::ops::Range;
 
-    use tidelog_sim::known::{KNOWN, line, needs_queues, own, simulated, table};
+    use tidelog_sim::known::{KNOWN, can_catch, line, needs_queues, own, simulated, table};
     use tidelog_sim::report::run_seeds;
-    use tidelog_sim::{FailureKind, Options, has_queues, run};
+    use tidelog_sim::{FailureKind, Options, run};
     use tidelog_types::mutant::{Mutant, switch_here};
 
     use super::Arguments;
@@ -268,9 +268,7 @@ mod mutants {
     /// particular invariant for the mutant, only a violation of that invariant counts.
     fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, FailureKind)> {
         while !seeds.is_empty() {
-            let chosen = seeds
-                .clone()
-                .filter(|seed| has_queues(*seed) || !needs_queues(mutant));
+            let chosen = seeds.clone().filter(|seed| can_catch(*seed, mutant));
             let report = run_seeds(chosen, jobs, || switch_here(Some(mutant)), |_| ());
             switch_here(None);
             let failed = report.failed?;

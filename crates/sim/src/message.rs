@@ -16,8 +16,8 @@ use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_share::{Reply, Span};
 use tidelog_types::{
-    BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Offset, ProducerId, ProducerStamp, QueueId, Refusal,
-    TopicIdPartition,
+    BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Offset, ProducerId, ProducerStamp, QueueId, RecordOffset,
+    Refusal, TopicIdPartition,
 };
 
 use crate::disk::Batch;
@@ -157,6 +157,8 @@ pub(crate) struct Payload {
 pub(crate) enum ClientRequest {
     Metadata,
     InitProducer,
+    /// Appends those of these records whose message id is not stored yet.
+    ProduceOnce(TopicIdPartition, Arc<[(Value, u64)]>),
     Fetch {
         partition: TopicIdPartition,
         leader_epoch: Option<LeaderEpoch>,
@@ -236,6 +238,7 @@ pub(crate) enum ClientResponse {
     /// Every partition and its leader, as known to this broker.
     Metadata(Vec<(TopicIdPartition, Option<BrokerId>, LeaderEpoch)>),
     Producer(ProducerId),
+    ProducedOnce(Vec<RecordOffset>),
     Fetched {
         batches: Vec<Batch>,
         log_start: Offset,

@@ -120,6 +120,10 @@ pub struct RunStats {
     pub full_lists: u64,
     /// Batches that snapshots of the queues' state wrote.
     pub queue_snapshots: u64,
+    /// Records that were left out for their message id.
+    pub duplicate_ids: u64,
+    /// Message ids that new leaders read from their logs.
+    pub recalled_ids: u64,
     /// The longest time from healing until every partition had acknowledged a produce, in
     /// milliseconds.
     pub recovery_ms: u64,
@@ -203,6 +207,8 @@ impl RunStats {
             ("unfinished records deleted", &mut self.lost_records),
             ("full lists", &mut self.full_lists),
             ("batches of queues' snapshots", &mut self.queue_snapshots),
+            ("duplicates by message id", &mut self.duplicate_ids),
+            ("message ids read back", &mut self.recalled_ids),
         ]
     }
 }

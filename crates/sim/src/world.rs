@@ -10,7 +10,7 @@ use tidelog_types::{BrokerId, DirectoryId};
 
 use crate::broker::{Disks, ExitReason, Process, Timer};
 use crate::clients::Clients;
-use crate::config::{Config, VOTERS, has_queues};
+use crate::config::{Config, VOTERS, has_ids, has_queues};
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
 use crate::faults::{FaultStep, Nemesis};
@@ -75,6 +75,9 @@ impl World {
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
         let mut config = Config::draw(&mut random);
+        if has_ids(seed) {
+            config.add_ids(&mut random);
+        }
         if has_queues(seed) {
             config.add_queues(&mut random);
         }

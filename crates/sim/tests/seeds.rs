@@ -66,6 +66,8 @@ fn invariants_hold_and_coverage_is_reached() {
         lost_records: 1000,
         full_lists: 10,
         queue_snapshots: 3000,
+        duplicate_ids: 2000,
+        recalled_ids: 5000,
         recovery_ms: 1,
     };
     let seen = report.stats;

@@ -207,6 +207,8 @@ pub enum Mutant {
     ChooseByOffset,
     /// Q9: a record's last repetition is handed out with other records.
     BatchLastDelivery,
+    /// Q10: a record with a known message id is acknowledged before its original is committed.
+    AnswerDuplicatesEarly,
     /// Q11: a record does not come back when its lock or delay ends.
     ForgetToWake,
     /// Q12: retention uses a queue's answer from before a redrive.
@@ -257,7 +259,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 92] = [
+        pub const ALL: [Self; 93] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -348,6 +350,7 @@ mod switched {
             Self::ForgetKeysOnLoad,
             Self::ChooseByOffset,
             Self::BatchLastDelivery,
+            Self::AnswerDuplicatesEarly,
             Self::ForgetToWake,
             Self::KeepOldHold,
         ];
@@ -446,6 +449,7 @@ mod switched {
                 Self::ForgetKeysOnLoad => "mutant:forget-keys-on-load",
                 Self::ChooseByOffset => "mutant:choose-by-offset",
                 Self::BatchLastDelivery => "mutant:batch-last-delivery",
+                Self::AnswerDuplicatesEarly => "mutant:answer-duplicates-early",
                 Self::ForgetToWake => "mutant:forget-to-wake",
                 Self::KeepOldHold => "mutant:keep-old-hold",
             }

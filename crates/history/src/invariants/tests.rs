@@ -46,6 +46,7 @@ mod q06_not_before_visible;
 mod q07_keys_in_order;
 mod q08_copied_before_removed;
 mod q09_last_is_alone;
+mod q10_ids_stored_once;
 mod q11_all_worked_off;
 mod q12_retention_waits;
 mod q13_urgent_first;
@@ -142,6 +143,7 @@ each! {
     q07_keys_in_order: Q7,
     q08_copied_before_removed: Q8,
     q09_last_is_alone: Q9,
+    q10_ids_stored_once: Q10,
     q11_all_worked_off: Q11,
     q12_retention_waits: Q12,
     q13_urgent_first: Q13,

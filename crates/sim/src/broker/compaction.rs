@@ -10,6 +10,7 @@ use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
 use tidelog_replica::compaction::{
     CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
 };
+use tidelog_replica::retention::Moment;
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Process, Timer};
@@ -28,6 +29,8 @@ pub(super) struct Compaction {
     logs: BTreeMap<TopicIdPartition, CleanerState>,
     check_at: Duration,
     is_running: bool,
+    /// Time of the first check. It stands for append times that are unknown.
+    since_ms: Option<i64>,
     /// A finished compaction pass whose writes may not be durable yet, with the sequence number of
     /// its last disk write.
     written: Option<(u64, Pass)>,
@@ -115,7 +118,14 @@ impl Process {
         let from = cleaned.from(&settled);
         let mut newest = OffsetMap::new(&settled, from, MAX_KEYS);
         let mut noted_bytes = cleaned.outdated_bytes(&settled);
+        let moment = now_ms.map(|now_ms| Moment {
+            now_ms,
+            since_ms: *self.compaction.since_ms.get_or_insert(now_ms),
+        });
         for batch in self.disk.read(id, from, settled.until, usize::MAX) {
+            if !policy.is_old(Some(batch.append_ms), moment) {
+                break;
+            }
             let mut records = batch.entry.records();
             if !records.all(|record| newest.note(Some(key(record.value)), record.offset)) {
                 break;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tidelog_cluster::clocks::Clocks;
 use tidelog_cluster::command::{CreateTopic, RestoreTopic};
 use tidelog_cluster::configs::{
-    CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_CLEANABLE_DIRTY_RATIO, MIN_INSYNC_REPLICAS, RETENTION_BYTES,
-    RETENTION_MS,
+    CLEANUP_POLICY, DELETE_RETENTION_MS, MESSAGE_ID_WINDOW_MS, MIN_CLEANABLE_DIRTY_RATIO,
+    MIN_INSYNC_REPLICAS, RETENTION_BYTES, RETENTION_MS,
 };
 use tidelog_cluster::failure_detector::{DetectorAction, FailureDetector, FenceReason, PendingDial};
 use tidelog_cluster::ids::BrokerIncarnation;
@@ -333,6 +333,7 @@ fn create(topic: &TopicSpec, placement_start: u64) -> CreateTopic {
     let minimum = set(MIN_INSYNC_REPLICAS, topic.min_insync_replicas.into());
     let kept_ms = topic.retention_ms.map(|ms| set(RETENTION_MS, ms));
     let kept_bytes = topic.retention_bytes.map(|bytes| set(RETENTION_BYTES, bytes));
+    let window = topic.id_window_ms.map(|ms| set(MESSAGE_ID_WINDOW_MS, ms));
     let policy = if kept_ms.is_some() || kept_bytes.is_some() {
         "compact,delete"
     } else {
@@ -349,7 +350,7 @@ fn create(topic: &TopicSpec, placement_start: u64) -> CreateTopic {
         topic_id: topic.id,
         partitions: Some(topic.partitions),
         replication_factor: Some(topic.replication_factor),
-        configs: [Some(minimum), kept_ms, kept_bytes]
+        configs: [Some(minimum), kept_ms, kept_bytes, window]
             .into_iter()
             .flatten()
             .chain(compacted.into_iter().flatten())

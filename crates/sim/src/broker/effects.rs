@@ -191,6 +191,7 @@ impl Process {
         for waiter in reached {
             self.acknowledge(id, &waiter, context);
         }
+        self.acknowledge_ids(id, end, context);
         self.wake_readers_soon(id, context);
         self.serve_parked(Some(id), context);
         self.notify_followers(id, context);
@@ -219,6 +220,10 @@ impl Process {
                 result: Err(error.clone()),
             };
             context.send_on(waiter.handle, response);
+        }
+        for waiter in std::mem::take(&mut partition.id_waiters) {
+            let (caller, request) = waiter.caller;
+            self.reply_or_refuse(caller, request, Err(error.clone()), context);
         }
     }
 

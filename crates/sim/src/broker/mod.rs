@@ -15,6 +15,7 @@
 //! - `storage`: disk writes and syncs
 //! - `retention`: deletion by age or size
 //! - `produce`, `serve`: client requests
+//! - `ids`: records with message ids
 //! - `link`, `follower_session`: the follower's and the leader's side of replication
 //! - `coordinators`, `kind`, `shard`: the list of coordinators, and what all of them need
 //! - `groups`: the group coordinator
@@ -27,6 +28,7 @@ mod coordinators;
 mod effects;
 mod follower_session;
 mod groups;
+mod ids;
 mod kind;
 mod link;
 mod metadata;
@@ -408,6 +410,7 @@ impl Process {
         self.advance_links(context);
         self.notify_coordinators(CoordinatorEvent::Tick, context);
         self.tick_queues(context);
+        self.tick_ids(context);
         self.tick_stop(context);
         let after = context.random.millis(20, 60);
         self.schedule(after, Timer::Tick, context);

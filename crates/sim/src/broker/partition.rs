@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidelog_replica::Replica;
 use tidelog_replica::subscriptions::Subscriptions;
-use tidelog_types::{BrokerId, LeaderEpoch, Offset};
+use tidelog_types::{BrokerId, LeaderEpoch, Offset, RecordOffset};
 
 use crate::message::{Address, Payload};
 use crate::network::Handle;
@@ -15,6 +15,8 @@ pub(super) struct Partition {
     pub(super) replica: Replica,
     /// Produces that wait for the high watermark, sorted by end offset.
     pub(super) waiters: Vec<Waiter>,
+    /// Produces with message ids that wait for the high watermark.
+    pub(super) id_waiters: Vec<IdWaiter>,
     /// `DeleteRecords` requests that wait for their new log start offset to be committed.
     pub(super) deletions: Vec<Deletion>,
     /// Consumer fetches that wait for the high watermark to move.
@@ -40,6 +42,14 @@ pub(super) struct Waiter {
     pub(super) payload: Arc<Payload>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) deadline: Duration,
+}
+
+/// A produce with message ids that has not been acknowledged.
+#[derive(Debug)]
+pub(super) struct IdWaiter {
+    pub(super) caller: (Address, u64),
+    pub(super) end: Offset,
+    pub(super) records: Vec<RecordOffset>,
 }
 
 /// A pending `DeleteRecords` request.
@@ -68,6 +78,7 @@ impl Partition {
         Self {
             replica,
             waiters: Vec::new(),
+            id_waiters: Vec::new(),
             deletions: Vec::new(),
             parked: Vec::new(),
             followers: Subscriptions::default(),

@@ -13,7 +13,7 @@ use super::Process;
 use super::metadata::{MaybeOutcome, Purpose};
 use super::partition::Waiter;
 use crate::context::Context;
-use crate::disk::{Batch, CoordinatorRecords, Write};
+use crate::disk::{Batch, BatchIds, CoordinatorRecords, Write};
 use crate::message::{Address, ClientResponse, Message, Payload};
 use crate::network::Handle;
 
@@ -63,7 +63,7 @@ impl Process {
         }
     }
 
-    fn append(
+    pub(super) fn append(
         &mut self,
         id: TopicIdPartition,
         request: &AppendRequest,
@@ -89,7 +89,7 @@ impl Process {
                     values: produce.payload.values.clone(),
                     producer: info.producer,
                 });
-                self.store(id, appended, entry, None, context);
+                self.store(id, appended, entry, (None, None), context);
                 (info.base_offset, info.end_offset(), info.leader_epoch)
             }
             AppendOutcome::Duplicate {
@@ -121,12 +121,12 @@ impl Process {
     }
 
     /// Enqueues the disk write for an appended batch, with its epoch and producer changes.
-    fn store(
+    pub(super) fn store(
         &mut self,
         id: TopicIdPartition,
         appended: &AppendOutcome,
         entry: Arc<Entry>,
-        records: Option<CoordinatorRecords>,
+        (records, ids): (Option<CoordinatorRecords>, Option<Arc<BatchIds>>),
         context: &mut Context,
     ) {
         let AppendOutcome::New {
@@ -143,6 +143,7 @@ impl Process {
             entry: Arc::clone(&entry),
             records,
             append_ms,
+            ids,
         };
         let write = Write::Append {
             batches: vec![batch],
@@ -191,7 +192,7 @@ impl Process {
             values: records.iter().map(|_| context.internal_value()).collect(),
             producer: None,
         });
-        self.store(id, &appended, entry, Some(Arc::new(records)), context);
+        self.store(id, &appended, entry, (Some(Arc::new(records)), None), context);
         Ok(info.end_offset())
     }
 

@@ -23,6 +23,11 @@ impl Process {
                 self.reply(from, id, reply, context);
             }
             ClientRequest::InitProducer => self.init_producer(from, id, context),
+            ClientRequest::ProduceOnce(partition, records) => {
+                if let Err(error) = self.produce_once(partition, &records, (from, id), context) {
+                    self.reply(from, id, ClientResponse::Refused(error), context);
+                }
+            }
             ClientRequest::Fetch {
                 partition,
                 leader_epoch,

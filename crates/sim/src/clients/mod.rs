@@ -1,6 +1,7 @@
 //! The clients of a run. Each runs on its own simulated machine.
 
 mod directed;
+mod id_sender;
 mod leaders;
 mod member;
 mod prober;
@@ -20,6 +21,7 @@ use crate::context::{Context, SimEvent};
 use crate::message::{Address, Message, Site};
 use crate::network::NetworkEvent;
 
+use id_sender::IdSender;
 use member::Member;
 use prober::Prober;
 use producer::Producer;
@@ -45,6 +47,7 @@ struct Slot {
 
 enum Client {
     Producer(Producer),
+    IdSender(IdSender),
     Reader(Reader),
     Prober(Prober),
     Member(Member),
@@ -75,6 +78,10 @@ impl Clients {
         }
         let consumer = StandaloneConsumer::new(clients.next(), context);
         clients.add(Client::Standalone(consumer), context);
+        if config.topics.iter().any(|topic| topic.id_window_ms.is_some()) {
+            let sender = Sender(config.idempotent_producers + config.plain_producers);
+            clients.add(Client::IdSender(IdSender::new(clients.next(), sender)), context);
+        }
         if let Some(queues) = &config.queues {
             let operator = Operator::new(clients.next(), context);
             clients.add(Client::Operator(Box::new(operator)), context);
@@ -121,6 +128,7 @@ impl Clients {
         }
         match &mut slot.client {
             Client::Producer(producer) => producer.tick(context),
+            Client::IdSender(sender) => sender.tick(context),
             Client::Reader(reader) => reader.tick(context),
             Client::Prober(prober) => prober.tick(context),
             Client::Member(member) => member.tick(context),
@@ -178,6 +186,7 @@ impl Clients {
         for slot in &mut self.slots {
             match &mut slot.client {
                 Client::Producer(producer) => producer.is_quiet = true,
+                Client::IdSender(sender) => sender.is_quiet = true,
                 Client::Prober(prober) => prober.is_stopping = true,
                 _ => {}
             }
@@ -188,6 +197,7 @@ impl Clients {
     pub(crate) fn are_done_sending(&self) -> bool {
         self.slots.iter().all(|slot| match &slot.client {
             Client::Producer(producer) => producer.is_idle(),
+            Client::IdSender(sender) => sender.is_idle(),
             _ => true,
         })
     }
@@ -279,6 +289,11 @@ impl Client {
             Self::Prober(prober) => prober.receive(event, context),
             Self::Member(member) => member.receive(event, context),
             Self::Standalone(consumer) => consumer.receive(event, context),
+            Self::IdSender(sender) => {
+                if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
+                    sender.receive(id, response, context);
+                }
+            }
             Self::Worker(worker) => {
                 if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
                     worker.receive(id, response, context);
