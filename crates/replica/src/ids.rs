@@ -6,12 +6,12 @@
 //! 2. The driver appends the other records, as a batch that carries the expiry of their ids. Only
 //!    then does it call [`Replica::remember_ids`](crate::Replica::remember_ids), so a refused
 //!    record is never taken for stored.
-//! 3. The driver responds once the high watermark reaches [`IdPlan::end`]. Until then, a duplicate's
-//!    original may still be truncated.
+//! 3. The driver responds once the high watermark reaches [`IdPlan::end`]. Until then, a
+//!    duplicate's original may still be truncated.
 //!
-//! The ids belong to one leadership, during which the log is never truncated. A new leader *recalls*
-//! them when the first record with an id arrives. It bisects the log by append times for the start
-//! of the window, and reads the rest, including what is not committed yet.
+//! The ids belong to one leadership, during which the log is never truncated. A new leader
+//! *recalls* them when the first record with an id arrives. It bisects the log by append times for
+//! the start of the window, and reads the rest, including what is not committed yet.
 //!
 //! Records' timestamps play no part. An id expires by the monotonic clock. The wall clock only
 //! carries its expiry to the next leader.

@@ -104,8 +104,8 @@ impl PartitionLeaders {
     }
 
     /// Like [`Self::publish`], but leaves out the records whose message id is already stored, and
-    /// returns the place of each record. Each needs an id, and the topic a window for them. The call
-    /// may be repeated after any retriable error.
+    /// returns the place of each record. Each needs an id, and the topic a window for them. The
+    /// call may be repeated after any retriable error.
     pub async fn publish_once(
         &self,
         partition: TopicIdPartition,

@@ -32,7 +32,7 @@ impl Future for OnceFuture {
 
 /// A record without an outcome yet.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingRecord {
     /// The record, with its timestamp set.
     pub(super) record: Record,
     /// The buffer memory that it holds, in bytes.
@@ -48,7 +48,7 @@ pub(super) struct Pending {
 /// such *lane*, and removes it when it is empty.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
-    by_queue: Mutex<HashMap<u64, VecDeque<Pending>>>,
+    by_queue: Mutex<HashMap<u64, VecDeque<PendingRecord>>>,
     pub(super) stalls: Mutex<StallWarnings>,
 }
 
@@ -59,7 +59,7 @@ impl Lanes {
         let outcome = OnceFuture(outcome.shared());
         let mut by_queue = self.by_queue.lock();
         let is_new = !by_queue.contains_key(&queue);
-        by_queue.entry(queue).or_default().push_back(Pending {
+        by_queue.entry(queue).or_default().push_back(PendingRecord {
             record,
             charge,
             enqueued: Instant::now(),
@@ -71,7 +71,7 @@ impl Lanes {
     }
 
     /// Gives a lane's task its records, oldest first.
-    pub(super) fn with<T>(&self, queue: u64, work: impl FnOnce(&mut VecDeque<Pending>) -> T) -> T {
+    pub(super) fn with<T>(&self, queue: u64, work: impl FnOnce(&mut VecDeque<PendingRecord>) -> T) -> T {
         work(self.by_queue.lock().entry(queue).or_default())
     }
 

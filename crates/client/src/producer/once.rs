@@ -13,7 +13,7 @@ use tidelog_types::limits::MAX_IDS_PER_BATCH;
 use tidelog_types::{ErrorCode, LeaderEpoch, RecordOffset, TopicId, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::lanes::Pending;
+use super::lanes::PendingRecord;
 use super::settings::Settings;
 use super::shared::Shared;
 use super::stall::WARN_AFTER;
@@ -115,8 +115,9 @@ impl OnceSender {
     /// Returns when the oldest record was enqueued, and its deadline. Fails it if that has passed.
     /// A record that may be stored is not sent after the window, where it would be stored again.
     fn oldest_in_time(&mut self) -> Option<(Instant, Instant)> {
-        let times =
-            |lane: &mut VecDeque<Pending>| lane.front().map(|first| (first.enqueued, first.in_doubt_since));
+        let times = |lane: &mut VecDeque<PendingRecord>| {
+            lane.front().map(|first| (first.enqueued, first.in_doubt_since))
+        };
         let (enqueued, in_doubt_since) = self.shared.lanes.with(self.queue, times)?;
         let timeout = enqueued + self.settings.delivery_timeout;
         let window_end = in_doubt_since
@@ -229,7 +230,7 @@ impl OnceSender {
     }
 
     /// Removes the oldest records, and frees their buffer memory.
-    fn take(&self, count: usize) -> Vec<Pending> {
+    fn take(&self, count: usize) -> Vec<PendingRecord> {
         let taken: Vec<_> = self
             .shared
             .lanes
