@@ -9,6 +9,7 @@ use tidelog_types::{
 
 use crate::broker::DiskPace;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
+use crate::queue::MoveTask;
 use crate::security::Edit;
 
 /// A proposed change of cluster metadata, validated when it is applied.
@@ -205,6 +206,15 @@ pub struct CreateQueue {
     pub configs: BTreeMap<String, String>,
     /// See [`crate::queue::QueueImage::follows_members`].
     pub follows_members: bool,
+    pub extras: NewExtras,
+}
+
+/// The [`crate::queue::QueueExtras`] of a new queue.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct NewExtras {
+    /// A topic that is created with the queue, and becomes one of its topics.
+    pub topic: Option<Box<CreateTopic>>,
+    pub notes: BTreeMap<String, String>,
 }
 
 /// See [`Command::AlterQueue`].
@@ -221,4 +231,29 @@ pub struct AlterQueue {
     /// The topics on which the caller has the rights for a hold or for dead letters. The command is
     /// refused if a concurrent change makes it need others.
     pub checked_topics: Vec<TopicId>,
+    pub extras: ExtrasChange,
+}
+
+impl AlterQueue {
+    /// Returns a command that changes nothing about this queue.
+    pub fn of(queue_id: QueueId) -> Self {
+        Self {
+            queue_id,
+            set: BTreeMap::new(),
+            remove: Vec::new(),
+            add_topics: Vec::new(),
+            remove_topics: Vec::new(),
+            checked_topics: Vec::new(),
+            extras: ExtrasChange::default(),
+        }
+    }
+}
+
+/// A change of a queue's [`crate::queue::QueueExtras`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ExtrasChange {
+    pub set_notes: BTreeMap<String, String>,
+    pub remove_notes: Vec<String>,
+    /// A new task, or a report on a known one. Only one task of a queue is active at a time.
+    pub move_task: Option<Box<MoveTask>>,
 }

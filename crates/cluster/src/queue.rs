@@ -1,6 +1,7 @@
 //! A queue's entry in the cluster metadata. Its records' states are in its coordinator.
 
 pub mod configs;
+mod extras;
 pub mod filter;
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use tidelog_types::{GroupId, QueueId, TopicId};
 
 pub use self::configs::{Precedence, QueueSettings, QueueStart, Tenant};
+pub use self::extras::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueExtras};
 pub use self::filter::Filter;
 
 /// Maximum number of queues in a cluster.
@@ -27,11 +29,18 @@ pub struct QueueImage {
     pub configs: BTreeMap<String, String>,
     /// The meaning of `configs`.
     pub settings: QueueSettings,
+    pub extras: QueueExtras,
 }
 
 impl QueueImage {
     pub fn has_topic(&self, topic: TopicId) -> bool {
         self.topics.iter().any(|own| own.id == topic)
+    }
+
+    /// True if `other` has the name of this queue's dead-letter topic.
+    pub fn sends_dead_letters_to(&self, other: &Self) -> bool {
+        let topic = self.settings.dead_letter_topic.as_ref();
+        topic.is_some_and(|topic| topic.as_str() == other.name.as_str())
     }
 }
 

@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId};
 
-use super::{Decision, refuse, user_topic};
+use super::{Decision, refuse, topics, user_topic};
 use crate::change::Change;
-use crate::command::{AlterQueue, CreateQueue};
+use crate::command::{AlterQueue, CreateQueue, CreateTopic};
 use crate::image::ClusterImage;
 use crate::outcome::CommandOutput;
 use crate::queue::configs::{DEAD_LETTER_TOPIC, check_name};
-use crate::queue::{MAX_QUEUE_TOPICS, MAX_QUEUES, QueueImage, QueueSettings, QueueTopic};
+use crate::queue::{
+    MAX_MOVE_TASKS, MAX_NOTES_BYTES, MAX_QUEUE_TOPICS, MAX_QUEUES, MoveState, MoveTask, QueueExtras,
+    QueueImage, QueueSettings, QueueTopic,
+};
 
 /// Returns the error for creating a queue whose name is taken.
 pub fn queue_exists(name: &GroupId) -> Refusal {
@@ -40,7 +43,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
         );
         return refuse(ErrorCode::InvalidRequest, text);
     }
-    if create.topics.is_empty() && !create.follows_members {
+    if create.topics.is_empty() && create.extras.topic.is_none() && !create.follows_members {
         let text = format!("cannot create queue \"{name}\" without a topic; specify at least one");
         return refuse(ErrorCode::InvalidRequest, text);
     }
@@ -51,10 +54,87 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
         follows_members: create.follows_members,
         settings: QueueSettings::validated(&create.configs)?,
         configs: create.configs.clone(),
+        extras: QueueExtras {
+            notes: create.extras.notes.clone(),
+            ..QueueExtras::default()
+        },
     };
+    check_notes(&queue)?;
     add_topics(image, &mut queue, &create.topics)?;
     check_dead_letter_topic(image, &queue, true)?;
-    Ok((vec![Change::Queue(Arc::new(queue))], CommandOutput::QueueChanged))
+    let mut changes = match &create.extras.topic {
+        Some(topic) => create_own_topic(image, &mut queue, topic)?,
+        None => Vec::new(),
+    };
+    changes.push(Change::Queue(Arc::new(queue)));
+    Ok((changes, CommandOutput::QueueChanged))
+}
+
+fn create_own_topic(
+    image: &ClusterImage,
+    queue: &mut QueueImage,
+    topic: &CreateTopic,
+) -> Result<Vec<Change>, Refusal> {
+    let for_user = CreateTopic {
+        internal: false,
+        ..topic.clone()
+    };
+    match topics::create(image, &for_user)? {
+        (changes, CommandOutput::TopicCreated { partitions, .. }) if !changes.is_empty() => {
+            queue.extras.own_topic = Some(topic.topic_id);
+            queue.topics.push(QueueTopic {
+                id: topic.topic_id,
+                first_partitions: partitions,
+            });
+            Ok(changes)
+        }
+        // A late retry of the same proposal.
+        _ => {
+            let text = format!("queue \"{}\" was created, and has been deleted since", queue.name);
+            refuse(ErrorCode::GroupIdNotFound, text)
+        }
+    }
+}
+
+fn check_notes(queue: &QueueImage) -> Result<(), Refusal> {
+    let notes = queue.extras.notes.iter();
+    if notes.map(|(name, value)| name.len() + value.len()).sum::<usize>() <= MAX_NOTES_BYTES {
+        return Ok(());
+    }
+    let text = format!(
+        "the tags and attributes of queue \"{}\" would exceed {MAX_NOTES_BYTES} bytes; remove some tags, or \
+         shorten them",
+        queue.name
+    );
+    refuse(ErrorCode::InvalidRequest, text)
+}
+
+/// Adds a task, or takes over a report on it. A repeated or late report changes nothing.
+fn note_move(queue: &mut QueueImage, task: &MoveTask) -> Result<(), Refusal> {
+    let moves = &mut queue.extras.moves;
+    if let Some(known) = moves.iter_mut().find(|known| known.id == task.id) {
+        if known.state.is_active() {
+            *known = MoveTask {
+                state: known.state.max(task.state),
+                moved: known.moved.max(task.moved),
+                ..task.clone()
+            };
+        }
+        return Ok(());
+    }
+    if let Some(last) = moves.last_mut() {
+        *last = last.at(task.updated_ms);
+    }
+    if task.state != MoveState::Running || moves.last().is_some_and(|last| last.state.is_active()) {
+        let text = format!(
+            "queue \"{}\" already has a running move task; wait for it to end, or cancel it",
+            queue.name
+        );
+        return refuse(ErrorCode::InvalidRequest, text);
+    }
+    moves.push(task.clone());
+    moves.drain(..moves.len().saturating_sub(MAX_MOVE_TASKS));
+    Ok(())
 }
 
 pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
@@ -77,6 +157,13 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
     add_topics(image, &mut queue, &alter.add_topics)?;
     check_dead_letter_topic(image, &queue, alter.set.contains_key(DEAD_LETTER_TOPIC))?;
     check_rights(old, &queue, alter)?;
+    let notes = &mut queue.extras.notes;
+    notes.retain(|name, _| !alter.extras.remove_notes.contains(name));
+    notes.extend(alter.extras.set_notes.clone());
+    check_notes(&queue)?;
+    if let Some(task) = &alter.extras.move_task {
+        note_move(&mut queue, task)?;
+    }
     let change = (queue != **old).then(|| Change::Queue(Arc::new(queue)));
     Ok((change.into_iter().collect(), CommandOutput::QueueChanged))
 }

@@ -77,6 +77,7 @@ fn internal_topics_are_created_by_valid_commands() {
                 topics: Vec::new(),
                 configs: BTreeMap::new(),
                 follows_members: true,
+                extras: crate::command::NewExtras::default(),
             };
             apply(&mut image, &Command::CreateQueue(create));
         }

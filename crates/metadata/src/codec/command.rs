@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use tidelog_cluster::command::{
-    AddPartitions, AlterPartition, AlterTopicConfigs, CreateTopic, DeleteTopic, InitCluster, MarkBroker,
-    PurgeTopics, RegisterBroker, RestoreTopic,
+    AddPartitions, AlterPartition, AlterTopicConfigs, DeleteTopic, InitCluster, MarkBroker, PurgeTopics,
+    RegisterBroker, RestoreTopic,
 };
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::ids::Listener;
@@ -14,7 +14,7 @@ use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_command::Command as Kind;
 use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicIdPartition};
 
-use super::{DecodeError, broker_id, queue, security, uuid};
+use super::{DecodeError, broker_id, queue, security, topic, uuid};
 
 /// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
@@ -51,15 +51,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
             broker: Some(incarnation_to(mark.broker)),
             disk: disk_to(mark.disk).into(),
         }),
-        Command::CreateTopic(create) => Kind::CreateTopic(pb::CreateTopicCommand {
-            name: create.name.as_str().to_owned(),
-            topic_id: bytes(create.topic_id.as_bytes()),
-            partitions: create.partitions,
-            replication_factor: create.replication_factor,
-            configs: create.configs.clone(),
-            placement_start: create.placement_start,
-            internal: create.internal,
-        }),
+        Command::CreateTopic(create) => Kind::CreateTopic(topic::create_to(create)),
         Command::DeleteTopic(delete) if delete.at_once => {
             Kind::DeleteTopic(bytes(delete.topic_id.as_bytes()))
         }
@@ -131,18 +123,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
             broker: incarnation_from(mark.broker.ok_or(DecodeError::Field("broker"))?)?,
             disk: disk_from(mark.disk)?,
         }),
-        Kind::CreateTopic(create) => Command::CreateTopic(CreateTopic {
-            name: create
-                .name
-                .parse()
-                .map_err(|_| DecodeError::Field("topic name"))?,
-            topic_id: uuid!(TopicId, create.topic_id, "topic id")?,
-            partitions: create.partitions,
-            replication_factor: create.replication_factor,
-            configs: create.configs,
-            placement_start: create.placement_start,
-            internal: create.internal,
-        }),
+        Kind::CreateTopic(create) => Command::CreateTopic(topic::create_from(create)?),
         Kind::DeleteTopic(id) => Command::DeleteTopic(DeleteTopic {
             topic_id: uuid!(TopicId, id, "topic id")?,
             now_ms: 0,

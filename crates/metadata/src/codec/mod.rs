@@ -11,6 +11,7 @@ pub(crate) mod raft;
 pub(crate) mod record;
 pub(crate) mod rpc;
 pub(crate) mod security;
+mod topic;
 
 #[cfg(test)]
 mod tests;

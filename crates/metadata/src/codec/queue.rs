@@ -1,12 +1,13 @@
 //! Encoding of queues and their commands.
 
 use bytes::Bytes;
-use tidelog_cluster::command::{AlterQueue, CreateQueue};
-use tidelog_cluster::queue::{QueueImage, QueueSettings, QueueTopic};
+use tidelog_cluster::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
+use tidelog_cluster::queue::{MoveState, MoveTask, QueueExtras, QueueImage, QueueSettings, QueueTopic};
 use tidelog_proto::storage::v1 as pb;
+use tidelog_proto::storage::v1::move_task_record::State;
 use tidelog_types::{GroupId, TopicId};
 
-use super::{DecodeError, uuid};
+use super::{DecodeError, topic, uuid};
 
 pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
     let topics = queue.topics.iter().map(|topic| pb::queue_record::Topic {
@@ -19,6 +20,11 @@ pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
         topics: topics.collect(),
         configs: queue.configs.clone(),
         follows_members: queue.follows_members,
+        own_topic_id: topics_to(queue.extras.own_topic.as_slice())
+            .pop()
+            .unwrap_or_default(),
+        notes: queue.extras.notes.clone(),
+        moves: queue.extras.moves.iter().map(move_to).collect(),
     }
 }
 
@@ -29,6 +35,12 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
             first_partitions: topic.first_partitions,
         })
     });
+    let own_topic = Some(&queue.own_topic_id).filter(|id| !id.is_empty());
+    let extras = QueueExtras {
+        own_topic: own_topic.map(|id| uuid!(TopicId, id, "topic id")).transpose()?,
+        notes: queue.notes,
+        moves: queue.moves.into_iter().map(move_from).collect::<Result<_, _>>()?,
+    };
     Ok(QueueImage {
         id: uuid!(QueueId, queue.queue_id, "queue id")?,
         name: name_from(&queue.name)?,
@@ -36,6 +48,7 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
         follows_members: queue.follows_members,
         settings: QueueSettings::trusted(&queue.configs),
         configs: queue.configs,
+        extras,
     })
 }
 
@@ -46,6 +59,8 @@ pub(super) fn create_to(create: &CreateQueue) -> pb::CreateQueueCommand {
         topic_ids: topics_to(&create.topics),
         configs: create.configs.clone(),
         follows_members: create.follows_members,
+        own_topic: create.extras.topic.as_deref().map(topic::create_to),
+        notes: create.extras.notes.clone(),
     }
 }
 
@@ -56,6 +71,14 @@ pub(super) fn create_from(create: pb::CreateQueueCommand) -> Result<CreateQueue,
         topics: topics_from(&create.topic_ids)?,
         configs: create.configs,
         follows_members: create.follows_members,
+        extras: NewExtras {
+            topic: create
+                .own_topic
+                .map(topic::create_from)
+                .transpose()?
+                .map(Box::new),
+            notes: create.notes,
+        },
     })
 }
 
@@ -67,6 +90,9 @@ pub(super) fn alter_to(alter: &AlterQueue) -> pb::AlterQueueCommand {
         add_topic_ids: topics_to(&alter.add_topics),
         checked_topic_ids: topics_to(&alter.checked_topics),
         remove_topic_ids: topics_to(&alter.remove_topics),
+        set_notes: alter.extras.set_notes.clone(),
+        remove_notes: alter.extras.remove_notes.clone(),
+        move_task: alter.extras.move_task.as_deref().map(move_to),
     }
 }
 
@@ -78,6 +104,59 @@ pub(super) fn alter_from(alter: pb::AlterQueueCommand) -> Result<AlterQueue, Dec
         add_topics: topics_from(&alter.add_topic_ids)?,
         checked_topics: topics_from(&alter.checked_topic_ids)?,
         remove_topics: topics_from(&alter.remove_topic_ids)?,
+        extras: ExtrasChange {
+            set_notes: alter.set_notes,
+            remove_notes: alter.remove_notes,
+            move_task: alter.move_task.map(move_from).transpose()?.map(Box::new),
+        },
+    })
+}
+
+fn move_to(task: &MoveTask) -> pb::MoveTaskRecord {
+    let state = match task.state {
+        MoveState::Running => State::Running,
+        MoveState::Cancelling => State::Cancelling,
+        MoveState::Cancelled => State::Cancelled,
+        MoveState::Completed => State::Completed,
+        MoveState::Failed => State::Failed,
+    };
+    pb::MoveTaskRecord {
+        id: task.id,
+        state: state.into(),
+        destination: task
+            .destination
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        max_per_second: task.max_per_second,
+        moved: task.moved,
+        to_move: task.to_move,
+        started_ms: task.started_ms,
+        updated_ms: task.updated_ms,
+        failure: task.failure.clone(),
+    }
+}
+
+fn move_from(task: pb::MoveTaskRecord) -> Result<MoveTask, DecodeError> {
+    let state = match task.state() {
+        State::Running => MoveState::Running,
+        State::Cancelling => MoveState::Cancelling,
+        State::Cancelled => MoveState::Cancelled,
+        State::Completed => MoveState::Completed,
+        State::Failed => MoveState::Failed,
+        State::Unspecified => return Err(DecodeError::Field("move task state")),
+    };
+    let destination = Some(task.destination.as_str()).filter(|name| !name.is_empty());
+    Ok(MoveTask {
+        id: task.id,
+        state,
+        destination: destination.map(name_from).transpose()?,
+        max_per_second: task.max_per_second,
+        moved: task.moved,
+        to_move: task.to_move,
+        started_ms: task.started_ms,
+        updated_ms: task.updated_ms,
+        failure: task.failure,
     })
 }
 
@@ -94,4 +173,78 @@ fn topics_to(topics: &[TopicId]) -> Vec<Bytes> {
 
 fn topics_from(ids: &[Bytes]) -> Result<Vec<TopicId>, DecodeError> {
     ids.iter().map(|id| uuid!(TopicId, id, "topic id")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use tidelog_cluster::command::CreateTopic;
+    use tidelog_types::QueueId;
+
+    use super::*;
+
+    #[test]
+    fn extras_round_trip() {
+        let (queue_id, topic_id) = (
+            QueueId::from_slice(&[7; 16]).unwrap(),
+            TopicId::from_slice(&[8; 16]).unwrap(),
+        );
+        let notes = BTreeMap::from([("tag.team".to_owned(), "a".to_owned())]);
+        let task = MoveTask {
+            id: u64::MAX,
+            state: MoveState::Failed,
+            destination: "payment".parse().ok(),
+            max_per_second: Some(1),
+            moved: 2,
+            to_move: 3,
+            started_ms: 4,
+            updated_ms: 5,
+            failure: "why".to_owned(),
+        };
+        let queue = QueueImage {
+            id: queue_id,
+            name: "dead".parse().unwrap(),
+            topics: Vec::new(),
+            follows_members: false,
+            configs: BTreeMap::new(),
+            settings: QueueSettings::default(),
+            extras: QueueExtras {
+                own_topic: Some(topic_id),
+                notes: notes.clone(),
+                moves: vec![task.clone()],
+            },
+        };
+        assert_eq!(image_from(image_to(&queue)).unwrap(), queue);
+        let topic = CreateTopic {
+            name: "dead".parse().unwrap(),
+            topic_id,
+            partitions: Some(1),
+            replication_factor: Some(3),
+            configs: BTreeMap::new(),
+            placement_start: 9,
+            internal: false,
+        };
+        let create = CreateQueue {
+            queue_id,
+            name: queue.name,
+            topics: Vec::new(),
+            configs: BTreeMap::new(),
+            follows_members: false,
+            extras: NewExtras {
+                topic: Some(Box::new(topic)),
+                notes: notes.clone(),
+            },
+        };
+        assert_eq!(create_from(create_to(&create)).unwrap(), create);
+        let alter = AlterQueue {
+            extras: ExtrasChange {
+                set_notes: notes,
+                remove_notes: vec!["tag.old".to_owned()],
+                move_task: Some(Box::new(task)),
+            },
+            ..AlterQueue::of(queue_id)
+        };
+        assert_eq!(alter_from(alter_to(&alter)).unwrap(), alter);
+    }
 }

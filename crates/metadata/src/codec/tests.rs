@@ -149,14 +149,15 @@ fn later_commands() -> Vec<Command> {
             topics: vec![topic_id()],
             configs: configs(),
             follows_members: true,
+            extras: tidelog_cluster::command::NewExtras::default(),
         }),
         Command::AlterQueue(AlterQueue {
-            queue_id,
             set: configs(),
             remove: vec!["share.retention.hold".to_owned()],
             add_topics: vec![topic_id()],
             checked_topics: vec![topic_id(); 3],
             remove_topics: vec![topic_id(), topic_id()],
+            ..AlterQueue::of(queue_id)
         }),
         Command::DeleteQueue(queue_id),
     ];

@@ -76,6 +76,7 @@ pub(super) fn metadata(index: u64, settings: Option<QueueSettings>) -> Arc<Clust
         follows_members: false,
         configs: BTreeMap::new(),
         settings,
+        extras: tidelog_cluster::queue::QueueExtras::default(),
     });
     image.queues = Arc::new(queues.into_iter().map(|own| (queue, Arc::new(own))).collect());
     Arc::new(image)

@@ -163,6 +163,7 @@ impl QueueSpec {
                 topics,
                 configs,
                 follows_members: false,
+                extras: tidelog_cluster::command::NewExtras::default(),
             },
         }
     }

@@ -27,6 +27,7 @@ impl World {
             add_topics: Vec::new(),
             remove_topics: Vec::new(),
             checked_topics: Vec::new(),
+            extras: tidelog_cluster::command::ExtrasChange::default(),
         }))
     }
 

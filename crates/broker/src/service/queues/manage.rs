@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_cluster::command::{AlterQueue, CreateQueue};
+use tidelog_cluster::command::{AlterQueue, CreateQueue, NewExtras};
 use tidelog_cluster::configs::MAX_MESSAGE_BYTES;
 use tidelog_cluster::decide::queue_exists;
 use tidelog_cluster::image::{MetadataIndex, TopicImage};
@@ -130,6 +130,7 @@ impl QueueService {
             topics: topics.iter().map(|topic| topic.id).collect(),
             configs: new.configs,
             follows_members: false,
+            extras: NewExtras::default(),
         };
         self.propose(caller, authorize, proposal::create_queue(command), deadline)
             .await?;
@@ -326,12 +327,10 @@ impl QueueService {
         let mut changed = changes.set.keys().chain(&changes.remove);
         let changes_filter = changed.any(|name| [SUBJECTS, HEADERS].contains(&name.as_str()));
         let command = AlterQueue {
-            queue_id: queue.id,
             set: changes.set,
             remove: changes.remove,
-            add_topics: Vec::new(),
-            remove_topics: Vec::new(),
             checked_topics: topics.iter().map(|topic| topic.id).collect(),
+            ..AlterQueue::of(queue.id)
         };
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)
             .await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_cluster::command::{AlterQueue, CreateQueue};
+use tidelog_cluster::command::{AlterQueue, CreateQueue, NewExtras};
 use tidelog_cluster::configs::EffectiveConfig;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::configs::{self, ISOLATION_LEVEL};
@@ -25,17 +25,6 @@ use crate::service::{Caller, MAX_CHANGE_WAIT, TopicRef};
 /// Time that a heartbeat may spend on changing its queue. It must stay below the heartbeat
 /// interval of 5 s, after which librdkafka closes the connection.
 const JOIN_WAIT: Duration = Duration::from_secs(3);
-
-fn alteration(queue: &QueueImage) -> AlterQueue {
-    AlterQueue {
-        queue_id: queue.id,
-        set: BTreeMap::new(),
-        remove: Vec::new(),
-        add_topics: Vec::new(),
-        remove_topics: Vec::new(),
-        checked_topics: Vec::new(),
-    }
-}
 
 fn fixed_topics(queue: &QueueImage, topic: &TopicName, what: &str) -> Refusal {
     invalid(format!(
@@ -113,7 +102,7 @@ impl QueueService {
                 .map(|topic| topic.id)
                 .filter(|_| acts_on_topics)
                 .collect(),
-            ..alteration(&queue)
+            ..AlterQueue::of(queue.id)
         };
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)
             .await?;
@@ -149,6 +138,7 @@ impl QueueService {
             topics: Vec::new(),
             configs,
             follows_members: true,
+            extras: NewExtras::default(),
         };
         let created = self
             .propose(caller, authorize, proposal::create_queue(command), deadline)
@@ -261,7 +251,7 @@ impl QueueService {
         }
         let command = AlterQueue {
             remove_topics: vec![found.id],
-            ..alteration(&queue)
+            ..AlterQueue::of(queue.id)
         };
         let authorize = || caller.authorize_group(Operation::Delete, name);
         self.propose(

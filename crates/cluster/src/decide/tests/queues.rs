@@ -6,8 +6,9 @@ use std::time::Duration;
 use tidelog_types::QueueId;
 
 use super::*;
-use crate::command::{AlterQueue, CreateQueue};
+use crate::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
 use crate::queue::configs::{DEAD_LETTER_TOPIC, LOCK_MS, RETENTION_HOLD};
+use crate::queue::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask};
 
 fn queue_id(number: u32) -> QueueId {
     QueueId::from_slice(&uuid(number)).unwrap()
@@ -25,17 +26,15 @@ fn create(number: u32, topic: u32, configs: &[(&str, &str)]) -> Command {
         topics: vec![topic_id(topic)],
         configs: pairs(configs),
         follows_members: false,
+        extras: NewExtras::default(),
     })
 }
 
 fn alter(set: &[(&str, &str)], remove: &[&str]) -> Command {
     Command::AlterQueue(AlterQueue {
-        queue_id: queue_id(1),
         set: pairs(set),
         remove: remove.iter().map(ToString::to_string).collect(),
-        add_topics: Vec::new(),
-        remove_topics: Vec::new(),
-        checked_topics: Vec::new(),
+        ..AlterQueue::of(queue_id(1))
     })
 }
 
@@ -135,4 +134,90 @@ fn hold_needs_the_rights_on_every_topic_that_it_covers() {
     assert!(log.image.queues[&queue_id(1)].topics.is_empty());
     let unchecked = change(&[], &|it| it.add_topics.push(topic_id(1)));
     assert_eq!(log.code(unchecked), ErrorCode::CoordinatorNotAvailable);
+}
+
+fn create_with_topic(number: u32, note_bytes: usize) -> Command {
+    let topic = CreateTopic {
+        name: "payment".parse().unwrap(),
+        topic_id: topic_id(number),
+        partitions: Some(1),
+        replication_factor: None,
+        configs: BTreeMap::new(),
+        placement_start: 0,
+        internal: false,
+    };
+    Command::CreateQueue(CreateQueue {
+        queue_id: queue_id(number),
+        name: "payment".parse().unwrap(),
+        topics: Vec::new(),
+        configs: BTreeMap::new(),
+        follows_members: false,
+        extras: NewExtras {
+            topic: Some(Box::new(topic)),
+            notes: pairs(&[("", &"x".repeat(note_bytes))]),
+        },
+    })
+}
+
+#[test]
+fn queue_and_its_topic_are_created_both_or_neither() {
+    let mut log = Log::with_brokers(3);
+    assert_eq!(
+        log.code(create_with_topic(1, MAX_NOTES_BYTES + 1)),
+        ErrorCode::InvalidRequest
+    );
+    assert!(log.image.topic(topic_id(1)).is_none());
+    log.apply(create_with_topic(1, MAX_NOTES_BYTES)).unwrap();
+    log.apply(create_with_topic(1, MAX_NOTES_BYTES)).unwrap();
+    let queue = &log.image.queues[&queue_id(1)];
+    assert_eq!(queue.extras.own_topic, Some(topic_id(1)));
+    assert!(queue.has_topic(topic_id(1)) && log.image.topic(topic_id(1)).is_some());
+    log.apply(Command::DeleteQueue(queue_id(1))).unwrap();
+    assert_eq!(log.code(create_with_topic(1, 0)), ErrorCode::GroupIdNotFound);
+    assert_eq!(log.code(create_with_topic(2, 0)), ErrorCode::TopicAlreadyExists);
+    assert!(log.image.queues.is_empty());
+}
+
+fn report(id: u64, state: MoveState, moved: u64, updated_ms: i64) -> Command {
+    let task = MoveTask {
+        id,
+        state,
+        destination: None,
+        max_per_second: None,
+        moved,
+        to_move: 9,
+        started_ms: 0,
+        updated_ms,
+        failure: String::new(),
+    };
+    Command::AlterQueue(AlterQueue {
+        extras: ExtrasChange {
+            move_task: Some(Box::new(task)),
+            ..ExtrasChange::default()
+        },
+        ..AlterQueue::of(queue_id(1))
+    })
+}
+
+#[test]
+fn queue_has_one_active_move_task_that_never_goes_back() {
+    use MoveState::{Cancelling, Completed, Failed, Running};
+    let tasks = |log: &Log| -> Vec<_> {
+        let moves = log.image.queues[&queue_id(1)].extras.moves.iter();
+        moves.map(|task| (task.state, task.moved)).collect()
+    };
+    let mut log = with_topic();
+    log.apply(create(1, 1, &[])).unwrap();
+    for (state, moved) in [(Running, 0), (Cancelling, 0), (Running, 4), (Running, 2)] {
+        log.apply(report(1, state, moved, 0)).unwrap();
+    }
+    assert_eq!(tasks(&log), [(Cancelling, 4)]);
+    assert_eq!(log.code(report(2, Running, 0, 60_000)), ErrorCode::InvalidRequest);
+    log.apply(report(2, Running, 0, 60_001)).unwrap();
+    log.apply(report(1, Completed, 9, 60_002)).unwrap();
+    assert_eq!(tasks(&log), [(Failed, 4), (Running, 0)]);
+    for id in 3..20 {
+        log.apply(report(id, Running, 0, id as i64 * 100_000)).unwrap();
+    }
+    assert_eq!(tasks(&log).len(), MAX_MOVE_TASKS);
 }

@@ -1,0 +1,71 @@
+//! The parts of a queue's entry that its coordinator does not use.
+
+use std::collections::BTreeMap;
+
+use tidelog_types::{GroupId, TopicId};
+
+/// Maximum size of a queue's notes, names and values together, in bytes.
+pub const MAX_NOTES_BYTES: usize = 8 * 1024;
+/// Number of move tasks that a queue remembers.
+pub const MAX_MOVE_TASKS: usize = 10;
+/// Time without a report after which a move task has lost its broker, in milliseconds.
+const ABANDONED_MS: i64 = 60_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct QueueExtras {
+    /// The topic that was created with the queue.
+    pub own_topic: Option<TopicId>,
+    /// Tags, and the settings that only a front end reads.
+    pub notes: BTreeMap<String, String>,
+    /// The newest tasks that have moved this queue's records away, the oldest first.
+    pub moves: Vec<MoveTask>,
+}
+
+/// A task that sends the records of a dead-letter queue to other queues.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MoveTask {
+    /// Chosen at random by the broker that runs it.
+    pub id: u64,
+    pub state: MoveState,
+    /// `None` means the queue in which each record died.
+    pub destination: Option<GroupId>,
+    pub max_per_second: Option<u32>,
+    pub moved: u64,
+    /// Number of available records at the start.
+    pub to_move: u64,
+    /// Milliseconds since 1970.
+    pub started_ms: i64,
+    /// The time of the last report, in milliseconds since 1970.
+    pub updated_ms: i64,
+    /// Empty unless the task has failed.
+    pub failure: String,
+}
+
+/// A task's state. It never goes back to an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MoveState {
+    Running,
+    Cancelling,
+    Cancelled,
+    Completed,
+    Failed,
+}
+
+impl MoveState {
+    pub const fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Cancelling)
+    }
+}
+
+impl MoveTask {
+    /// Returns the task as it stands at this time. One whose broker is silent has failed.
+    #[must_use]
+    pub fn at(&self, now_ms: i64) -> Self {
+        let mut task = self.clone();
+        if task.state.is_active() && now_ms.saturating_sub(task.updated_ms) > ABANDONED_MS {
+            task.state = MoveState::Failed;
+            "the broker that ran the task has stopped; start another task".clone_into(&mut task.failure);
+        }
+        task
+    }
+}
