@@ -96,6 +96,7 @@ impl Components<'_> {
             Arc::clone(replicas),
             dispatcher,
             (topics.clone(), leaders),
+            Arc::clone(metrics),
         );
         self.tasks
             .spawn(Arc::clone(&load).record(queues.clone(), self.stop.clone()));

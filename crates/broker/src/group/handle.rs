@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
 };
-use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicName, coordinator_partition};
+use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicId, TopicName, coordinator_partition};
 use tokio::sync::mpsc;
 
 use super::kind::GroupKind;
@@ -124,6 +124,25 @@ impl<L: StateLog> Groups<L> {
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         groups.truncate(max);
         Ok(groups)
+    }
+
+    /// True if a group of this coordinator has an offset or a partition of the topic.
+    pub async fn has_reader(&self, partition: PartitionIndex, topic: TopicId) -> Result<bool, Refusal> {
+        let shard = self.runtime.shard(partition)?;
+        shard.check()?;
+        let name = self.topics().name(topic).cloned();
+        let read = shard.read(move |coordinator| {
+            let state = coordinator.committed();
+            let has_offset = |id| state.offsets(id).any(|(at, _)| at.topic_id == topic);
+            let owns = |id| {
+                coordinator
+                    .uncommitted(id)
+                    .iter()
+                    .any(|at| Some(&at.topic) == name.as_ref())
+            };
+            state.groups_with_offsets().any(has_offset) || state.groups().any(|(id, _)| owns(id))
+        });
+        read.await
     }
 
     /// Collects the progress of this broker's groups for metrics. Skips partitions that are not

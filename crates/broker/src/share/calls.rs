@@ -5,7 +5,8 @@ use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_share::{Reply, Request, Span};
 use tidelog_types::{
-    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal, TopicIdPartition,
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal, TopicId,
+    TopicIdPartition,
 };
 
 /// Memory that a record or a header takes beside its bytes. It also covers their encoding.
@@ -25,6 +26,8 @@ pub(super) enum Call {
     PublishOnce(TopicIdPartition, Bytes),
     /// Asks a group coordinator whether a consumer group has this id.
     HasGroup(GroupId),
+    /// Asks the group coordinator on this partition whether one of its groups reads a topic.
+    HasReader(PartitionIndex, TopicId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

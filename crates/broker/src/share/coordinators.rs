@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_metadata::Metadata;
 use tidelog_share::{Reply, Request};
+use tidelog_types::limits::CONSUMER_OFFSETS_PARTITIONS;
 use tidelog_types::{
-    BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, QueueId, Refusal, TopicName,
+    BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, QueueId, Refusal, TopicId, TopicName,
     coordinator_partition, queue_partition,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -144,6 +146,31 @@ impl QueueCoordinators {
             self.links.call(broker, Call::HasGroup(group.clone())).await
         };
         timeout(GROUP_TIMEOUT, asking).await == Ok(Ok(Answer::HasGroup(true)))
+    }
+
+    /// True if a consumer group has an offset or a partition of this topic. Fails unless every
+    /// group coordinator answers.
+    pub async fn has_reader(&self, topic: TopicId) -> Result<bool, Refusal> {
+        let partitions = (0..CONSUMER_OFFSETS_PARTITIONS).map(PartitionIndex);
+        let asking = join_all(partitions.map(|partition| self.has_reader_at(partition, topic)));
+        let answers = timeout(GROUP_TIMEOUT, asking).await.ok();
+        let answers = answers.and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
+        answers.map(|all| all.contains(&true)).ok_or_else(|| {
+            let text = "a group coordinator did not report whether its groups read the topic; retry, and \
+                        check the cluster's health";
+            Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        })
+    }
+
+    async fn has_reader_at(&self, partition: PartitionIndex, topic: TopicId) -> Option<bool> {
+        let (broker, _) = leader::<GroupKind>(&self.metadata.image(), partition)?;
+        if broker == self.metadata.broker() {
+            return self.groups.has_reader(partition, topic).await.ok();
+        }
+        match self.links.call(broker, Call::HasReader(partition, topic)).await {
+            Ok(Answer::HasGroup(found)) => Some(found),
+            _ => None,
+        }
     }
 
     pub(super) async fn has_group_here(&self, group: &GroupId) -> Result<bool, Refusal> {

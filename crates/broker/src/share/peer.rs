@@ -122,6 +122,10 @@ impl ShareService {
             Call::PublishOnce(to, batch) => {
                 async move { leader.publish_once(to, batch).await.map(Answer::PublishOnce) }.boxed()
             }
+            Call::HasReader(partition, topic) => {
+                let groups = self.coordinators.groups.clone();
+                async move { groups.has_reader(partition, topic).await.map(Answer::HasGroup) }.boxed()
+            }
             Call::HasGroup(group) => {
                 let coordinators = self.coordinators.clone();
                 async move { coordinators.has_group_here(&group).await.map(Answer::HasGroup) }.boxed()

@@ -20,7 +20,9 @@ use tidelog_proto::v1;
 use tidelog_share::Span;
 use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Run, Scan, ScanResult, ScanStart};
-use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal};
+use tidelog_types::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, QueueId, RecordOffset, Refusal, TopicIdPartition,
+};
 
 use self::parts::{duration, ms, partition_from, partition_to, span};
 use super::calls::{Answer, Call, Content, QueueRecord, Read, ReadResult, unexpected};
@@ -44,6 +46,9 @@ pub(super) fn call_to(call: Call) -> WireCall {
             batch,
         }),
         Call::HasGroup(group) => WireCall::HasGroup(group.to_string()),
+        Call::HasReader(partition, topic_id) => {
+            WireCall::HasReader(partition_to(TopicIdPartition { topic_id, partition }))
+        }
     }
 }
 
@@ -59,6 +64,10 @@ pub(super) fn call_from(call: WireCall) -> Option<Call> {
         WireCall::Publish(publish) => Call::Publish(partition_from(&publish.partition?)?, publish.batch),
         WireCall::PublishOnce(once) => Call::PublishOnce(partition_from(&once.partition?)?, once.batch),
         WireCall::HasGroup(group) => Call::HasGroup(group.parse().ok()?),
+        WireCall::HasReader(range) => {
+            let TopicIdPartition { topic_id, partition } = partition_from(&range)?;
+            Call::HasReader(partition, topic_id)
+        }
     })
 }
 

@@ -8,6 +8,7 @@
 //! - [`describe`]: counts, for people and for metrics
 //! - [`inspect`]: the state of single records, and the list of dead ones
 //! - [`redrive`]: gives dead records new attempts
+//! - [`with_topic`], [`send`], [`moves`], `lookup`: the calls of SQS, whose clients know no topics
 //! - `share_groups`: the calls that only Kafka's clients make
 //! - `dead`: finds dead records, page by page
 
@@ -15,9 +16,13 @@ mod acknowledge;
 mod dead;
 pub mod describe;
 pub mod inspect;
+mod lookup;
 pub mod manage;
+pub mod moves;
 pub mod redrive;
+pub mod send;
 mod share_groups;
+pub mod with_topic;
 pub mod work;
 
 use std::collections::HashMap;
@@ -35,12 +40,14 @@ use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId, TopicIdPartit
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::service::Caller;
 use crate::service::access::Operation;
 use crate::service::log::leaders::Leaders;
 use crate::service::topics::TopicService;
 pub use crate::share::calls::QueueRecord;
+pub use crate::share::dead_letters::Origin;
 use crate::share::dispatcher::Dispatcher;
 pub use crate::share::dispatcher::{Demand, Failures, Message};
 
@@ -62,6 +69,8 @@ struct Shared {
     leaders: Leaders,
     topics: TopicService,
     sessions: Arc<Semaphore>,
+    moves: Arc<Semaphore>,
+    metrics: Arc<Metrics>,
     /// The timestamps of partitions' oldest open records, and when they were read.
     oldest: Mutex<HashMap<Place, (Instant, Option<i64>)>>,
 }
@@ -116,6 +125,7 @@ impl QueueService {
         replicas: Arc<ReplicaManager>,
         dispatcher: Dispatcher,
         (topics, leaders): (TopicService, Leaders),
+        metrics: Arc<Metrics>,
     ) -> Self {
         let shared = Shared {
             metadata,
@@ -124,6 +134,8 @@ impl QueueService {
             leaders,
             topics,
             sessions: Arc::new(Semaphore::new(MAX_SESSIONS)),
+            moves: Arc::new(Semaphore::new(moves::MAX_MOVES)),
+            metrics,
             oldest: Mutex::default(),
         };
         Self {
@@ -149,7 +161,7 @@ impl QueueService {
     }
 
     /// Authorizes an operation on a queue, and finds it.
-    fn find(
+    pub fn find(
         &self,
         caller: &Caller,
         operation: Operation,

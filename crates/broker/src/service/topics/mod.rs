@@ -244,7 +244,7 @@ impl TopicService {
         self.metadata.image()
     }
 
-    fn creation(&self, caller: &Caller, topic: NewTopic) -> Result<CreateTopic, Refusal> {
+    pub(super) fn creation(&self, caller: &Caller, topic: NewTopic) -> Result<CreateTopic, Refusal> {
         let name = topic_name(&topic.name)?;
         caller.authorize(Operation::Create, &name)?;
         let defaults = self.settings.defaults;

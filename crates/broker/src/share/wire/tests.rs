@@ -119,6 +119,7 @@ fn calls_round_trip() {
         Call::Publish(partition(), "batch".into()),
         Call::PublishOnce(partition(), "batch".into()),
         Call::HasGroup("billing".parse().unwrap()),
+        Call::HasReader(PartitionIndex(3), TopicId::from_slice(&[7; 16]).unwrap()),
     ];
     for call in requests().into_iter().map(decide).chain(scans).chain(others) {
         assert_eq!(call_from(call_to(call.clone())), Some(call));

@@ -1,0 +1,297 @@
+//! Moves the records of a dead-letter queue to their source queues, or to one destination.
+//!
+//! Unlike a redrive, a move appends each record again, and runs without its caller. The broker that
+//! starts it is a worker of the dead-letter queue, with the caller's rights and quotas. It accepts
+//! a record once its copy is replicated, so a failure loses none but can leave two. Its state is
+//! in the metadata, where any broker can list and cancel it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::command::{AlterQueue, ExtrasChange};
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::proposal;
+use tidelog_cluster::queue::{MoveState, MoveTask, QueueImage};
+use tidelog_share::Span;
+use tidelog_share::command::Outcome;
+use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, TopicIdPartition};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep};
+
+use super::send::{SendResult, topic_for_sends};
+use super::work::WorkerOptions;
+use super::{Demand, Message, PATIENCE, QueueService, authorize_topics, invalid};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::share::dead_letters::{self, Origin};
+
+/// Maximum number of tasks that one broker runs.
+pub(super) const MAX_MOVES: usize = 100;
+/// Limits of one step, in records and in bytes.
+const STEP_RECORDS: u32 = 100;
+const STEP_BYTES: usize = 1024 * 1024;
+/// Time for which a step locks its records.
+const LOCK: Duration = Duration::from_mins(1);
+/// Interval at which a task stores its progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Pause after a retriable error, and the time after which such errors end a task.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_TIME: Duration = Duration::from_secs(30);
+/// Maximum length of the stored reason for a failure, in bytes.
+const MAX_FAILURE_BYTES: usize = 400;
+
+/// A task that is stored, and must now be run.
+#[must_use = "a task that does not run blocks its queue for a minute"]
+pub struct Mover {
+    service: QueueService,
+    caller: Caller,
+    source: Arc<QueueImage>,
+    task: MoveTask,
+    /// The records that were there at the start. One that dies again is not moved twice.
+    spans: Vec<(TopicIdPartition, Span)>,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl QueueService {
+    /// Stores a new task. Without a destination, each record goes to the queue in which it died.
+    pub async fn start_move(
+        &self,
+        caller: &Caller,
+        name: &GroupId,
+        destination: Option<GroupId>,
+        max_per_second: Option<u32>,
+    ) -> Result<Mover, Refusal> {
+        let (image, source) = self.find(caller, Operation::Read, name)?;
+        authorize_topics(caller, Operation::Read, &image, &source)?;
+        if !image
+            .queues
+            .values()
+            .any(|queue| queue.sends_dead_letters_to(&source))
+        {
+            return Err(invalid(format!(
+                "records can only be moved out of a dead-letter queue, and \"{name}\" is not one"
+            )));
+        }
+        if let Some(destination) = &destination {
+            let (image, queue) = self.find(caller, Operation::Describe, destination)?;
+            topic_for_sends(caller, &image, &queue)?;
+        }
+        let slot = Arc::clone(&self.shared.moves).try_acquire_owned().map_err(|_| {
+            let text = format!("this broker already runs {MAX_MOVES} move tasks; wait for one to end");
+            Refusal::new(ErrorCode::GroupMaxSizeReached, text)
+        })?;
+        let readable = self.all_readable(&image, &source).await?;
+        let task = MoveTask {
+            id: rand::random(),
+            state: MoveState::Running,
+            destination,
+            max_per_second,
+            moved: 0,
+            to_move: self.counts(&source, &readable, PATIENCE).await?.available,
+            started_ms: self.now_ms(),
+            updated_ms: 0,
+            failure: String::new(),
+        };
+        self.store_move(caller, &source, &task).await?;
+        tracing::info!(%caller, queue = name.as_str(), records = task.to_move, "move task started");
+        let filled = readable.into_iter().filter(|(_, log)| !log.is_empty());
+        Ok(Mover {
+            service: self.clone(),
+            caller: caller.clone(),
+            source,
+            task,
+            spans: filled
+                .map(|(id, log)| (id, Span::new(Offset::ZERO, log.end - 1)))
+                .collect(),
+            _slot: slot,
+        })
+    }
+
+    /// Asks a running task to end, and returns the number of records that it has reported as moved.
+    pub async fn cancel_move(&self, caller: &Caller, name: &GroupId, id: u64) -> Result<u64, Refusal> {
+        let (_, source) = self.find(caller, Operation::Read, name)?;
+        let task = source.extras.moves.iter().find(|task| task.id == id);
+        let task = task.map(|task| task.at(self.now_ms()));
+        let Some(mut task) = task.filter(|task| task.state.is_active()) else {
+            let text = format!("queue \"{name}\" has no such running move task; list its tasks");
+            return Err(Refusal::new(ErrorCode::ResourceNotFound, text));
+        };
+        task.state = MoveState::Cancelling;
+        self.store_move(caller, &source, &task).await?;
+        tracing::info!(%caller, queue = name.as_str(), "move task cancelled");
+        Ok(task.moved)
+    }
+
+    async fn store_move(&self, caller: &Caller, source: &QueueImage, task: &MoveTask) -> Result<(), Refusal> {
+        let task = MoveTask {
+            updated_ms: self.now_ms(),
+            ..task.clone()
+        };
+        let command = AlterQueue {
+            extras: ExtrasChange {
+                move_task: Some(Box::new(task)),
+                ..ExtrasChange::default()
+            },
+            ..AlterQueue::of(source.id)
+        };
+        let authorize = || caller.authorize_group(Operation::Read, &source.name);
+        self.propose(
+            caller,
+            authorize,
+            proposal::alter_queue(command),
+            Instant::now() + PATIENCE,
+        )
+        .await
+    }
+}
+
+impl Mover {
+    pub const fn id(&self) -> u64 {
+        self.task.id
+    }
+
+    /// Moves the records, and stores the outcome. If the future is dropped, the task counts as
+    /// failed after a while.
+    pub async fn run(mut self) {
+        match self.move_all().await {
+            Ok(state) => self.task.state = state,
+            Err(Refusal { mut message, .. }) => {
+                message.truncate(message.floor_char_boundary(MAX_FAILURE_BYTES));
+                (self.task.state, self.task.failure) = (MoveState::Failed, message);
+            }
+        }
+        let (queue, task) = (self.source.name.as_str(), &self.task);
+        tracing::info!(queue, state = ?task.state, records = task.moved, failure = task.failure, "move task ended");
+        let deadline = Instant::now() + RETRY_TIME;
+        while self.report().await.is_err_and(|error| error.code.is_retriable()) && Instant::now() < deadline {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn report(&self) -> Result<(), Refusal> {
+        self.service
+            .store_move(&self.caller, &self.source, &self.task)
+            .await
+    }
+
+    async fn move_all(&mut self) -> Result<MoveState, Refusal> {
+        let (mut reported, mut progressed) = (Instant::now(), Instant::now());
+        while self.stored_state() == Some(MoveState::Running) {
+            self.caller.check_login()?;
+            let (began, before) = (Instant::now(), self.task.moved);
+            match self.step().await {
+                Ok(false) => return Ok(MoveState::Completed),
+                Ok(true) => progressed = Instant::now(),
+                Err(error) if error.code.is_retriable() && progressed.elapsed() < RETRY_TIME => {
+                    sleep(RETRY_PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+            if let Some(rate) = self.task.max_per_second {
+                let due = Duration::from_secs(self.task.moved - before) / rate.max(1);
+                sleep(due.saturating_sub(began.elapsed())).await;
+            }
+            if reported.elapsed() >= REPORT_INTERVAL {
+                // The next report makes up for one that fails.
+                let _ = self.report().await;
+                reported = Instant::now();
+            }
+        }
+        Ok(MoveState::Cancelled)
+    }
+
+    fn stored_state(&self) -> Option<MoveState> {
+        let image = self.service.image();
+        let mut tasks = image.queues.get(&self.source.id)?.extras.moves.iter();
+        // This broker may not have applied the task's start yet.
+        Some(
+            tasks
+                .find(|task| task.id == self.task.id)
+                .map_or(MoveState::Running, |task| task.state),
+        )
+    }
+
+    /// Moves some records. Returns false if none is left.
+    async fn step(&mut self) -> Result<bool, Refusal> {
+        let options = WorkerOptions {
+            queue: self.source.name.clone(),
+            lock: Some(LOCK),
+            name: "move task".to_owned(),
+        };
+        let demand = Demand {
+            max_records: self.task.max_per_second.unwrap_or(u32::MAX).min(STEP_RECORDS),
+            max_bytes: STEP_BYTES,
+            only: Some(self.spans.clone()),
+            keeps_key_together: true,
+            ..Demand::default()
+        };
+        let delivery = self.service.receive(&self.caller, options, demand).await?;
+        if let Some(obstacle) = delivery.obstacle.filter(|it| it.kind != "dead_letters_stuck") {
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, obstacle.message));
+        }
+        let (messages, mut failure) = (delivery.messages, None);
+        let targets: Vec<_> = messages
+            .iter()
+            .map(|one| (self.destination(&delivery.image, one), one))
+            .collect();
+        let mut verdicts = Vec::new();
+        for run in targets.chunk_by(|one, other| one.0 == other.0) {
+            let results = match (&failure, &run[0].0) {
+                (Some(error), _) | (None, Err(error)) => Err(error.clone()),
+                (None, Ok(queue)) => self.copy(queue, run.iter().map(|(_, one)| *one)).await,
+            };
+            let results = results.unwrap_or_else(|error| vec![Err(error); run.len()]);
+            for ((_, message), result) in run.iter().zip(results) {
+                self.task.moved += u64::from(result.is_ok());
+                let outcome = if result.is_ok() {
+                    Outcome::Accept
+                } else {
+                    Outcome::Unused
+                };
+                verdicts.push(Ok((
+                    message.receipt.queue,
+                    message.receipt.acknowledgement(outcome),
+                )));
+                failure = failure.or(result.err());
+            }
+        }
+        let refused = self.service.acknowledge(&self.caller, None, verdicts).await?;
+        // The records of a lost acknowledgement stay locked, so the task could not finish.
+        let refused = refused
+            .into_iter()
+            .next()
+            .map(|(_, error)| invalid(error.message));
+        refused.or(failure).map_or(Ok(!messages.is_empty()), Err)
+    }
+
+    fn destination(&self, image: &ClusterImage, message: &Message) -> Result<GroupId, Refusal> {
+        let origin = Origin::of(&message.record);
+        let source = origin
+            .as_ref()
+            .and_then(|origin| image.queues.get(&origin.place.queue));
+        // Any producer of the dead-letter topic can name any queue.
+        let source = source.filter(|queue| queue.sends_dead_letters_to(&self.source));
+        let problem = match self.task.destination.as_ref().or(source.map(|queue| &queue.name)) {
+            _ if origin.is_some_and(|origin| !origin.has_content) => {
+                "only points to its original; redrive it"
+            }
+            Some(queue) => return Ok(queue.clone()),
+            None => "has no known source queue; name a destination",
+        };
+        Err(invalid(format!(
+            "the record at offset {} {problem}",
+            message.record.offset
+        )))
+    }
+
+    async fn copy(
+        &self,
+        queue: &GroupId,
+        letters: impl Iterator<Item = &Message>,
+    ) -> Result<Vec<SendResult>, Refusal> {
+        let mut records: Vec<_> = letters.map(|letter| letter.record.clone()).collect();
+        records.iter_mut().for_each(dead_letters::strip);
+        // The destination may still remember the original's id, and would drop the copy.
+        self.service.send(&self.caller, queue, records, false).await
+    }
+}

@@ -1,0 +1,204 @@
+//! Appends records to a queue's topic at any broker, for protocols whose clients know no leaders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::queue::QueueImage;
+use tidelog_record::{Batch, BatchBuilder, Compression};
+use tidelog_types::{
+    ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, partition_for_key,
+};
+use tokio::time::{Instant, timeout};
+
+use super::{QueueRecord, QueueService, invalid};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::service::access::authorizer::Direction;
+use crate::share::dead_letters;
+
+/// Time for which a send waits for the election of its partition's leader.
+const ELECTION_WAIT: Duration = Duration::from_secs(5);
+
+/// The place of a stored record, or the reason why it is not known to be stored.
+pub type SendResult = Result<(TopicIdPartition, Offset), Refusal>;
+
+/// Returns the topic to which a caller may send a queue's records.
+pub(super) fn topic_for_sends(
+    caller: &Caller,
+    image: &ClusterImage,
+    queue: &QueueImage,
+) -> Result<Arc<TopicImage>, Refusal> {
+    let name = &queue.name;
+    let [only] = queue.topics[..] else {
+        return Err(invalid(format!(
+            "queue \"{name}\" takes no records directly, because it does not have exactly one topic; \
+             produce to one of its topics"
+        )));
+    };
+    let topic = image.topic(only.id).ok_or_else(|| {
+        invalid(format!(
+            "the topic of queue \"{name}\" is deleted; restore the topic, or delete the queue"
+        ))
+    })?;
+    caller.authorize_by_id(Operation::Write, topic)?;
+    Ok(Arc::clone(topic))
+}
+
+/// Refuses a record that the queue would never deliver.
+fn check_filter(queue: &QueueImage, record: &QueueRecord) -> Result<(), Refusal> {
+    let headers = record
+        .headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_deref()));
+    if queue.settings.filter.matches(headers) {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "queue \"{}\" would never deliver this record, because it does not match the queue's filter; set \
+         the headers that the filter needs, or produce to the topic",
+        queue.name
+    )))
+}
+
+/// Returns a random partition, and prefers one that has a leader.
+fn any_partition(topic: &TopicImage) -> PartitionIndex {
+    let count = topic.partitions.len();
+    let first = rand::random_range(0..count);
+    let mut all = (first..count).chain(0..first);
+    PartitionIndex(
+        all.find(|index| topic.partitions[*index].leader.is_some())
+            .unwrap_or(first) as u32,
+    )
+}
+
+impl QueueService {
+    /// Appends records to a queue's topic, and returns a result for each once it is replicated.
+    /// Records of one key keep their order. With `deduplicates`, each needs a message id, and a
+    /// duplicate gets the place of the first. After a retriable error a record may be stored.
+    pub async fn send(
+        &self,
+        caller: &Caller,
+        name: &GroupId,
+        records: Vec<QueueRecord>,
+        deduplicates: bool,
+    ) -> Result<Vec<SendResult>, Refusal> {
+        let (image, queue) = self.find(caller, Operation::Describe, name)?;
+        let topic = topic_for_sends(caller, &image, &queue)?;
+        self.check_current()?;
+        if let Some(meter) = caller.meter(Direction::Produce) {
+            meter
+                .admit_produce(records.iter().map(QueueRecord::content_bytes).sum(), false)
+                .await;
+        }
+        let (count, spare) = (topic.partitions.len() as u32, any_partition(&topic));
+        let (mut results, mut by_partition) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (index, record) in records.iter().enumerate() {
+            let partition = record
+                .key
+                .as_ref()
+                .map_or(spare, |key| partition_for_key(key, count));
+            match check_filter(&queue, record) {
+                Ok(()) => by_partition.entry(partition).or_default().push((index, record)),
+                Err(error) => results.push((index, Err(error))),
+            }
+        }
+        let sends = by_partition
+            .iter()
+            .map(|(index, records)| self.send_to(&topic, *index, records, deduplicates));
+        results.extend(join_all(sends).await.into_iter().flatten());
+        results.sort_by_key(|(index, _)| *index);
+        Ok(results.into_iter().map(|(_, result)| result).collect())
+    }
+
+    /// Sends numbered records in as few batches as the topic allows.
+    async fn send_to(
+        &self,
+        topic: &TopicImage,
+        partition: PartitionIndex,
+        mut records: &[(usize, &QueueRecord)],
+        deduplicates: bool,
+    ) -> Vec<(usize, SendResult)> {
+        let (topic_id, mut results) = (topic.id, Vec::new());
+        let id = TopicIdPartition { topic_id, partition };
+        while !records.is_empty() {
+            let (mut builder, mut indexes) = (BatchBuilder::new(Compression::None), Vec::new());
+            while let [(index, record), rest @ ..] = records {
+                match dead_letters::append(&mut builder, record, topic) {
+                    Ok(true) => indexes.push(*index),
+                    Ok(false) => break,
+                    Err(error) => results.push((*index, Err(error))),
+                }
+                records = rest;
+            }
+            if indexes.is_empty() {
+                break;
+            }
+            let publishing = async { self.publish(id, builder.build(None)?, deduplicates).await };
+            match publishing.await {
+                Ok(offsets) => results.extend(
+                    indexes
+                        .into_iter()
+                        .zip(offsets.into_iter().map(|at| Ok((id, at)))),
+                ),
+                // Later records must not overtake those that failed.
+                Err(error) => {
+                    indexes.extend(std::mem::take(&mut records).iter().map(|(index, _)| *index));
+                    results.extend(indexes.into_iter().map(|index| (index, Err(error.clone()))));
+                }
+            }
+        }
+        results
+    }
+
+    /// Publishes a batch once. If its leader is lost, the error waits for the next one: a client
+    /// that cannot see elections retries only a few times, and quickly.
+    async fn publish(
+        &self,
+        id: TopicIdPartition,
+        batch: Batch,
+        deduplicates: bool,
+    ) -> Result<Vec<Offset>, Refusal> {
+        let (leaders, metrics) = (self.shared.dispatcher.leaders(), &self.shared.metrics);
+        let (began, size_bytes, count) = (Instant::now(), batch.bytes().len(), batch.info().end_offset().0);
+        let epoch = self.await_leader(id, None).await;
+        let result = if deduplicates {
+            let stored = leaders.publish_once(id, batch).await;
+            stored.map(|all| all.into_iter().map(|one| one.offset).collect())
+        } else {
+            let base = leaders.publish(id, batch).await;
+            base.map(|base| (0..count).map(|number| base + number).collect())
+        };
+        match &result {
+            Ok(_) => {
+                metrics.produced_batches.inc();
+                metrics.produced_bytes.inc_by(size_bytes as u64);
+                metrics.produced_in(began.elapsed());
+            }
+            Err(error) => {
+                metrics.produce_errors.inc();
+                let is_lost = matches!(
+                    error.code,
+                    ErrorCode::CoordinatorNotAvailable | ErrorCode::NotLeaderOrFollower
+                );
+                if is_lost && epoch.is_some() {
+                    self.await_leader(id, epoch).await;
+                }
+            }
+        }
+        result
+    }
+
+    /// Waits until a partition has a leader in an epoch above `after`, and returns that epoch.
+    async fn await_leader(&self, id: TopicIdPartition, after: Option<LeaderEpoch>) -> Option<LeaderEpoch> {
+        let epoch = |image: &ClusterImage| {
+            let led = image.partition(id).filter(|partition| partition.leader.is_some());
+            led.map(|partition| partition.leader_epoch)
+        };
+        let mut images = self.shared.metadata.subscribe();
+        let elected = timeout(ELECTION_WAIT, images.wait_for(|image| epoch(image) > after)).await;
+        elected.ok()?.ok().and_then(|image| epoch(&image))
+    }
+}
