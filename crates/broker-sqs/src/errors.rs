@@ -1,0 +1,38 @@
+//! Turns the services' refusals into SQS's errors.
+
+use tidelog_sqs::{Error, ErrorKind};
+use tidelog_types::{ErrorCode, Refusal};
+
+pub(crate) fn refused(refusal: Refusal) -> Error {
+    use ErrorCode as Code;
+    let kind = match refusal.code {
+        Code::GroupIdNotFound => ErrorKind::QueueDoesNotExist,
+        Code::ResourceNotFound => ErrorKind::ResourceNotFound,
+        Code::TopicAuthorizationFailed
+        | Code::GroupAuthorizationFailed
+        | Code::ClusterAuthorizationFailed
+        | Code::SaslAuthenticationFailed => ErrorKind::AccessDenied,
+        Code::ThrottlingQuotaExceeded => ErrorKind::RequestThrottled,
+        Code::GroupMaxSizeReached => ErrorKind::OverLimit,
+        Code::InvalidConfig => ErrorKind::InvalidAttributeValue,
+        Code::UnsupportedVersion => ErrorKind::UnsupportedOperation,
+        Code::UnknownServerError | Code::CorruptMessage => ErrorKind::InternalFailure,
+        // Another request has just created the topic. A retry finds it.
+        Code::TopicAlreadyExists => ErrorKind::ServiceUnavailable,
+        code if code.is_retriable() => ErrorKind::ServiceUnavailable,
+        _ => ErrorKind::InvalidParameterValue,
+    };
+    Error::new(kind, refusal.message)
+}
+
+/// Returns an error that SDKs retry, if no entry of a batch succeeded for such a reason. They do
+/// not retry single entries.
+pub(crate) fn check_batch<T>(results: &[Result<T, Error>]) -> Result<(), Error> {
+    let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+    let passing =
+        errors.find(|error| !error.kind.is_sender_fault() || error.kind == ErrorKind::RequestThrottled);
+    match passing {
+        Some(error) if results.iter().all(Result::is_err) => Err(error.clone()),
+        _ => Ok(()),
+    }
+}

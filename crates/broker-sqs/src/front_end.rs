@@ -1,0 +1,198 @@
+//! Serves one HTTP request, from its head to its response.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+use axum::http::{Method, header};
+use axum::response::Response;
+use bytes::Bytes;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use tidelog_broker::service::log::FetchPermit;
+use tidelog_broker::service::login::Login;
+use tidelog_broker::service::{Caller, Listener, Principal, Services, client_id};
+use tidelog_broker_net::grpc_fallback::not_for_clients;
+use tidelog_broker_net::http::HttpConnection;
+use tidelog_broker_net::sniff::ListenerHint;
+use tidelog_sqs::{Action, Envelope, Error, ErrorKind, Protocol};
+use uuid::Uuid;
+
+use crate::call::Call;
+use crate::errors::refused;
+use crate::{body, dispatch, login};
+
+/// The listener's name in metrics and logs.
+pub const LISTENER: &str = "sqs";
+/// The header that names the action of a JSON request.
+const TARGET: &str = "x-amz-target";
+/// The region in the ARNs for a request without a signature.
+const DEFAULT_REGION: &str = "us-east-1";
+const MAX_REGION_BYTES: usize = 32;
+/// Maximum length of a DNS name with a port, in bytes.
+const MAX_HOST_BYTES: usize = 260;
+
+struct FrontEnd {
+    services: Services,
+    listener: Listener,
+    hint: Arc<ListenerHint>,
+    requests: Family<[(&'static str, &'static str); 2], Counter>,
+}
+
+/// Returns the routes of the SQS listener, and registers its metrics. Call it once for a broker.
+pub fn routes(services: &Services, hint: &Arc<ListenerHint>) -> Router {
+    let front_end = Arc::new(FrontEnd {
+        services: services.clone(),
+        listener: services.listener(LISTENER),
+        hint: Arc::clone(hint),
+        requests: Family::default(),
+    });
+    let help = "SQS requests, by action and by outcome: ok, or the error's code";
+    services
+        .metrics
+        .register("sqs_requests", help, front_end.requests.clone());
+    Router::new().fallback(async move |request: Request| front_end.serve(request).await)
+}
+
+/// A response's bytes. They count against the memory for fetches until they are sent.
+struct Payload {
+    bytes: Vec<u8>,
+    _permit: FetchPermit,
+}
+
+impl AsRef<[u8]> for Payload {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl FrontEnd {
+    async fn serve(&self, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        let content_type = text_of(&head, header::CONTENT_TYPE.as_str()).unwrap_or_default();
+        if content_type.starts_with("application/grpc") {
+            return not_for_clients(self.hint.sentence()).into_http();
+        }
+        let protocol = if head.headers.contains_key(TARGET) {
+            Protocol::Json
+        } else {
+            Protocol::Query
+        };
+        let (mut action, id) = (None, Uuid::new_v4().to_string());
+        let result = self.answer(&head, body, &mut action).await;
+        let outcome = result.as_ref().map_or_else(|error| error.kind.code(), |_| "ok");
+        let name = action.map_or("unknown", Action::name);
+        self.requests
+            .get_or_create(&[("action", name), ("outcome", outcome)])
+            .inc();
+        let response = Response::builder()
+            .header(header::CONTENT_TYPE, protocol.content_type())
+            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .header("x-amzn-requestid", &id);
+        let response = match result {
+            Ok((action, result, permit)) => response.body(Body::from(Bytes::from_owner(Payload {
+                bytes: protocol.encode(action, &result, &id),
+                _permit: permit,
+            }))),
+            Err(error) => {
+                tracing::debug!(action = name, request = id, ?error, "rejected an SQS request");
+                response
+                    .status(error.kind.status())
+                    .header("x-amzn-query-error", error.kind.query_error())
+                    .body(Body::from(protocol.encode_error(&error, &id)))
+            }
+        };
+        response.expect("the status and the headers are valid constants")
+    }
+
+    /// Sets `known` as soon as the action is known.
+    async fn answer(
+        &self,
+        head: &Parts,
+        body: Body,
+        known: &mut Option<Action>,
+    ) -> Result<(Action, tidelog_sqs::Response, FetchPermit), Error> {
+        let connection = head.extensions.get::<Arc<HttpConnection>>();
+        let connection = connection.expect("the listener gives each request its connection");
+        self.check(head)?;
+        let endpoint = endpoint(head, connection.origin.is_encrypted)?;
+        let logins = &self.services.logins;
+        let login = login::begin(logins, connection, head)?;
+        let (bytes, _charge) = body::read(body, &connection.usage).await?;
+        let envelope = Envelope::open(text_of(head, TARGET), &bytes)?;
+        drop(bytes);
+        let action = *known.insert(envelope.action);
+        let request = envelope.decode(head.uri.path())?;
+        // Old metadata must not pass for the truth about a queue.
+        self.services.queues.check_current().map_err(refused)?;
+        let call = Call {
+            services: &self.services,
+            caller: self.caller(head, connection, login.as_ref()),
+            endpoint,
+            region: region(head).unwrap_or(DEFAULT_REGION),
+        };
+        let serving = Box::pin(dispatch::serve(&call, request));
+        let (result, permit) = login::while_valid(logins, login.as_ref(), serving).await?;
+        Ok((action, result, permit))
+    }
+
+    fn caller(&self, head: &Parts, connection: &HttpConnection, login: Option<&Login>) -> Caller {
+        // A user agent such as "Boto3/1.45.8 md/Botocore" begins with its library.
+        let library = text_of(head, header::USER_AGENT.as_str()).and_then(|agent| agent.split(' ').next());
+        Caller {
+            listener: self.listener.clone(),
+            principal: login.map_or(Principal::Anonymous, Login::principal),
+            login: login.map(|login| self.services.logins.checker(login.clone())),
+            cluster_right: None,
+            sees_internal_topics: false,
+            client_id: client_id(library.unwrap_or_default()),
+            address: Some(connection.origin.address.ip()),
+        }
+    }
+
+    fn check(&self, head: &Parts) -> Result<(), Error> {
+        // Any web page can post a form, and a broker without logins would serve it.
+        if head.headers.contains_key(header::ORIGIN) {
+            let text = "requests from web pages are not served; send this one without the header Origin";
+            return Err(Error::new(ErrorKind::AccessDenied, text));
+        }
+        if head.method != Method::POST || head.uri.query().is_some_and(|query| !query.is_empty()) {
+            let text = format!(
+                "only POST without a query string is served; instead of a presigned URL, use the HTTP API \
+                 with a token ({})",
+                self.hint.sentence()
+            );
+            return Err(Error::new(ErrorKind::UnsupportedOperation, text));
+        }
+        Ok(())
+    }
+}
+
+fn text_of<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
+    head.headers.get(name)?.to_str().ok()
+}
+
+/// Returns the scheme and host for queues' URLs, to which some SDKs send their next requests.
+fn endpoint(head: &Parts, is_encrypted: bool) -> Result<String, Error> {
+    let host = head.uri.authority().cloned();
+    let host = host.or_else(|| text_of(head, header::HOST.as_str())?.parse::<Authority>().ok());
+    let Some(host) = host.filter(|host| host.as_str().len() <= MAX_HOST_BYTES) else {
+        return Err(Error::new(
+            ErrorKind::InvalidAddress,
+            "the request needs a valid Host header",
+        ));
+    };
+    let is_https = is_encrypted || text_of(head, "x-forwarded-proto") == Some("https");
+    Ok(format!("{}://{host}", if is_https { "https" } else { "http" }))
+}
+
+/// Returns the region in a signature's `Credential=KEY/DATE/REGION/sqs/aws4_request`.
+fn region(head: &Parts) -> Option<&str> {
+    let (scope, _) = text_of(head, header::AUTHORIZATION.as_str())?.split_once("/sqs/aws4_request")?;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let region = scope.rsplit('/').next()?;
+    (region.len() <= MAX_REGION_BYTES && region.bytes().all(is_allowed)).then_some(region)
+}

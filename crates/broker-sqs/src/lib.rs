@@ -1,0 +1,28 @@
+//! The SQS front end: decodes a request, calls the queue service, and encodes the result.
+//!
+//! An SQS queue is a queue, and its messages are the records of that queue's topic. Any broker
+//! serves every action. [`tidelog_sqs`] has the wire formats, and the services check all rights.
+//!
+//! - `front_end`: one HTTP request, from its head to its response
+//! - `login`, `body`: its caller, and its bytes
+//! - `call`, `dispatch`: its context, and the handler of its action
+//! - `queues`, `attributes`: creating and changing queues, whose attributes are configs and notes
+//! - `send`, `receive`, `receipts`, `moves`: the actions on messages
+//! - `records`: between messages and records
+//! - `errors`: between refusals and SQS's errors
+
+mod attributes;
+mod body;
+mod call;
+mod dispatch;
+mod errors;
+mod front_end;
+mod login;
+mod moves;
+mod queues;
+mod receipts;
+mod receive;
+mod records;
+mod send;
+
+pub use front_end::{LISTENER, routes};

@@ -1,0 +1,109 @@
+//! SendMessage and SendMessageBatch.
+
+use tidelog_broker::service::access::Operation;
+use tidelog_broker::service::queues::QueueRecord;
+use tidelog_share::scan::DELIVER_AT_HEADER;
+use tidelog_sqs::Error;
+use tidelog_sqs::attributes::{Attribute, Value};
+use tidelog_sqs::message::content_id;
+use tidelog_sqs::request::NewMessage;
+use tidelog_sqs::response::{Checksums, SendResult};
+use tidelog_types::MESSAGE_ID_HEADER;
+
+use crate::attributes;
+use crate::call::{Call, Queue};
+use crate::errors::refused;
+use crate::records::{message_id, record_of};
+
+/// Sends the messages that are valid, and returns one result for each.
+pub(crate) async fn send(
+    call: &Call<'_>,
+    name: &str,
+    messages: Vec<Result<NewMessage, Error>>,
+) -> Result<Vec<Result<SendResult, Error>>, Error> {
+    let queue = call.find(Operation::Describe, name)?;
+    let (is_fifo, now_ms) = (queue.is_fifo(), call.queues().now_ms());
+    if is_fifo && !queue.own.settings.ranking.orders_by_key {
+        return Err(Error::invalid(format!(
+            "queue \"{name}\" is named like a FIFO queue, but keeps no order; set its config share.order=key"
+        )));
+    }
+    let (mut records, mut checksums) = (Vec::new(), Vec::new());
+    for message in messages {
+        checksums.push(message.and_then(|message| {
+            let checksums = Checksums::of(&message);
+            records.push(record(&queue, message, now_ms)?);
+            Ok(checksums)
+        }));
+    }
+    let stored = call.queues().send(&call.caller, queue.name(), records, is_fifo);
+    let mut stored = stored.await.map_err(refused)?.into_iter();
+    let results = checksums.into_iter().map(|checksums| {
+        let checksums = checksums?;
+        let (partition, offset) = stored
+            .next()
+            .expect("each record has one result")
+            .map_err(refused)?;
+        Ok(SendResult {
+            message_id: message_id(partition, offset),
+            checksums,
+            sequence_number: is_fifo.then_some(offset.0),
+        })
+    });
+    Ok(results.collect())
+}
+
+fn record(queue: &Queue, message: NewMessage, now_ms: i64) -> Result<QueueRecord, Error> {
+    let (size_bytes, max_bytes) = (
+        message.size_bytes(),
+        attributes::number(queue, Attribute::MaximumMessageSize),
+    );
+    if size_bytes as u64 > max_bytes {
+        return Err(Error::invalid(format!(
+            "the message has {size_bytes} bytes with its attributes, but the queue's MaximumMessageSize is \
+             {max_bytes} bytes; send a smaller one"
+        )));
+    }
+    let own = match message.delay_seconds {
+        _ if queue.is_fifo() => Some((MESSAGE_ID_HEADER, deduplication_id(queue, &message)?)),
+        _ if message.deduplication_id.is_some() => {
+            return Err(Error::invalid(
+                "MessageDeduplicationId is only for FIFO queues; leave it out",
+            ));
+        }
+        // A time in the past replaces the queue's own delay.
+        Some(0) => (!queue.own.settings.delay.is_zero()).then(|| (DELIVER_AT_HEADER, "0".to_owned())),
+        Some(seconds) => Some((
+            DELIVER_AT_HEADER,
+            (now_ms + i64::from(seconds) * 1000).to_string(),
+        )),
+        None => None,
+    };
+    record_of(message, own.into_iter().collect())
+}
+
+/// Checks a message for a FIFO queue, and returns the id by which its leader finds duplicates.
+fn deduplication_id(queue: &Queue, message: &NewMessage) -> Result<String, Error> {
+    let group = message
+        .group_id
+        .as_ref()
+        .ok_or_else(|| Error::missing("MessageGroupId"))?;
+    if message.delay_seconds.is_some_and(|seconds| seconds > 0) {
+        let text =
+            "a FIFO queue takes no DelaySeconds for single messages; set the queue's attribute instead";
+        return Err(Error::invalid(text));
+    }
+    let has = |attribute, value| attributes::value(queue, attribute) == Some(value);
+    let id = match &message.deduplication_id {
+        Some(id) => id.clone(),
+        None if has(Attribute::ContentBasedDeduplication, Value::Flag(true)) => content_id(&message.body),
+        None => {
+            let text =
+                "the message needs a MessageDeduplicationId, unless its queue has ContentBasedDeduplication";
+            return Err(Error::invalid(text));
+        }
+    };
+    // Neither part can contain a space.
+    let is_by_group = has(Attribute::DeduplicationScope, Value::Word("messageGroup"));
+    Ok(if is_by_group { format!("{group} {id}") } else { id })
+}
