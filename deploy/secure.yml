@@ -47,6 +47,7 @@ x-settings: &settings
   TIDELOG__CLUSTER__VOTERS: "1=tidelog-1:7172,2=tidelog-2:7172,3=tidelog-3:7172"
   TIDELOG__LISTENERS__PEER__BIND: 0.0.0.0:7172
   TIDELOG__LISTENERS__HTTP__BIND: 0.0.0.0:7173
+  TIDELOG__LISTENERS__SQS: 0.0.0.0:9324
   TIDELOG__SECURITY__CERTS: /certs
   # Docker restarts a broker after any exit, which does not help with a damaged directory.
   TIDELOG_STAY_WHEN_UNUSABLE: "true"
@@ -125,6 +126,7 @@ services:
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7171:17171"
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9092:19092"
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7173:7173"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9324:9324"
     volumes: ["tidelog-1:/var/lib/tidelog", "certs-1:/certs:ro"]
 
   tidelog-2:
@@ -139,6 +141,7 @@ services:
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7271:17271"
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9192:19192"
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7273:7173"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9424:9324"
     volumes: ["tidelog-2:/var/lib/tidelog", "certs-2:/certs:ro"]
 
   tidelog-3:
@@ -153,6 +156,7 @@ services:
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7371:17371"
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9292:19292"
       - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}7373:7173"
+      - "${TIDELOG_PUBLISH:-127.0.0.1}:${TIDELOG_PORT_PREFIX:-1}9524:9324"
     volumes: ["tidelog-3:/var/lib/tidelog", "certs-3:/certs:ro"]
 
 volumes:

@@ -602,7 +602,7 @@ async fn broker_without_majority_refuses_changes_in_time() -> Result<()> {
 #[test]
 fn dev_on_other_port_prints_next_steps() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let ports = ports::reserve_together(&[0, 1, 2, 3])?;
+    let ports = ports::reserve_together(&[0, 1, 2, 3, 4])?;
     let port = ports[0].get();
     let mut dev = Command::new(binary()?)
         .args(["dev", "--brokers", "1", "--port", &port.to_string(), "--data-dir"])

@@ -452,7 +452,7 @@ fn measures(program: &Program) -> Result<()> {
 #[test]
 fn dev_runs_cluster_in_one_process_keeping_data() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let ports = ports::reserve_together(&[0, 1, 2, 3, 100, 101, 102, 103, 200, 201, 202, 203])?;
+    let ports = ports::reserve_together(&[0, 1, 2, 3, 4, 100, 101, 102, 103, 104, 200, 201, 202, 203, 204])?;
     let port = ports[0].get().to_string();
     // If one broker cannot start, the started ones must be closed first. Otherwise a database that
     // closes on its own thread would abort the process.

@@ -92,6 +92,8 @@ pub struct Listeners {
     /// `client`. None by default.
     #[serde(deserialize_with = "kafka_listeners")]
     pub kafka: Vec<ClientListener>,
+    /// Bind address of the listener for SQS clients, "host:port". Empty means none.
+    pub sqs: String,
     /// `[listeners.peer]`
     pub peer: Peer,
     /// `[listeners.http]`
@@ -116,6 +118,7 @@ impl Default for Listeners {
         Self {
             client: vec![client],
             kafka: Vec::new(),
+            sqs: String::new(),
             peer: Peer::default(),
             http: Http::default(),
             max_connections: None,

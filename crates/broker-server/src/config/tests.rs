@@ -285,3 +285,32 @@ fn console_is_off_where_it_would_open_the_records() {
     );
     assert_eq!(mode(&[("listeners.http.console", "yes")]), None);
 }
+
+#[test]
+fn sqs_listener_is_off_unless_named_or_in_dev() {
+    let named = |address: &str| {
+        let mut sources = minimal();
+        sources.flags.push(("listeners.sqs".to_owned(), address.into()));
+        Config::load(&sources)
+    };
+    assert_eq!(with([]).unwrap().config.sqs_bind, None);
+    assert!(!named("127.0.0.1:9324").unwrap().config.is_sqs_optional);
+    for (address, problem) in [
+        ("9324", "listeners.sqs"),
+        ("127.0.0.1:7171", "already used by listeners.client"),
+        ("0.0.0.0:9324", "any host could get full access"),
+    ] {
+        let error = named(address).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+    let dev = |index, port| {
+        Config::for_dev(index, 9, port, Path::new("/data"))
+            .unwrap()
+            .sqs_bind
+    };
+    assert_eq!(dev(1, Config::DEV_PORT).unwrap(), "127.0.0.1:9424");
+    assert_eq!(
+        (dev(0, 9000).unwrap().as_str(), dev(8, 64_732)),
+        ("127.0.0.1:9004", None)
+    );
+}

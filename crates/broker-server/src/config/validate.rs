@@ -75,6 +75,10 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         ));
     }
     let (client_listeners, kafka_listeners) = client_listeners(raw)?;
+    let sqs_bind = Some(raw.listeners.sqs.clone()).filter(|address| !address.is_empty());
+    if let Some(address) = &sqs_bind {
+        check_bind(address).map_err(|error| invalid("listeners.sqs", error))?;
+    }
     check_port_conflicts(raw)?;
     let security = security(raw)?;
     Ok(Config {
@@ -93,6 +97,8 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
                 .filter(|limit| !limit.is_zero()),
             auto_create_topics: raw.kafka.auto_create_topics,
         },
+        sqs_bind,
+        is_sqs_optional: false,
         peer_bind: raw.listeners.peer.bind.clone(),
         peer_advertise,
         http_bind: raw.listeners.http.bind.clone(),
@@ -207,7 +213,8 @@ fn binds(raw: &RawConfig) -> impl Iterator<Item = (&'static str, &str)> {
         ("listeners.peer.bind", raw.listeners.peer.bind.as_str()),
         ("listeners.http.bind", raw.listeners.http.bind.as_str()),
     ];
-    clients.chain(kafka).chain(others)
+    let sqs = Some(("listeners.sqs", raw.listeners.sqs.as_str())).filter(|(_, address)| !address.is_empty());
+    clients.chain(kafka).chain(others).chain(sqs)
 }
 
 /// Refuses two listeners on the same port. Port 0 (any free port) never conflicts.

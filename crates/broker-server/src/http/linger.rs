@@ -20,7 +20,7 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 const MAX_TIME: Duration = Duration::from_secs(10);
 
 /// Makes the request's body read itself to its end when it is dropped. HTTP/2 needs none of this.
-pub(super) fn lingering(request: Request) -> Request {
+pub(crate) fn lingering(request: Request) -> Request {
     if request.version() > Version::HTTP_11 || request.body().is_end_stream() {
         return request;
     }

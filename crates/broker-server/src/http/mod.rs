@@ -28,6 +28,7 @@ use self::access::Access;
 use crate::config::SecurityMode;
 pub use console::{ConsoleFactory, serve_alone};
 pub use hosts::Hosts;
+pub(crate) use linger::lingering;
 
 /// Source of the broker's metrics.
 pub trait MetricsSource: Send + Sync + 'static {

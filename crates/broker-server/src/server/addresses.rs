@@ -13,6 +13,9 @@ pub struct Addresses {
     pub client: BTreeMap<String, String>,
     /// Advertised addresses of the Kafka listeners, by name.
     pub kafka: BTreeMap<String, String>,
+    /// Address of the SQS listener, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sqs: Option<String>,
     /// Address of the peer listener.
     pub peer: String,
     /// Address of the HTTP listener for health and metrics.

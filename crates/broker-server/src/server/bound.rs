@@ -15,6 +15,8 @@ pub(super) struct BoundListeners {
     pub(super) clients: Vec<BoundClients>,
     /// The listeners for Kafka clients.
     pub(super) kafka: Vec<BoundClients>,
+    /// The listener for SQS clients, and its address.
+    pub(super) sqs: Option<(TcpListener, String)>,
     pub(super) peer: TcpListener,
     peer_address: String,
     http_address: String,
@@ -37,10 +39,12 @@ impl BoundListeners {
         let kafka = bind_all("Kafka listener", &config.kafka_listeners).await?;
         let (peer, peer_address) = bind("peer listener", &config.peer_bind).await?;
         let (http, http_address) = bind("HTTP listener", &config.http_bind).await?;
+        let sqs = bind_sqs(config).await?;
         let hints = ListenerHints::of(config, &clients, &kafka, &http_address);
         let bound = Self {
             clients,
             kafka,
+            sqs,
             peer,
             peer_address,
             http_address,
@@ -54,6 +58,7 @@ impl BoundListeners {
         Addresses {
             client: self.clients.iter().map(address).collect(),
             kafka: self.kafka.iter().map(address).collect(),
+            sqs: self.sqs.as_ref().map(|(_, address)| address.clone()),
             peer: self.peer_address.clone(),
             http: self.http_address.clone(),
         }
@@ -79,6 +84,23 @@ async fn bind_all(what: &str, listeners: &[ClientListener]) -> Result<Vec<BoundC
         });
     }
     Ok(all)
+}
+
+async fn bind_sqs(config: &Config) -> Result<Option<(TcpListener, String)>, StartError> {
+    let Some(address) = &config.sqs_bind else {
+        return Ok(None);
+    };
+    match bind("SQS listener", address).await {
+        Err(StartError::Bind { source, .. }) if config.is_sqs_optional => {
+            tracing::warn!(
+                "broker {} starts without its SQS listener, because it cannot listen on {address}: {source}; \
+                 free that port if you need SQS",
+                config.broker_id
+            );
+            Ok(None)
+        }
+        bound => bound.map(Some),
+    }
 }
 
 async fn bind(what: &str, address: &str) -> Result<(TcpListener, String), StartError> {
@@ -108,6 +130,7 @@ fn for_browsers(http: &str) -> String {
 pub(super) struct ListenerHints {
     pub(super) client: Arc<ListenerHint>,
     pub(super) kafka: Arc<ListenerHint>,
+    pub(super) sqs: Arc<ListenerHint>,
     pub(super) peer: Arc<ListenerHint>,
     pub(super) http: Arc<ListenerHint>,
 }
@@ -143,6 +166,13 @@ impl ListenerHints {
                 format!(
                     "{}, which speaks Kafka's protocol{but_not} gRPC; {others}",
                     sentence("a Kafka listener")
+                ),
+            ),
+            sqs: ListenerHint::new(
+                ListenerKind::Http,
+                format!(
+                    "{}, which serves HTTP{over}; {others}",
+                    sentence("the SQS listener")
                 ),
             ),
             peer: ListenerHint::new(

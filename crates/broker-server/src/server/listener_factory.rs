@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::Request;
+use axum::middleware::map_request;
 use tidelog_broker::metrics::Metrics;
 use tidelog_broker_net::deadlines::Deadlines;
 use tidelog_broker_net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
@@ -25,6 +27,9 @@ use crate::open_files::OpenFiles;
 
 /// Time that a client connection may be silent before it is pinged.
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// Time in which a client must have sent its request over HTTP/1, and read the response. It
+/// covers the longest poll.
+const HTTP_CLIENT_RESPONSE: Duration = Duration::from_secs(90);
 
 /// Lower bound of the memory limit for incomplete requests, in bytes. Enough for a few maximum-size
 /// requests.
@@ -148,6 +153,21 @@ impl ListenerFactory {
             grpc: grpc(CLIENT_KEEP_ALIVE, routes),
         };
         self.listener(name, (socket, hint), &self.clients, deadlines, protocol)
+    }
+
+    /// Builds a client listener for a protocol over HTTP/1, such as SQS's.
+    pub(super) fn for_http_clients(
+        &self,
+        name: &str,
+        at: (TcpListener, Arc<ListenerHint>),
+        routes: Router,
+    ) -> Listener {
+        let routes = routes.layer(map_request(async |request: Request| http::lingering(request)));
+        let deadlines = Deadlines {
+            response: Some(HTTP_CLIENT_RESPONSE),
+            ..self.deadlines()
+        };
+        self.listener(name, at, &self.clients, deadlines, http(self.times.idle, routes))
     }
 
     pub(super) fn for_peers(&self, socket: TcpListener, hint: Arc<ListenerHint>, routes: Router) -> Listener {

@@ -10,6 +10,7 @@ use tidelog_broker::share::ShareService;
 use tidelog_broker_grpc::{client_routes, peer_routes};
 use tidelog_broker_kafka::{Kafka, KafkaSettings};
 use tidelog_broker_net::sniff::ListenerHint;
+use tidelog_broker_sqs as sqs;
 use tidelog_metadata::Metadata;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +44,14 @@ impl Listeners<'_> {
         let kafka = Kafka::new(self.services.clone(), self.kafka);
         for clients in bound.kafka {
             self.serve_kafka(clients, &kafka, &bound.hints.kafka);
+        }
+        if let Some((socket, address)) = bound.sqs {
+            tracing::info!(listener = sqs::LISTENER, address, "listening for SQS clients");
+            let routes = sqs::routes(self.services, &bound.hints.sqs);
+            let listener = self
+                .factory
+                .for_http_clients(sqs::LISTENER, (socket, bound.hints.sqs), routes);
+            listener.start(self.services.stop.clone());
         }
     }
 

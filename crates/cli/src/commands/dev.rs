@@ -18,8 +18,8 @@ use crate::{fail_stop, interrupt, logging, output};
 
 /// The default client port of the first broker. Other commands connect to this port by default.
 const DEFAULT_PORT: u16 = Config::DEV_PORT;
-/// The highest allowed `--port`. With this value, all ports of a nine-broker cluster are still
-/// below 65,536.
+/// The highest allowed `--port`. With this value, all ports that a nine-broker cluster needs are
+/// still below 65,536.
 const MAX_PORT: i64 = 65_535 - 803;
 
 /// Flags of `tidelog dev`.
@@ -33,7 +33,8 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// The first broker's client port; its peer and HTTP ports are the next two, and each further
-    /// broker adds 100. The Kafka port is 9092, or PORT + 3 if PORT is not 7171
+    /// broker adds 100. Kafka's port is 9092 and SQS's 9324, or PORT + 3 and PORT + 4 if PORT is
+    /// not 7171
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
     port: u16,
     /// Log filter, e.g. info,tidelog_broker=debug
@@ -180,6 +181,11 @@ impl Banner<'_> {
                 .first()
                 .map(|first| format!("  console   http://{}", first.http)),
         );
+        let sqs = addresses.iter().filter_map(|addresses| addresses.sqs.as_ref());
+        let sqs: Vec<_> = sqs.map(|address| format!("http://{address}")).collect();
+        if !sqs.is_empty() {
+            lines.push(format!("  SQS       {}", sqs.join(" or ")));
+        }
         let dir = self.dir.display();
         lines.push(if self.is_temporary {
             format!("  data      in {dir}, deleted on exit; use --data-dir to keep data")
@@ -211,6 +217,7 @@ mod tests {
         let one = |port: u16| Addresses {
             client: BTreeMap::from([("default".to_owned(), format!("127.0.0.1:{port}"))]),
             kafka: BTreeMap::from([("kafka".to_owned(), format!("127.0.0.1:{}", port + 1921))]),
+            sqs: Some(format!("127.0.0.1:{}", port + 2153)),
             peer: format!("127.0.0.1:{}", port + 1),
             http: format!("127.0.0.1:{}", port + 2),
         };
@@ -228,6 +235,7 @@ mod tests {
         for expected in [
             "broker 2  clients 127.0.0.1:7271  Kafka clients 127.0.0.1:9192  peers 127.0.0.1:7272  HTTP (health, metrics) 127.0.0.1:7273",
             "console   http://127.0.0.1:7173",
+            "SQS       http://127.0.0.1:9324 or http://127.0.0.1:9424",
             "rm -r /data",
             "connect to this cluster by default",
             "kill 42",

@@ -44,6 +44,9 @@ pub(crate) struct Flags {
     /// A listener for Kafka clients; repeatable (listeners.kafka)
     #[arg(long, value_name = "[NAME=]BIND[@ADVERTISED]")]
     kafka_listen: Vec<String>,
+    /// The listener for SQS clients (listeners.sqs)
+    #[arg(long, value_name = "ADDRESS")]
+    sqs_listen: Option<String>,
     /// The listener for other brokers (listeners.peer)
     #[arg(long, value_name = "BIND[@ADVERTISED]")]
     peer_listen: Option<String>,
@@ -98,6 +101,7 @@ impl Flags {
             ("broker.data_dir", &self.data_dir),
             ("cluster.voters", &self.cluster),
             ("listeners.http.bind", &self.http_listen),
+            ("listeners.sqs", &self.sqs_listen),
             ("log.filter", &self.log),
             ("security.certs", &self.certs),
         ];
