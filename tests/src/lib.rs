@@ -47,6 +47,7 @@ pub mod replicas;
 pub mod scenario;
 pub mod secure;
 pub mod small_disk;
+pub mod sqs;
 pub mod stored;
 pub mod streams;
 #[cfg(feature = "full")]

@@ -7,6 +7,7 @@ mod library;
 mod orders;
 mod protocols;
 mod routing;
+mod sqs;
 
 use std::time::Duration;
 

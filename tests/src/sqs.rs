@@ -1,0 +1,52 @@
+//! Programs that use a cluster through boto3.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::cluster::Broker;
+use crate::python;
+
+/// The flags that give a broker an SQS listener on any free port.
+pub const LISTEN: [&str; 2] = ["--sqs-listen", "127.0.0.1:0"];
+/// The requirements of a boto3 that speaks JSON.
+pub const JSON: &str = "requirements.txt";
+/// The requirements of a boto3 that speaks the Query protocol.
+pub const QUERY: &str = "requirements-query.txt";
+
+pub fn programs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sqs")
+}
+
+/// Returns the address of a started broker's SQS listener.
+pub fn address(broker: &Broker) -> Result<String> {
+    let addresses: Value = serde_json::from_slice(&std::fs::read(broker.data_dir().join("addresses.json"))?)?;
+    let address = addresses["sqs"]
+        .as_str()
+        .context("the broker has no SQS listener")?;
+    Ok(address.to_owned())
+}
+
+/// Returns the command that runs one of the [`programs`]. Its boto3 has dummy keys, reads none of
+/// the user's files, and looks for no other host.
+pub fn program(scratch: &Path, requirements: &str, name: &str) -> Result<Command> {
+    let environment = python::environment(scratch, &programs().join(requirements))?;
+    let mut command = Command::new(environment.join("bin/python"));
+    command.arg("-B").arg(programs().join(name));
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("AWS_") {
+            command.env_remove(name);
+        }
+    }
+    command.envs([
+        ("AWS_ACCESS_KEY_ID", "dummy"),
+        ("AWS_SECRET_ACCESS_KEY", "dummy"),
+        ("AWS_DEFAULT_REGION", "local"),
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("AWS_CONFIG_FILE", "/dev/null"),
+        ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null"),
+    ]);
+    Ok(command)
+}
