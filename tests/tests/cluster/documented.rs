@@ -21,6 +21,7 @@ use tidelog_tests::{ports, python};
 const DOCUMENTS: &[&str] = &[
     "README.md",
     "docs/queues.md",
+    "docs/sqs.md",
     "docs/services.md",
     "docs/kafka.md",
     "docs/grpc.md",
@@ -73,8 +74,8 @@ const ELSEWHERE: &[(&str, &str)] = &[
 /// Timeout for the commands of one document, in seconds.
 const TIMEOUT_S: &str = "300";
 /// The ports on which the documents' brokers listen.
-const PORTS: [u16; 12] = [
-    7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 9092, 9192, 9292,
+const PORTS: [u16; 15] = [
+    7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 9092, 9192, 9292, 9324, 9424, 9524,
 ];
 
 #[test]
