@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 /// Messages that hold a secret. `src/secrets.rs` gives them a debug text without their fields.
-const WITH_SECRETS: [&str; 3] = [
+const WITH_SECRETS: [&str; 4] = [
     ".tidelog.v1.UserPassword",
     ".tidelog.v1.IssuedSecret",
     ".tidelog.storage.v1.VerifierRecord",
+    ".tidelog.storage.v1.AccessKeyRecord",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -184,6 +184,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_network) => {
             return Some((FOURTH, "an ACL rule with a network as its host".to_owned()));
         }
+        Command::AlterSecurity(alter) if alter.edits.iter().any(Edit::names_access_key) => {
+            return Some((FOURTH, "an access key".to_owned()));
+        }
         Command::AlterSecurity(_) => return Some((THIRD, "changing users, ACL rules or quotas".to_owned())),
         // No wildcard arm, so that a new command is not treated as level 1 by accident.
         Command::InitCluster(_)

@@ -157,6 +157,7 @@ mod tests {
         let fixtures = [
             include_str!("../fixtures/commands-v1.hex"),
             include_str!("../fixtures/security-v1.hex"),
+            include_str!("../fixtures/access-keys-v1.hex"),
             include_str!("../fixtures/value-v1.hex"),
             include_str!("../fixtures/node-v1.hex"),
         ];

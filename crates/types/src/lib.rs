@@ -5,6 +5,7 @@
 //! both need it.
 //!
 //! - [`ids`]: brokers, topics, partitions, directories, clusters, producers
+//! - [`AccessKeyId`]: the public name of an access key
 //! - [`offset`]: offsets and epochs
 //! - [`host_port`]: addresses in flags, files and broker metadata
 //! - [`check_topic_id`]: checks that a request's topic id matches the current topic of that name
@@ -26,6 +27,7 @@
 
 #![warn(missing_docs)]
 
+mod access_key_id;
 mod acl_host;
 pub mod advice;
 pub mod batch;
@@ -48,6 +50,7 @@ mod plural;
 pub mod printable;
 mod topic_id_check;
 
+pub use access_key_id::{AccessKeyId, InvalidAccessKeyId};
 pub use acl_host::{AclHost, InvalidAclHost};
 pub use batch::{BatchInfo, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};

@@ -1,4 +1,4 @@
-//! Decides changes to users, tokens, rules, quotas and revoked certificates.
+//! Decides changes to users, credentials, rules, quotas and revoked certificates.
 
 use std::sync::Arc;
 
@@ -40,9 +40,14 @@ impl Draft {
     fn expire(&mut self, now_ms: i64) {
         let tokens = self.security.tokens(None);
         let tokens = tokens.map(|(digest, token)| (Key::Token(*digest), token.expires_ms));
+        let access_keys = self.security.access_keys(None);
+        let access_keys = access_keys.map(|(id, terms)| (Key::AccessKey(id), terms.expires_ms));
         let revocations = self.security.revocations(None);
         let revocations = revocations.map(|(digest, end_ms)| (Key::Revocation(*digest), end_ms));
-        let expired = tokens.chain(revocations).filter(|(_, end_ms)| *end_ms < now_ms);
+        let expired = tokens
+            .chain(access_keys)
+            .chain(revocations)
+            .filter(|(_, end_ms)| *end_ms < now_ms);
         self.remove_all(expired.map(|(key, _)| key).collect());
     }
 
@@ -71,6 +76,11 @@ impl Draft {
             Edit::DeleteUser(name) => {
                 let mut keys = vec![Key::User(name.clone()), Key::Quota(Some(name.clone()))];
                 keys.extend(self.security.tokens_of(name).copied().map(Key::Token));
+                let own = self
+                    .security
+                    .access_keys(None)
+                    .filter(|(_, terms)| terms.user == *name);
+                keys.extend(own.map(|(id, _)| Key::AccessKey(id)));
                 keys.extend(self.security.rules_of(name).cloned().map(Key::Rule));
                 self.remove_all(keys);
             }
@@ -80,6 +90,12 @@ impl Draft {
                 self.set(Entry::Token(*digest, Arc::new(token.clone())))?;
             }
             Edit::RevokeToken(digest) => self.remove(Key::Token(*digest)),
+            Edit::AddAccessKey(id, key) => {
+                let owner = &key.terms.user;
+                self.security.user(owner).ok_or_else(|| no_such_user(owner))?;
+                self.set(Entry::AccessKey(*id, Arc::new(key.clone())))?;
+            }
+            Edit::RevokeAccessKey(id) => self.remove(Key::AccessKey(*id)),
             Edit::AddRule(rule) => self.set(Entry::Rule(rule.clone()))?,
             Edit::RemoveRule(rule) => self.remove(Key::Rule(rule.clone())),
             Edit::SetRate(user, rate, bytes_per_second) => {
@@ -121,6 +137,7 @@ impl Draft {
         let (limit, kind, advice) = match key {
             Key::User(_) => (MAX_ENTRIES, "users", "delete unused users"),
             Key::Token(_) => (MAX_ENTRIES, "tokens", "revoke unused tokens"),
+            Key::AccessKey(_) => (MAX_ENTRIES, "access keys", "revoke unused access keys"),
             Key::Rule(_) => (
                 MAX_RULES,
                 "rules",

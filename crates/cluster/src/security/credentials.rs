@@ -1,4 +1,5 @@
-//! The stored form of passwords and tokens. Neither can be used to log in.
+//! The stored form of passwords, tokens and access keys. Only that of an access key can be used to
+//! log in.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -141,4 +142,27 @@ pub struct Token {
 impl Token {
     /// Maximum size of a note, in bytes.
     pub const MAX_NOTE_BYTES: usize = 255;
+}
+
+/// A credential that signs requests in SQS's protocol. A signature is an HMAC, so brokers keep the
+/// secret itself.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AccessKey {
+    /// The owner, end and note, which follow the rules for tokens.
+    pub terms: Token,
+    pub secret: [u8; Self::SECRET_BYTES],
+}
+
+impl AccessKey {
+    /// Size of a secret, as at AWS.
+    pub const SECRET_BYTES: usize = 40;
+}
+
+/// Leaves out the secret.
+impl fmt::Debug for AccessKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccessKey")
+            .field("terms", &self.terms)
+            .finish_non_exhaustive()
+    }
 }

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_types::{AccessKeyId, ErrorCode, Refusal, UserName};
 
-use super::credentials::{Digest, Mechanism, Token, User, Verifier};
+use super::credentials::{AccessKey, Digest, Mechanism, Token, User, Verifier};
 use super::entry::Rate;
 use super::rule::{PatternType, ResourceType, Rule};
 
@@ -20,11 +20,14 @@ pub enum Edit {
     SetVerifier(UserName, Mechanism, Verifier),
     /// Removes one verifier. The user stays.
     RemoveVerifier(UserName, Mechanism),
-    /// Deletes a user with its tokens, rules and quota.
+    /// Deletes a user with its tokens, access keys, rules and quota.
     DeleteUser(UserName),
     /// Adds a token. Refused if its user does not exist.
     AddToken(Digest, Token),
     RevokeToken(Digest),
+    /// Adds an access key. Refused if its user does not exist.
+    AddAccessKey(AccessKeyId, AccessKey),
+    RevokeAccessKey(AccessKeyId),
     /// Adds a rule. As in Kafka, its user need not exist.
     AddRule(Rule),
     RemoveRule(Rule),
@@ -43,6 +46,11 @@ impl Edit {
         rule.host.is_some_and(|host| host.prefix_length().is_some())
     }
 
+    /// True if the edit adds or revokes an access key.
+    pub(crate) const fn names_access_key(&self) -> bool {
+        matches!(self, Self::AddAccessKey(..) | Self::RevokeAccessKey(_))
+    }
+
     /// Checks the edit's values against their limits. The result does not depend on the metadata.
     pub fn validate(&self) -> Result<(), Refusal> {
         let invalid = |text: String| Err(Refusal::new(ErrorCode::InvalidRequest, text));
@@ -51,11 +59,8 @@ impl Edit {
                 .verifiers()
                 .try_for_each(|(mechanism, verifier)| validate_verifier(mechanism, verifier)),
             Self::SetVerifier(_, mechanism, verifier) => validate_verifier(*mechanism, verifier),
-            Self::AddToken(_, token) if token.note.len() > Token::MAX_NOTE_BYTES => invalid(format!(
-                "the token's note is too long ({} bytes); the maximum is {}",
-                token.note.len(),
-                Token::MAX_NOTE_BYTES
-            )),
+            Self::AddToken(_, token) => validate_note("token", &token.note).or_else(invalid),
+            Self::AddAccessKey(_, key) => validate_note("access key", &key.terms.note).or_else(invalid),
             Self::AddRule(rule) => validate_rule(rule).or_else(invalid),
             Self::SetRate(_, rate, Some(0)) => invalid(format!(
                 "a {rate} rate of 0 is not allowed: use at least 1 byte per second, or remove the rate \
@@ -79,6 +84,16 @@ fn validate_verifier(mechanism: Mechanism, verifier: &Verifier) -> Result<(), Re
     };
     let text = format!("a {mechanism} credential needs {wanted}");
     Err(Refusal::new(ErrorCode::UnacceptableCredential, text))
+}
+
+fn validate_note(kind: &str, note: &str) -> Result<(), String> {
+    let (bytes, most) = (note.len(), Token::MAX_NOTE_BYTES);
+    if bytes > most {
+        return Err(format!(
+            "the {kind}'s note is too long ({bytes} bytes); the maximum is {most}"
+        ));
+    }
+    Ok(())
 }
 
 fn validate_rule(rule: &Rule) -> Result<(), String> {
@@ -112,6 +127,8 @@ impl fmt::Display for Edit {
             Self::DeleteUser(name) => write!(f, "delete user {name}"),
             Self::AddToken(digest, token) => write!(f, "create token {} of user {}", digest.id(), token.user),
             Self::RevokeToken(digest) => write!(f, "revoke token {}", digest.id()),
+            Self::AddAccessKey(id, key) => write!(f, "create access key {id} of user {}", key.terms.user),
+            Self::RevokeAccessKey(id) => write!(f, "revoke access key {id}"),
             Self::AddRule(rule) => write!(f, "add rule: {rule}"),
             Self::RemoveRule(rule) => write!(f, "remove rule: {rule}"),
             Self::SetRate(user, rate, bytes) => {

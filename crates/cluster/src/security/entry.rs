@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tidelog_types::UserName;
+use tidelog_types::{AccessKeyId, UserName};
 
-use super::credentials::{Digest, Token, User};
+use super::credentials::{AccessKey, Digest, Token, User};
 use super::rule::Rule;
 
 /// A user's byte rates at each broker. `None` means no limit.
@@ -56,6 +56,7 @@ impl fmt::Display for Rate {
 pub enum Entry {
     User(UserName, Arc<User>),
     Token(Digest, Arc<Token>),
+    AccessKey(AccessKeyId, Arc<AccessKey>),
     Rule(Rule),
     /// A user's quota, or with `None` the default of all users.
     Quota(Option<UserName>, Quota),
@@ -68,6 +69,7 @@ pub enum Entry {
 pub enum Key {
     User(UserName),
     Token(Digest),
+    AccessKey(AccessKeyId),
     Rule(Rule),
     Quota(Option<UserName>),
     Revocation(Digest),
@@ -79,6 +81,7 @@ impl Entry {
         match self {
             Self::User(name, _) => Key::User(name.clone()),
             Self::Token(digest, _) => Key::Token(*digest),
+            Self::AccessKey(id, _) => Key::AccessKey(*id),
             Self::Rule(rule) => Key::Rule(rule.clone()),
             Self::Quota(user, _) => Key::Quota(user.clone()),
             Self::Revocation(digest, _) => Key::Revocation(*digest),

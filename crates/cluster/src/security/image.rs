@@ -5,21 +5,22 @@ use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use tidelog_types::UserName;
 use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{AccessKeyId, UserName};
 
-use super::credentials::{Digest, Token, User};
+use super::credentials::{AccessKey, Digest, Token, User};
 use super::entry::{Entry, Key, Quota};
 use super::rule::{Operation, Resource, Rule};
 use super::rules::Rules;
 
-/// Users, tokens, rules, quotas and revoked certificates. Each kind is shared between images, so a
-/// command copies only the kinds that it changes, and each of them once.
+/// Users, credentials, rules, quotas and revoked certificates. Each kind is shared between images,
+/// so a command copies only the kinds that it changes, and each of them once.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SecurityImage {
     users: Arc<BTreeMap<UserName, Arc<User>>>,
     tokens: Arc<BTreeMap<Digest, Arc<Token>>>,
     tokens_by_user: Arc<BTreeSet<(UserName, Digest)>>,
+    access_keys: Arc<BTreeMap<AccessKeyId, Arc<AccessKey>>>,
     rules: Arc<Rules>,
     quotas: Arc<BTreeMap<Option<UserName>, Quota>>,
     revocations: Arc<BTreeMap<Digest, i64>>,
@@ -39,6 +40,11 @@ impl SecurityImage {
     /// Returns the token with this digest. The caller must check that it has not expired.
     pub fn token(&self, digest: &Digest) -> Option<&Token> {
         self.tokens.get(digest).map(|token| &**token)
+    }
+
+    /// Returns the access key with this id. The caller must check that it has not expired.
+    pub fn access_key(&self, id: AccessKeyId) -> Option<&Arc<AccessKey>> {
+        self.access_keys.get(&id)
     }
 
     /// True if the certificate with this digest is revoked.
@@ -130,6 +136,12 @@ impl SecurityImage {
         self.tokens_by_user.range(all).map(|(_, digest)| digest)
     }
 
+    /// Iterates over the access keys by id, starting after `after`, without their secrets. Some may
+    /// have expired.
+    pub fn access_keys(&self, after: Option<AccessKeyId>) -> impl Iterator<Item = (AccessKeyId, &Token)> {
+        entries_after(&self.access_keys, after.as_ref()).map(|(id, key)| (*id, &key.terms))
+    }
+
     /// Iterates over the rules in their order, starting after `after`.
     pub fn rules<'a>(&'a self, after: Option<&Rule>) -> impl Iterator<Item = &'a Rule> + use<'a> {
         self.rules.after(after)
@@ -164,6 +176,7 @@ impl SecurityImage {
         Some(match key {
             Key::User(name) => Entry::User(name.clone(), Arc::clone(self.users.get(name)?)),
             Key::Token(digest) => Entry::Token(*digest, Arc::clone(self.tokens.get(digest)?)),
+            Key::AccessKey(id) => Entry::AccessKey(*id, Arc::clone(self.access_keys.get(id)?)),
             Key::Rule(rule) => self.rules.contains(rule).then(|| Entry::Rule(rule.clone()))?,
             Key::Quota(user) => Entry::Quota(user.clone(), *self.quotas.get(user)?),
             Key::Revocation(digest) => Entry::Revocation(*digest, *self.revocations.get(digest)?),
@@ -175,6 +188,7 @@ impl SecurityImage {
         match key {
             Key::User(_) => self.users.len(),
             Key::Token(_) => self.tokens.len(),
+            Key::AccessKey(_) => self.access_keys.len(),
             Key::Rule(_) => self.rules.len(),
             Key::Quota(_) => self.quotas.len(),
             Key::Revocation(_) => self.revocations.len(),
@@ -184,11 +198,13 @@ impl SecurityImage {
     /// Returns all entries, which together rebuild this image.
     pub(crate) fn entries(&self) -> impl Iterator<Item = Entry> {
         let (users, tokens) = (self.users.iter(), self.tokens.iter());
+        let access_keys = self.access_keys.iter();
         let rules = self.rules(None);
         let rules = rules.filter(|_| !mutant::is_on(Mutant::SnapshotForgetsRules));
         users
             .map(|(name, user)| Entry::User(name.clone(), Arc::clone(user)))
             .chain(tokens.map(|(digest, token)| Entry::Token(*digest, Arc::clone(token))))
+            .chain(access_keys.map(|(id, key)| Entry::AccessKey(*id, Arc::clone(key))))
             .chain(rules.cloned().map(Entry::Rule))
             .chain(
                 self.quotas()
@@ -211,6 +227,9 @@ impl SecurityImage {
                 Arc::make_mut(&mut self.tokens).insert(*digest, Arc::clone(token));
                 Arc::make_mut(&mut self.tokens_by_user).insert((token.user.clone(), *digest));
             }
+            Entry::AccessKey(id, key) => {
+                Arc::make_mut(&mut self.access_keys).insert(*id, Arc::clone(key));
+            }
             Entry::Rule(rule) => Arc::make_mut(&mut self.rules).set(rule, true),
             Entry::Quota(user, quota) => {
                 Arc::make_mut(&mut self.quotas).insert(user.clone(), *quota);
@@ -231,6 +250,9 @@ impl SecurityImage {
                 if let Some(token) = Arc::make_mut(&mut self.tokens).remove(digest) {
                     Arc::make_mut(&mut self.tokens_by_user).remove(&(token.user.clone(), *digest));
                 }
+            }
+            Key::AccessKey(id) => {
+                Arc::make_mut(&mut self.access_keys).remove(id);
             }
             Key::Rule(rule) => Arc::make_mut(&mut self.rules).set(rule, false),
             Key::Quota(user) => {

@@ -1,8 +1,9 @@
-//! Users, tokens, access rules, quotas and revoked certificates, as part of the cluster metadata.
+//! Users, their credentials, access rules, quotas and revoked certificates, as part of the cluster
+//! metadata.
 //!
 //! This module stores and compares bytes. Hashing and random numbers are the broker's business.
 //!
-//! - `credentials`: verifiers of passwords, and tokens
+//! - `credentials`: verifiers of passwords, tokens and access keys
 //! - `rule`: one access rule, in Kafka's model; `rules`: all rules, indexed for verdicts
 //! - `entry`: the stored values and their keys; `edit`: the changes that a command can request
 //! - `image`: the whole state
@@ -16,13 +17,14 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub use credentials::{Digest, Mechanism, Token, User, Verifier};
+pub use credentials::{AccessKey, Digest, Mechanism, Token, User, Verifier};
 pub use edit::Edit;
 pub use entry::{Entry, Key, Quota, Rate};
 pub use image::SecurityImage;
 pub use rule::{Operation, PatternType, Permission, Resource, ResourceType, Rule};
 
-/// Maximum number of users. Tokens, quotas and revoked certificates each have the same limit.
+/// Maximum number of users. Tokens, access keys, quotas and revoked certificates each have the same
+/// limit.
 pub const MAX_ENTRIES: usize = 10_000;
 /// Maximum number of access rules.
 pub const MAX_RULES: usize = 20_000;

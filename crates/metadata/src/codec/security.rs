@@ -1,4 +1,4 @@
-//! Encoding of users, tokens, rules, quotas and revoked certificates.
+//! Encoding of users, credentials, rules, quotas and revoked certificates.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -8,13 +8,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_cluster::command::AlterSecurity;
 use tidelog_cluster::security::{
-    Digest, Edit, Entry, Mechanism, Operation, PatternType, Permission, Quota, Rate, ResourceType, Rule,
-    Token, User, Verifier,
+    AccessKey, Digest, Edit, Entry, Mechanism, Operation, PatternType, Permission, Quota, Rate, ResourceType,
+    Rule, Token, User, Verifier,
 };
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::security_edit::Edit as EditKind;
 use tidelog_proto::storage::v1::security_record::Entry as EntryKind;
-use tidelog_types::UserName;
+use tidelog_types::{AccessKeyId, UserName};
 
 use super::DecodeError;
 
@@ -47,6 +47,8 @@ fn edit_to(edit: &Edit) -> pb::SecurityEdit {
         Edit::DeleteUser(name) => EditKind::DeleteUser(name.to_string()),
         Edit::AddToken(digest, token) => EditKind::AddToken(token_to(digest, token)),
         Edit::RevokeToken(digest) => EditKind::RevokeToken(Bytes::copy_from_slice(&digest.0)),
+        Edit::AddAccessKey(id, key) => EditKind::AddAccessKey(access_key_to(*id, key)),
+        Edit::RevokeAccessKey(id) => EditKind::RevokeAccessKey(id.0),
         Edit::AddRule(rule) => EditKind::AddRule(rule_to(rule)),
         Edit::RemoveRule(rule) => EditKind::RemoveRule(rule_to(rule)),
         Edit::SetRate(user, rate, bytes_per_second) => {
@@ -84,6 +86,8 @@ fn edit_from(edit: pb::SecurityEdit) -> Result<Edit, DecodeError> {
         EditKind::DeleteUser(user) => Edit::DeleteUser(name(&user)?),
         EditKind::AddToken(token) => Edit::AddToken(digest(&token.digest)?, token_from(token)?),
         EditKind::RevokeToken(bytes) => Edit::RevokeToken(digest(&bytes)?),
+        EditKind::AddAccessKey(key) => Edit::AddAccessKey(AccessKeyId(key.id), access_key_from(key)?),
+        EditKind::RevokeAccessKey(id) => Edit::RevokeAccessKey(AccessKeyId(id)),
         EditKind::AddRule(rule) => Edit::AddRule(rule_from(rule)?),
         EditKind::RemoveRule(rule) => Edit::RemoveRule(rule_from(rule)?),
         EditKind::SetProduceRate(edit) => set_rate(Rate::Produce, edit)?,
@@ -98,6 +102,7 @@ pub(super) fn entry_to(entry: &Entry) -> pb::SecurityRecord {
     let kind = match entry {
         Entry::User(name, user) => EntryKind::User(user_to(name, user)),
         Entry::Token(digest, token) => EntryKind::Token(token_to(digest, token)),
+        Entry::AccessKey(id, key) => EntryKind::AccessKey(access_key_to(*id, key)),
         Entry::Rule(rule) => EntryKind::Rule(rule_to(rule)),
         Entry::Quota(user, quota) => EntryKind::Quota(pb::QuotaRecord {
             user: text_or_empty(user.as_ref()),
@@ -113,6 +118,7 @@ pub(super) fn entry_from(record: pb::SecurityRecord) -> Result<Entry, DecodeErro
     Ok(match record.entry.ok_or(DecodeError::Field("security entry"))? {
         EntryKind::User(user) => Entry::User(name(&user.name)?, Arc::new(user_from(user)?)),
         EntryKind::Token(token) => Entry::Token(digest(&token.digest)?, Arc::new(token_from(token)?)),
+        EntryKind::AccessKey(key) => Entry::AccessKey(AccessKeyId(key.id), Arc::new(access_key_from(key)?)),
         EntryKind::Rule(rule) => Entry::Rule(rule_from(rule)?),
         EntryKind::Quota(quota) => Entry::Quota(
             optional_name(&quota.user)?,
@@ -172,6 +178,28 @@ fn token_from(record: pb::TokenRecord) -> Result<Token, DecodeError> {
         user: name(&record.user)?,
         expires_ms: record.expires_ms,
         note: record.note,
+    })
+}
+
+fn access_key_to(id: AccessKeyId, key: &AccessKey) -> pb::AccessKeyRecord {
+    pb::AccessKeyRecord {
+        id: id.0,
+        user: key.terms.user.to_string(),
+        expires_ms: key.terms.expires_ms,
+        note: key.terms.note.clone(),
+        secret: Bytes::copy_from_slice(&key.secret),
+    }
+}
+
+fn access_key_from(record: pb::AccessKeyRecord) -> Result<AccessKey, DecodeError> {
+    let secret = record.secret[..].try_into();
+    Ok(AccessKey {
+        secret: secret.map_err(|_| DecodeError::Field("secret"))?,
+        terms: Token {
+            user: name(&record.user)?,
+            expires_ms: record.expires_ms,
+            note: record.note,
+        },
     })
 }
 

@@ -91,6 +91,7 @@ impl StateKey {
             Self::Security(Key::Rule(rule)) => [&[0x52][..], &rule_bytes(&rule)].concat(),
             Self::Security(Key::Quota(user)) => [&[0x53][..], user_bytes(user.as_ref())].concat(),
             Self::Security(Key::Revocation(digest)) => [&[0x54][..], &digest.0].concat(),
+            Self::Security(Key::AccessKey(id)) => [&[0x55][..], &id.0.to_be_bytes()].concat(),
             Self::Queue(id) => [&[0x60][..], id.as_bytes()].concat(),
         }
     }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use tidelog_types::{ErrorCode, UserName};
+use tidelog_types::{AccessKeyId, ErrorCode, UserName};
 
 use crate::command::{AlterSecurity, Command};
 use crate::security::{
-    Digest, Edit, MAX_EDITS, MAX_RULES, Mechanism, Operation, Rate, Resource, Rule, Token, User, Verifier,
+    AccessKey, Digest, Edit, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Mechanism, Operation, Rate, Resource, Rule,
+    Token, User, Verifier,
 };
 use crate::{Change, ClusterImage, FeatureLevel, MetadataIndex, decide, testing};
 
@@ -49,7 +50,18 @@ fn rule(user: &str, topic: &str) -> Edit {
     Edit::AddRule(Rule::allow(&name(user), Operation::Read, Resource::Topic(topic)))
 }
 
-/// Returns edits that give a user one entry of every kind. Two of them end at `number`.
+/// Returns an edit that adds the key with the id `number`, which ends at `number`.
+fn access_key(user: &str, number: u32) -> Edit {
+    let terms = Token {
+        user: name(user),
+        expires_ms: number.into(),
+        note: String::new(),
+    };
+    let secret = [b'x'; AccessKey::SECRET_BYTES];
+    Edit::AddAccessKey(AccessKeyId(number.into()), AccessKey { terms, secret })
+}
+
+/// Returns edits that give a user one entry of every kind. Three of them end at `number`.
 fn everything(text: &str, number: u8) -> Vec<Edit> {
     let token = Token {
         user: name(text),
@@ -61,14 +73,15 @@ fn everything(text: &str, number: u8) -> Vec<Edit> {
         Edit::AddToken(Digest([number; 32]), token),
         rule(text, "orders"),
         Edit::SetRate(Some(name(text)), Rate::Produce, Some(7)),
+        access_key(text, number.into()),
         Edit::RevokeCertificate(Digest([number; 32]), number.into()),
     ]
 }
 
 fn populated() -> ClusterImage {
     let mut image = testing::image(1, &[]);
-    assert_eq!(alter(&mut image, 0, &everything("ada", 10)), Ok(5));
-    assert_eq!(alter(&mut image, 0, &everything("adam", 20)), Ok(5));
+    assert_eq!(alter(&mut image, 0, &everything("ada", 10)), Ok(6));
+    assert_eq!(alter(&mut image, 0, &everything("adam", 20)), Ok(6));
     image
 }
 
@@ -100,6 +113,7 @@ fn refused_edit_undoes_the_whole_command() {
             Edit::SetVerifier(name("ada"), Mechanism::ScramSha512, weak),
             ErrorCode::UnacceptableCredential,
         ),
+        (access_key("bob", 30), ErrorCode::ResourceNotFound),
         (rule("ada", ""), ErrorCode::InvalidRequest),
         (
             Edit::SetRate(None, Rate::Fetch, Some(0)),
@@ -133,10 +147,10 @@ fn edit_of_one_verifier_or_rate_keeps_the_other() {
 #[test]
 fn deleted_user_takes_only_its_own_entries() {
     let mut image = populated();
-    assert_eq!(alter(&mut image, 0, &[Edit::DeleteUser(name("ada"))]), Ok(4));
+    assert_eq!(alter(&mut image, 0, &[Edit::DeleteUser(name("ada"))]), Ok(5));
     let mut expected = testing::image(1, &[]);
     alter(&mut expected, 0, &everything("adam", 20)).unwrap();
-    alter(&mut expected, 0, &everything("ada", 10)[4..]).unwrap();
+    alter(&mut expected, 0, &everything("ada", 10)[5..]).unwrap();
     assert_eq!(image.security, expected.security);
 }
 
@@ -145,10 +159,12 @@ fn expired_entries_go_with_next_change() {
     let mut image = populated();
     let (early, late) = (Digest([10; 32]), Digest([20; 32]));
     assert_eq!(alter(&mut image, 10, &[Edit::RevokeCertificate(late, 1)]), Ok(0));
-    assert_eq!(alter(&mut image, 11, &[]), Ok(2));
+    assert_eq!(alter(&mut image, 11, &[]), Ok(3));
     let security = &image.security;
     assert!(security.token(&early).is_none() && !security.is_revoked(&early));
     assert!(security.token(&late).is_some() && security.is_revoked(&late));
+    let keys: Vec<_> = security.access_keys(None).map(|(id, _)| id).collect();
+    assert_eq!(keys, [AccessKeyId(20)]);
 }
 
 #[test]
@@ -177,8 +193,45 @@ fn nothing_is_written_below_level_3() {
     let mut image = testing::image(1, &[]);
     image.replay(MetadataIndex(2), &[Change::FeatureLevel(FeatureLevel(2))]);
     assert_eq!(
-        alter(&mut image, 0, &everything("ada", 10)),
+        alter(&mut image, 0, &everything("ada", 10)[..4]),
         Err(ErrorCode::UnsupportedVersion)
+    );
+}
+
+#[test]
+fn access_keys_need_level_4() {
+    let mut image = testing::image(1, &[]);
+    image.replay(MetadataIndex(2), &[Change::FeatureLevel(FeatureLevel(3))]);
+    assert_eq!(alter(&mut image, 0, &everything("ada", 10)[..4]), Ok(4));
+    for edit in [access_key("ada", 1), Edit::RevokeAccessKey(AccessKeyId(1))] {
+        assert_eq!(alter(&mut image, 0, &[edit]), Err(ErrorCode::UnsupportedVersion));
+    }
+}
+
+#[test]
+fn revoked_access_key_makes_room_at_the_limit() {
+    let mut image = testing::image(1, &[]);
+    alter(&mut image, 0, &[Edit::CreateUser(name("ada"), user(1))]).unwrap();
+    let keys: Vec<_> = (0..=MAX_ENTRIES as u32).map(|id| access_key("ada", id)).collect();
+    for edits in keys[1..].chunks(MAX_EDITS) {
+        alter(&mut image, 0, edits).unwrap();
+    }
+    assert_eq!(alter(&mut image, 0, &keys[..1]), Err(ErrorCode::PolicyViolation));
+    let swap = [Edit::RevokeAccessKey(AccessKeyId(1)), access_key("ada", 0)];
+    assert_eq!(alter(&mut image, 0, &swap), Ok(2));
+}
+
+#[test]
+fn secret_of_access_key_is_never_shown() {
+    let edit = access_key("ada", 1);
+    assert_eq!(
+        edit.to_string(),
+        "create access key TIDE0000000000000001 of user ada"
+    );
+    let shown = format!("{edit:?}");
+    assert!(
+        !shown.contains("xx") && !shown.contains(&b'x'.to_string()),
+        "{shown}"
     );
 }
 

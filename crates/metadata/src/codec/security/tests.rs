@@ -9,6 +9,8 @@ use crate::codec::{self, Value, command, record};
 /// The command of `edits()`, then the records that it leaves, in hexadecimal, one per line. Never
 /// regenerate this file: a change that breaks it breaks existing clusters.
 const FIXTURE: &str = include_str!("../../../fixtures/security-v1.hex");
+/// Like `FIXTURE`, for the edits of access keys.
+const ACCESS_KEYS: &str = include_str!("../../../fixtures/access-keys-v1.hex");
 
 fn verifier(mechanism: Mechanism) -> Verifier {
     Verifier {
@@ -19,7 +21,7 @@ fn verifier(mechanism: Mechanism) -> Verifier {
     }
 }
 
-/// Returns edits of every kind, which leave entries of every kind.
+/// Returns edits of every kind of feature level 3, which leave entries of every such kind.
 pub(crate) fn edits() -> Vec<Edit> {
     let [ada, bob] = ["ada", "bob"].map(|text| name(text).unwrap());
     let [short, long] = Mechanism::ALL;
@@ -58,9 +60,19 @@ pub(crate) fn alter(edits: Vec<Edit>) -> Command {
     Command::AlterSecurity(AlterSecurity { edits, now_ms: 9 })
 }
 
-#[test]
-fn command_and_records_keep_their_encoding() {
-    let (alter, mut image) = (alter(edits()), ClusterImage::default());
+fn access_key(user: &UserName, note: &str) -> AccessKey {
+    let terms = Token {
+        user: user.clone(),
+        expires_ms: 99,
+        note: note.to_owned(),
+    };
+    let secret = [b'x'; AccessKey::SECRET_BYTES];
+    AccessKey { terms, secret }
+}
+
+/// Returns the lines of a fixture, and checks that each decodes to its source.
+fn encoded(edits: Vec<Edit>) -> Vec<String> {
+    let (alter, mut image) = (alter(edits), ClusterImage::default());
     let bytes = command::to_bytes(&alter);
     assert_eq!(command::from_bytes(&bytes).unwrap(), alter);
     image.feature_level = FeatureLevel::NEWEST;
@@ -76,7 +88,31 @@ fn command_and_records_keep_their_encoding() {
             );
         }
     }
-    assert_eq!(lines, FIXTURE.lines().collect::<Vec<_>>());
+    lines
+}
+
+#[test]
+fn command_and_records_keep_their_encoding() {
+    assert_eq!(encoded(edits()), FIXTURE.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn access_keys_keep_their_encoding() {
+    let ada = name("ada").unwrap();
+    let edits = vec![
+        Edit::CreateUser(ada.clone(), User::default()),
+        Edit::AddAccessKey(AccessKeyId(7), access_key(&ada, "export")),
+        Edit::RevokeAccessKey(AccessKeyId(8)),
+    ];
+    assert_eq!(encoded(edits), ACCESS_KEYS.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn access_key_with_short_secret_is_refused() {
+    let mut record = access_key_to(AccessKeyId(7), &access_key(&name("ada").unwrap(), ""));
+    assert!(!format!("{record:?}").contains("xx"));
+    record.secret.truncate(AccessKey::SECRET_BYTES - 1);
+    access_key_from(record).unwrap_err();
 }
 
 #[test]
@@ -115,7 +151,12 @@ fn full_command_of_largest_edits_fits_the_log() {
             Resource::Group(&"g".repeat(Rule::MAX_NAME_BYTES)),
         )
     };
-    for edit in [Edit::SetVerifier(user, long, salted), Edit::AddRule(rule)] {
+    let key = access_key(&user, &"n".repeat(Token::MAX_NOTE_BYTES));
+    for edit in [
+        Edit::SetVerifier(user, long, salted),
+        Edit::AddRule(rule),
+        Edit::AddAccessKey(AccessKeyId(1), key),
+    ] {
         let bytes = command::to_bytes(&alter(vec![edit; MAX_EDITS]));
         assert!(
             bytes.len() <= crate::propose::MAX_COMMAND_BYTES,
