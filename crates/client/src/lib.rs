@@ -111,9 +111,9 @@ pub use admin_types::queues::{
     WorkerDescription,
 };
 pub use admin_types::security::{
-    AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedToken, InvalidAclHost, IssuedSecret,
-    MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt,
-    TokenListing, UserListing,
+    AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedAccessKey, CreatedToken, InvalidAclHost,
+    IssuedSecret, MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate,
+    SecurityReceipt, TokenListing, UserListing,
 };
 pub use admin_types::{
     BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,

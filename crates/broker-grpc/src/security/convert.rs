@@ -5,13 +5,15 @@ use std::time::Duration;
 use tidelog_broker::service::access::authorizer::RefusedCall;
 use tidelog_broker::service::login::credentials::Secret;
 use tidelog_broker::service::security::Scope;
-use tidelog_broker::service::security::requests::{ChangeRequest, IssuedSecret, Password};
+use tidelog_broker::service::security::requests::{
+    ChangeRequest, IssuedSecret, NewToken, Password, SecretKind,
+};
 use tidelog_cluster::security::{
     Digest, Operation, PatternType, Permission, Rate, ResourceType, Rule, Token,
 };
 use tidelog_proto::v1;
 use tidelog_proto::v1::security_change::Change;
-use tidelog_types::{AclHost, ErrorCode, Refusal, UserName};
+use tidelog_types::{AccessKeyId, AclHost, ErrorCode, Refusal, UserName};
 
 /// The `user` of a rule for every user, and of the default quota.
 pub(super) const EVERY_USER: &str = "*";
@@ -40,12 +42,10 @@ pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeReq
             Change::CreateUser(user) => ChangeRequest::CreateUser(name(&user.user)?, password(user)?),
             Change::SetPassword(user) => ChangeRequest::SetPassword(name(&user.user)?, password(user)?),
             Change::DeleteUser(user) => ChangeRequest::DeleteUser(name(&user)?),
-            Change::CreateToken(token) => ChangeRequest::CreateToken {
-                user: name(&token.user)?,
-                lifetime: (token.lifetime_ms != 0).then(|| Duration::from_millis(token.lifetime_ms)),
-                note: token.note,
-            },
+            Change::CreateToken(token) => ChangeRequest::CreateToken(new_token(token)?),
             Change::RevokeToken(id) => ChangeRequest::RevokeToken(Secret::new(id)),
+            Change::CreateAccessKey(key) => ChangeRequest::CreateAccessKey(new_token(key)?),
+            Change::RevokeAccessKey(id) => ChangeRequest::RevokeAccessKey(access_key_id(&id)?),
             Change::AddRule(rule) => ChangeRequest::AddRule(rule_from(&rule)?),
             Change::RemoveRule(rule) => ChangeRequest::RemoveRule(rule_from(&rule)?),
             Change::SetQuota(quota) => {
@@ -79,6 +79,19 @@ fn password(user: v1::UserPassword) -> Result<Password, Refusal> {
         (Some(password), false) => Ok(Password::Chosen(Secret::new(password))),
         (Some(_), true) => Err(invalid("both password and no_password are set: set at most one")),
     }
+}
+
+fn new_token(new: v1::NewToken) -> Result<NewToken, Refusal> {
+    Ok(NewToken {
+        user: name(&new.user)?,
+        lifetime: (new.lifetime_ms != 0).then(|| Duration::from_millis(new.lifetime_ms)),
+        note: new.note,
+    })
+}
+
+fn access_key_id(text: &str) -> Result<AccessKeyId, Refusal> {
+    text.parse()
+        .map_err(|error| invalid(format!("{error}; list the access keys to see their ids")))
 }
 
 fn rates(quota: &v1::UserQuota) -> Result<impl Iterator<Item = ChangeRequest>, Refusal> {
@@ -158,9 +171,9 @@ pub(super) fn rule_to(rule: &Rule) -> v1::AccessRule {
     }
 }
 
-pub(super) fn token_to(digest: &Digest, token: &Token) -> v1::TokenSummary {
+pub(super) fn token_to(id: String, token: &Token) -> v1::TokenSummary {
     v1::TokenSummary {
-        id: digest.id(),
+        id,
         user: token.user.to_string(),
         expires_ms: token.expires_ms,
         note: token.note.clone(),
@@ -168,13 +181,16 @@ pub(super) fn token_to(digest: &Digest, token: &Token) -> v1::TokenSummary {
 }
 
 pub(super) fn secret_to(issued: &IssuedSecret) -> v1::IssuedSecret {
+    let (token, access_key) = match &issued.kind {
+        SecretKind::Password => (None, None),
+        SecretKind::Token(digest, token) => (Some(token_to(digest.id(), token)), None),
+        SecretKind::AccessKey(id, terms) => (None, Some(token_to(id.to_string(), terms))),
+    };
     v1::IssuedSecret {
         user: issued.user.to_string(),
         secret: issued.secret.expose().to_owned(),
-        token: issued
-            .token
-            .as_ref()
-            .map(|(digest, token)| token_to(digest, token)),
+        token,
+        access_key,
     }
 }
 

@@ -4,10 +4,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prost::Message as _;
-use tidelog_cluster::security::{Digest, SecurityImage};
+use tidelog_cluster::security::{Digest, SecurityImage, Token};
 use tidelog_proto::v1;
 use tidelog_types::limits::MAX_PAGE_SIZE;
-use tidelog_types::{Refusal, UserName};
+use tidelog_types::{AccessKeyId, Refusal, UserName};
 
 use super::convert::{invalid, name_or_every, rule_from, rule_to, token_to, user_to};
 use crate::refusals::invalid_token;
@@ -23,6 +23,7 @@ pub(super) fn page(
         .then(|| name_or_every(&request.user))
         .transpose()?;
     let is_wanted = |user: Option<&UserName>| wanted.as_ref().is_none_or(|wanted| wanted.as_ref() == user);
+    let is_listed = |token: &Token| is_wanted(Some(&token.user)) && token.expires_ms > now_ms;
     let cursor = Cursor::of(request.page.unwrap_or_default())?;
     let mut page = v1::ListSecurityResponse::default();
     match kind {
@@ -44,10 +45,16 @@ pub(super) fn page(
         }
         v1::SecurityKind::Tokens => {
             let tokens = security.tokens(cursor.after(digest_key)?.as_ref());
-            let tokens =
-                tokens.filter(|(_, token)| is_wanted(Some(&token.user)) && token.expires_ms > now_ms);
+            let tokens = tokens.filter(|(_, token)| is_listed(token));
             (page.tokens, page.next_token) = cursor.fill(tokens, |(digest, token)| {
-                (digest.0.into(), token_to(digest, token))
+                (digest.0.into(), token_to(digest.id(), token))
+            });
+        }
+        v1::SecurityKind::AccessKeys => {
+            let keys = security.access_keys(cursor.after(id_key)?);
+            let keys = keys.filter(|(_, terms)| is_listed(terms));
+            (page.access_keys, page.next_token) = cursor.fill(keys, |(id, terms)| {
+                (id.to_string().into(), token_to(id.to_string(), terms))
             });
         }
         v1::SecurityKind::Rules => {
@@ -102,6 +109,10 @@ pub(super) fn page(
 )]
 fn user_key(key: &[u8]) -> Option<Option<UserName>> {
     name_or_every(str::from_utf8(key).ok()?).ok()
+}
+
+fn id_key(key: &[u8]) -> Option<AccessKeyId> {
+    str::from_utf8(key).ok()?.parse().ok()
 }
 
 fn digest_key(key: &[u8]) -> Option<Digest> {

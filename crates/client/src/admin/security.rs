@@ -1,4 +1,4 @@
-//! Admin calls for users, tokens, rules, quotas and revoked certificates.
+//! Admin calls for users, credentials, rules, quotas and revoked certificates.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use tidelog_types::ErrorCode;
 
 use super::{ATTEMPT_TIMEOUT, Admin, Retry};
 use crate::admin_types::security::{
-    AclRule, CreatedToken, MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate,
-    RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
+    AclRule, CreatedAccessKey, CreatedToken, MissingRight, Password, PasswordReceipt, QuotaListing,
+    QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };
 use crate::error::{Error, Result};
 use crate::wire::malformed;
-use crate::wire::security::{self as wire, AlterResponse, Change, ListEntry};
+use crate::wire::security::{self as wire, AccessKeyEntry, AlterResponse, Change, ListEntry};
 
 /// Users, tokens, rules and quotas. A change needs the right `alter` on the cluster, and a list
 /// needs `describe`. For quotas, the rights are `alter-configs` and `describe-configs`.
@@ -40,8 +40,8 @@ impl Admin {
         response.map(password_receipt)
     }
 
-    /// Deletes a user with its tokens, rules and quota. Fails with `RESOURCE_NOT_FOUND` if the user
-    /// does not exist.
+    /// Deletes a user with its tokens, access keys, rules and quota. Fails with
+    /// `RESOURCE_NOT_FOUND` if the user does not exist.
     pub async fn delete_user(&self, user: &str) -> Result<SecurityReceipt> {
         Ok(self.alter_security(&[Change::delete_user(user)]).await?.receipt)
     }
@@ -77,6 +77,40 @@ impl Admin {
     /// Lists the unexpired tokens of one user, or of all users.
     pub async fn list_tokens(&self, user: Option<&str>) -> Result<Vec<TokenListing>> {
         self.list_security(user).await
+    }
+
+    /// Creates an access key, with which SQS's clients sign requests as `user`. It needs feature
+    /// level 4, and is otherwise like [`Self::create_token`].
+    pub async fn create_access_key(
+        &self,
+        user: &str,
+        lifetime: Duration,
+        note: &str,
+    ) -> Result<CreatedAccessKey> {
+        let change = Change::create_access_key(user, lifetime, note);
+        let response = self.alter_security(&[change]).await?;
+        let issued = response.secret.zip(response.token);
+        let (secret, listing) = issued.ok_or_else(|| malformed("access key"))?;
+        Ok(CreatedAccessKey {
+            secret,
+            listing,
+            receipt: response.receipt,
+        })
+    }
+
+    /// Revokes the access key with this [id](TokenListing::id). Fails with `RESOURCE_NOT_FOUND` if
+    /// there is none.
+    pub async fn revoke_access_key(&self, id: &str) -> Result<SecurityReceipt> {
+        Ok(self
+            .alter_security(&[Change::revoke_access_key(id)])
+            .await?
+            .receipt)
+    }
+
+    /// Lists the unexpired access keys of one user, or of all users.
+    pub async fn list_access_keys(&self, user: Option<&str>) -> Result<Vec<TokenListing>> {
+        let entries: Vec<AccessKeyEntry> = self.list_security(user).await?;
+        Ok(entries.into_iter().map(|entry| entry.0).collect())
     }
 
     /// Adds 1 to 500 rules, all or none. Adding a rule that exists is no error.

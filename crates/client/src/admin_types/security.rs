@@ -29,13 +29,13 @@ impl fmt::Debug for Password<'_> {
     }
 }
 
-/// A password or token that a broker made. Brokers keep only its hash, so it cannot be fetched
+/// A password, token or secret of an access key that a broker made. It cannot be fetched
 /// again. The debug text does not show it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct IssuedSecret(pub(crate) String);
 
 impl IssuedSecret {
-    /// Returns the password or token.
+    /// Returns the secret's text.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -80,6 +80,18 @@ pub struct CreatedToken {
     pub receipt: SecurityReceipt,
 }
 
+/// A new access key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CreatedAccessKey {
+    /// The value for `AWS_SECRET_ACCESS_KEY`.
+    pub secret: IssuedSecret,
+    /// The key's user and end, and its id, which is the value for `AWS_ACCESS_KEY_ID`.
+    pub listing: TokenListing,
+    /// The change's progress through the cluster.
+    pub receipt: SecurityReceipt,
+}
+
 /// A user in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -90,15 +102,15 @@ pub struct UserListing {
     pub mechanisms: Vec<String>,
 }
 
-/// A token in a list.
+/// A token or access key in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenListing {
-    /// The id by which the token is revoked. It is no secret.
+    /// The id by which the credential is revoked. It is no secret.
     pub id: String,
-    /// The user as which the token logs in.
+    /// The user as which the credential logs in.
     pub user: String,
-    /// The token's end, in milliseconds since 1970.
+    /// The credential's end, in milliseconds since 1970.
     pub expires_ms: i64,
     /// Free text for operators.
     pub note: String,

@@ -32,16 +32,19 @@ impl Change {
     }
 
     pub(crate) fn create_token(user: &str, lifetime: Duration, note: &str) -> Self {
-        Self(Kind::CreateToken(v1::NewToken {
-            user: user.to_owned(),
-            // 0 would mean the broker's default.
-            lifetime_ms: u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX).max(1),
-            note: note.to_owned(),
-        }))
+        Self(Kind::CreateToken(new_token(user, lifetime, note)))
     }
 
     pub(crate) fn revoke_token(id: &str) -> Self {
         Self(Kind::RevokeToken(id.to_owned()))
+    }
+
+    pub(crate) fn create_access_key(user: &str, lifetime: Duration, note: &str) -> Self {
+        Self(Kind::CreateAccessKey(new_token(user, lifetime, note)))
+    }
+
+    pub(crate) fn revoke_access_key(id: &str) -> Self {
+        Self(Kind::RevokeAccessKey(id.to_owned()))
     }
 
     pub(crate) fn add_rule(rule: AclRule) -> Self {
@@ -70,6 +73,15 @@ impl Change {
     }
 }
 
+fn new_token(user: &str, lifetime: Duration, note: &str) -> v1::NewToken {
+    v1::NewToken {
+        user: user.to_owned(),
+        // 0 would mean the broker's default.
+        lifetime_ms: u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX).max(1),
+        note: note.to_owned(),
+    }
+}
+
 fn user_password(user: &str, password: Password<'_>) -> v1::UserPassword {
     v1::UserPassword {
         user: user.to_owned(),
@@ -85,6 +97,7 @@ fn user_password(user: &str, password: Password<'_>) -> v1::UserPassword {
 pub(crate) struct AlterResponse {
     pub(crate) receipt: SecurityReceipt,
     pub(crate) secret: Option<IssuedSecret>,
+    /// The token or access key to which the secret belongs.
     pub(crate) token: Option<TokenListing>,
 }
 
@@ -108,7 +121,7 @@ pub(crate) async fn alter(
     accepted(response.error)?;
     let issued = response.secrets.pop();
     let (secret, token) = issued
-        .map(|issued| (IssuedSecret(issued.secret), issued.token))
+        .map(|issued| (IssuedSecret(issued.secret), issued.token.or(issued.access_key)))
         .unzip();
     Ok(AlterResponse {
         receipt: SecurityReceipt {
@@ -164,6 +177,17 @@ impl ListEntry for TokenListing {
 
     fn from_page(page: v1::ListSecurityResponse) -> Result<Vec<Self>> {
         Ok(page.tokens.into_iter().map(token_from).collect())
+    }
+}
+
+/// An entry of the list of access keys.
+pub(crate) struct AccessKeyEntry(pub(crate) TokenListing);
+
+impl ListEntry for AccessKeyEntry {
+    const KIND: v1::SecurityKind = v1::SecurityKind::AccessKeys;
+
+    fn from_page(page: v1::ListSecurityResponse) -> Result<Vec<Self>> {
+        Ok(page.access_keys.into_iter().map(token_from).map(Self).collect())
     }
 }
 

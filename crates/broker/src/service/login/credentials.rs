@@ -1,4 +1,4 @@
-//! Makes passwords and tokens, and derives the values that the metadata stores of them.
+//! Makes passwords, tokens and access keys, and derives the values that the metadata stores.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{hmac, pbkdf2};
-use tidelog_cluster::security::{Digest, Mechanism, User, Verifier};
+use tidelog_cluster::security::{AccessKey, Digest, Mechanism, User, Verifier};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{AccessKeyId, ErrorCode, Refusal};
 
 /// The start of every token. It distinguishes a token from a password, and lets scanners find one.
 pub const TOKEN_PREFIX: &str = "tidelog_";
@@ -71,6 +71,16 @@ pub fn new_token() -> (Secret, Digest) {
     let token = with_hex(TOKEN_PREFIX, &random::<32>());
     let digest = digest(token.0.as_bytes());
     (token, digest)
+}
+
+/// Returns a random id, and a secret of letters and digits, which holds 238 random bits.
+pub fn new_access_key() -> (AccessKeyId, [u8; AccessKey::SECRET_BYTES]) {
+    let mut bytes = std::iter::repeat_with(random::<256>).flatten();
+    let secret = std::array::from_fn(|_| {
+        let found = bytes.find(u8::is_ascii_alphanumeric);
+        found.expect("the random bytes never end")
+    });
+    (AccessKeyId(u64::from_be_bytes(random())), secret)
 }
 
 /// Returns the SHA-256 hash of a secret, such as a token's text.

@@ -1,4 +1,4 @@
-//! Changes and lists users, tokens, rules, quotas and revoked certificates.
+//! Changes and lists users, credentials, rules, quotas and revoked certificates.
 //!
 //! This works in every security mode, so that an open cluster can be prepared. The module
 //! [`requests`] turns an operator's requests into edits of the metadata.
@@ -50,7 +50,7 @@ pub struct SecurityService {
 /// A part of the security metadata that has its own rights.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Users, tokens, rules and revoked certificates.
+    /// Users, tokens, access keys, rules and revoked certificates.
     Access,
     Quotas,
 }

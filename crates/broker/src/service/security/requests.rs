@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidelog_cluster::decide::{no_such_user, user_exists};
-use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Rate, Rule, SecurityImage, Token, User};
-use tidelog_types::{ErrorCode, Refusal, UserName};
+use tidelog_cluster::security::{AccessKey, Digest, Edit, MAX_EDITS, Rate, Rule, SecurityImage, Token, User};
+use tidelog_types::{AccessKeyId, ErrorCode, Refusal, UserName};
 use tokio::time::Instant;
 
 use super::{Editor, Receipt};
@@ -29,20 +29,26 @@ pub enum Password {
     None,
 }
 
+/// The requested owner, lifetime and note of a token or access key.
+#[derive(Debug, Clone)]
+pub struct NewToken {
+    pub user: UserName,
+    /// `None` means the default.
+    pub lifetime: Option<Duration>,
+    pub note: String,
+}
+
 /// One requested change.
 #[derive(Debug, Clone)]
 pub enum ChangeRequest {
     CreateUser(UserName, Password),
     SetPassword(UserName, Password),
     DeleteUser(UserName),
-    CreateToken {
-        user: UserName,
-        /// `None` means the default.
-        lifetime: Option<Duration>,
-        note: String,
-    },
+    CreateToken(NewToken),
     /// Holds the token's id. It is kept secret, because a caller may pass the token by mistake.
     RevokeToken(Secret),
+    CreateAccessKey(NewToken),
+    RevokeAccessKey(AccessKeyId),
     AddRule(Rule),
     RemoveRule(Rule),
     /// See [`Edit::SetRate`].
@@ -51,13 +57,20 @@ pub enum ChangeRequest {
     RevokeCertificate(Digest, i64),
 }
 
-/// A password or token that the broker made.
+/// A secret that the broker made.
 #[derive(Debug, Clone)]
 pub struct IssuedSecret {
     pub user: UserName,
     pub secret: Secret,
-    /// Present for a token.
-    pub token: Option<(Digest, Token)>,
+    pub kind: SecretKind,
+}
+
+/// The credential to which a secret belongs.
+#[derive(Debug, Clone)]
+pub enum SecretKind {
+    Password,
+    Token(Digest, Token),
+    AccessKey(AccessKeyId, Token),
 }
 
 /// The result of accepted requests.
@@ -80,10 +93,10 @@ pub async fn alter(
     let deadline = Instant::now() + within;
     check_counts(&requests)?;
     let depends_on_current = |request: &ChangeRequest| {
-        use ChangeRequest::{CreateUser, DeleteUser, RemoveRule, RevokeToken};
+        use ChangeRequest::{CreateUser, DeleteUser, RemoveRule, RevokeAccessKey, RevokeToken};
         matches!(
             request,
-            CreateUser(..) | DeleteUser(_) | RemoveRule(_) | RevokeToken(_)
+            CreateUser(..) | DeleteUser(_) | RemoveRule(_) | RevokeToken(_) | RevokeAccessKey(_)
         )
     };
     let current = if requests.iter().any(depends_on_current) {
@@ -165,8 +178,17 @@ impl Plan<'_> {
                 self.require(self.current.user(&name).is_some(), || no_such_user(&name))?;
                 Edit::DeleteUser(name)
             }
-            ChangeRequest::CreateToken { user, lifetime, note } => self.create_token(user, lifetime, note)?,
+            ChangeRequest::CreateToken(new) => self.create_token(new)?,
             ChangeRequest::RevokeToken(id) => return self.revoke_token(id.expose()),
+            ChangeRequest::CreateAccessKey(new) => self.create_access_key(new)?,
+            ChangeRequest::RevokeAccessKey(id) => {
+                self.require(self.current.access_key(id).is_some(), || {
+                    not_found(format!(
+                        "no access key has the id {id}; list the access keys to see their ids"
+                    ))
+                })?;
+                Edit::RevokeAccessKey(id)
+            }
             ChangeRequest::AddRule(rule) => {
                 self.grantees.extend(rule.user.clone());
                 Edit::AddRule(rule)
@@ -211,7 +233,7 @@ impl Plan<'_> {
                 self.secrets.push(IssuedSecret {
                     user: name.clone(),
                     secret: password.clone(),
-                    token: None,
+                    kind: SecretKind::Password,
                 });
                 password
             }
@@ -219,28 +241,41 @@ impl Plan<'_> {
         self.editor.hash(password).await
     }
 
-    fn create_token(
-        &mut self,
-        user: UserName,
-        lifetime: Option<Duration>,
-        note: String,
-    ) -> Result<Edit, Refusal> {
-        let lifetime = lifetime.unwrap_or(Duration::from_hours(24 * DEFAULT_TOKEN_DAYS));
+    /// Returns the terms of a new credential. `kind` names it in a refusal.
+    fn terms(&self, kind: &str, new: NewToken) -> Result<Token, Refusal> {
+        let lifetime = new
+            .lifetime
+            .unwrap_or(Duration::from_hours(24 * DEFAULT_TOKEN_DAYS));
         if lifetime > Duration::from_hours(24 * MAX_TOKEN_DAYS) {
-            return Err(invalid("a token's lifetime must be at most ten years"));
+            return Err(invalid(format!("{kind}'s lifetime must be at most ten years")));
         }
-        let (secret, digest) = credentials::new_token();
-        let token = Token {
-            user: user.clone(),
+        Ok(Token {
+            user: new.user,
             expires_ms: self.editor.now_ms() + lifetime.as_millis() as i64,
-            note,
-        };
+            note: new.note,
+        })
+    }
+
+    fn create_token(&mut self, new: NewToken) -> Result<Edit, Refusal> {
+        let token = self.terms("a token", new)?;
+        let (secret, digest) = credentials::new_token();
         self.secrets.push(IssuedSecret {
-            user,
+            user: token.user.clone(),
             secret,
-            token: Some((digest, token.clone())),
+            kind: SecretKind::Token(digest, token.clone()),
         });
         Ok(Edit::AddToken(digest, token))
+    }
+
+    fn create_access_key(&mut self, new: NewToken) -> Result<Edit, Refusal> {
+        let terms = self.terms("an access key", new)?;
+        let (id, secret) = credentials::new_access_key();
+        self.secrets.push(IssuedSecret {
+            user: terms.user.clone(),
+            secret: Secret::new(secret.iter().copied().map(char::from).collect()),
+            kind: SecretKind::AccessKey(id, terms.clone()),
+        });
+        Ok(Edit::AddAccessKey(id, AccessKey { terms, secret }))
     }
 
     fn revoke_token(&mut self, id: &str) -> Result<(), Refusal> {

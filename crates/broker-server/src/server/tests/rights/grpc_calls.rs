@@ -259,6 +259,12 @@ fn security_rows() -> Vec<Row> {
                 no_password: true
             })))
         }),
+        unary!("Security.Alter", [Cluster(Alter)], security.alter, |t| {
+            alter(Change::CreateAccessKey(message!(NewToken { user: "other" })))
+        }),
+        unary!("Security.Alter", [Cluster(Alter)], security.alter, |t| {
+            alter(Change::RevokeAccessKey("TIDE0000000000000001".to_owned()))
+        }),
         unary!("Security.Alter", [Cluster(AlterConfigs)], security.alter, |t| {
             alter(Change::SetQuota(message!(UserQuota {
                 user: "other",
@@ -267,6 +273,9 @@ fn security_rows() -> Vec<Row> {
         }),
         unary!("Security.List", [Cluster(Describe)], security.list, |t| list(
             v1::SecurityKind::Tokens
+        )),
+        unary!("Security.List", [Cluster(Describe)], security.list, |t| list(
+            v1::SecurityKind::AccessKeys
         )),
         unary!("Security.List", [Cluster(DescribeConfigs)], security.list, |t| {
             list(v1::SecurityKind::Quotas)
