@@ -77,6 +77,59 @@ async fn secrets_are_printed_once_and_never_logged() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn access_keys_are_printed_once_and_go_with_their_user() -> Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let program = Program::of(&cluster);
+    let run = |line| program.run(&words(line));
+    refused(&run("access-key create ada")?, 4, &["does not exist"])?;
+    program.ok(&words("user create ada --no-password"))?;
+    refused(
+        &run("access-key create ada --expires-in 4000d")?,
+        1,
+        &["ten years"],
+    )?;
+    let variables = program.ok(&words("access-key create ada"))?;
+    let (first_id, first_secret) = variables
+        .trim_end()
+        .strip_prefix("AWS_ACCESS_KEY_ID=")
+        .and_then(|rest| rest.split_once("\nAWS_SECRET_ACCESS_KEY="))
+        .context("two variables")?;
+    let mut created = program.json(&words("access-key create ada --note celery -o json"))?;
+    let fields = created.as_object_mut().context("an object")?;
+    let secret = fields.remove("secret").context("a secret")?;
+    fields.remove("lagging_brokers");
+    let secrets = [first_secret, secret.as_str().context("a text")?];
+    let mistaken = program.run(&["access-key", "revoke", first_secret])?;
+    refused(&mistaken, 2, &["16 hex digits"])?;
+    let revoke = ["access-key", "revoke", first_id];
+    program.ok(&revoke)?;
+    refused(&program.run(&revoke)?, 4, &["no access key has the id"])?;
+
+    cluster.broker(1).stop().await?;
+    cluster.start_all()?;
+    cluster.wait_ready(Duration::from_mins(1)).await?;
+    assert_eq!(program.json(&words("access-key list -o json"))?, json!([created]));
+    assert_eq!(program.json(&words("access-key list bob -o json"))?, json!([]));
+    assert_eq!(program.json(&words("token list -o json"))?, json!([]));
+    program.ok(&words("user delete ada"))?;
+    assert_eq!(program.json(&words("access-key list -o json"))?, json!([]));
+
+    cluster.broker(1).stop().await?;
+    let printed = json!(cluster.broker(1).log_lines()?).to_string() + &stderr(&mistaken);
+    for change in ["create", "revoke"] {
+        ensure!(
+            printed.contains(&format!("{change} access key {first_id}")),
+            "{printed}"
+        );
+    }
+    for secret in secrets {
+        ensure!(secret.len() == 40 && secret.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+        ensure!(!printed.contains(secret), "{secret} was printed");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_and_quotas_are_listed_as_they_were_written() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);

@@ -224,6 +224,21 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog token revoke 3f9c2a71d04be856 --yes",
     ),
     (
+        "access-key create",
+        "  tidelog access-key create billing > billing.env
+  tidelog access-key create billing --expires-in 30d --note 'Celery workers'",
+    ),
+    (
+        "access-key list",
+        "  tidelog access-key list
+  tidelog access-key list billing -o json",
+    ),
+    (
+        "access-key revoke",
+        "  tidelog access-key revoke TIDE3F9C2A71D04BE856
+  tidelog access-key revoke TIDE3F9C2A71D04BE856 --yes",
+    ),
+    (
         "acl add",
         "  tidelog acl add billing write topic:orders
   tidelog acl add billing read 'topic:orders-*' group:billing

@@ -60,6 +60,9 @@ pub(crate) enum Command {
     /// Create, list and revoke tokens
     #[command(subcommand)]
     Token(security::token::Command),
+    /// Create, list and revoke the access keys of SQS clients
+    #[command(subcommand)]
+    AccessKey(security::access_key::Command),
     /// Allow and deny operations, and list refused requests
     #[command(subcommand)]
     Acl(security::acl::Command),
@@ -91,6 +94,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Cluster(command) => cluster::run(command),
         Command::User(command) => security::user::run(command),
         Command::Token(command) => security::token::run(command),
+        Command::AccessKey(command) => security::access_key::run(command),
         Command::Acl(command) => security::acl::run(command),
         Command::Quota(command) => security::quota::run(command),
         Command::Log(command) => log::run(command),

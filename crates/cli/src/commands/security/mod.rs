@@ -1,5 +1,6 @@
-//! `tidelog user`, `tidelog token`, `tidelog acl` and `tidelog quota`
+//! `tidelog user`, `tidelog token`, `tidelog access-key`, `tidelog acl` and `tidelog quota`
 
+pub(super) mod access_key;
 pub(super) mod acl;
 mod common;
 pub(super) mod quota;

@@ -59,14 +59,25 @@ pub(crate) struct RevokeFlags {
     common: CommonFlags,
 }
 
+/// A token or access key in the JSON output.
 #[derive(Serialize)]
-struct ShownToken<'a> {
+pub(super) struct ShownToken<'a> {
     id: &'a str,
     user: &'a str,
     expires: String,
     note: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<&'a str>,
+}
+
+impl ShownToken<'_> {
+    /// Returns the sentence that reports a new credential of this kind.
+    pub(super) fn announcement(&self, kind: &str) -> String {
+        format!(
+            "{kind} {} of user {} is valid until {}; save it now, because it is shown only once",
+            self.id, self.user, self.expires
+        )
+    }
 }
 
 impl<'a> From<&'a TokenListing> for ShownToken<'a> {
@@ -100,7 +111,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     }
 }
 
-fn lifetime(text: &str) -> Result<Duration, String> {
+pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     let span = text.parse::<Span>().ok();
     let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
     let lifetime = signed
@@ -121,10 +132,7 @@ async fn create(flags: &CreateFlags) -> Result<()> {
         token: Some(created.token.expose()),
         ..ShownToken::from(&created.listing)
     };
-    let sentence = format!(
-        "token {} of user {user} is valid until {}; save it now, because it is shown only once",
-        shown.id, shown.expires
-    );
+    let sentence = shown.announcement("token");
     flags
         .common
         .done(shown, &sentence, Some(&created.token), &created.receipt)
@@ -132,7 +140,11 @@ async fn create(flags: &CreateFlags) -> Result<()> {
 
 async fn list(user: Option<&UserName>, flags: &CommonFlags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let mut tokens = admin.list_tokens(user.map(UserName::as_str)).await?;
+    show(admin.list_tokens(user.map(UserName::as_str)).await?, flags)
+}
+
+/// Prints a list of tokens or access keys.
+pub(super) fn show(mut tokens: Vec<TokenListing>, flags: &CommonFlags) -> Result<()> {
     tokens.sort_by(|a, b| (&a.user, a.expires_ms).cmp(&(&b.user, b.expires_ms)));
     let shown: Vec<_> = tokens.iter().map(ShownToken::from).collect();
     output::show(flags.format(), &shown, |_| {

@@ -26,7 +26,7 @@ pub(crate) enum Command {
     Create(PasswordFlags),
     /// Replace a user's password, and print the new one once
     Password(PasswordFlags),
-    /// Delete users with their tokens, rules and quotas; asks for confirmation on a terminal
+    /// Delete users with their credentials, rules and quotas; asks for confirmation on a terminal
     Delete {
         /// Users to delete
         #[arg(required = true)]
@@ -74,7 +74,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             run_interruptible(Effect::Changes, set_password(flags, chosen.as_deref(), is_new))
         }
         Command::Delete { users, delete } => {
-            delete.confirm("user", users, "its tokens, rules and quota")?;
+            delete.confirm("user", users, "its tokens, access keys, rules and quota")?;
             run_interruptible(Effect::Changes, delete.run("user", users, delete_user))
         }
         Command::List(flags) => run_interruptible(Effect::Reads, list(flags)),
