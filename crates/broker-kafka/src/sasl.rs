@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use tidelog_broker::service::access::authorizer::SecurityMode;
 use tidelog_broker::service::login::scram::Exchange;
-use tidelog_broker::service::login::{Attempt, Login, LoginError, Logins};
+use tidelog_broker::service::login::{Attempt, FAILURE_DELAY, Login, LoginError, Logins};
 use tidelog_broker::service::{LoginCheck, Principal};
 use tidelog_broker_net::{Origin, Usage};
 use tidelog_cluster::security::Mechanism as Scram;
@@ -26,8 +26,6 @@ use crate::call::Call;
 use crate::convert::text;
 use crate::response::Response;
 
-/// Delay before a failed login is answered, which slows down guessing and tight retry loops.
-const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Longest session lifetime that is announced. Some clients keep it in 32 bits of milliseconds.
 const MAX_LIFETIME: Duration = Duration::from_hours(20 * 24);
 const NO_SASL: &str = "authentication is off on this listener; set security.protocol=PLAINTEXT";

@@ -1,5 +1,4 @@
-//! This crate's fuzz target. It feeds arbitrary bytes to every decoder of peer or disk data in the
-//! broker's core.
+//! This crate's fuzz target. It feeds arbitrary bytes to every decoder in the broker's core.
 //!
 //! The crate's tests also run it, on the committed fixtures of released versions and on mutations
 //! of them.
@@ -17,6 +16,7 @@ pub use crate::service::log::plain::fuzz::round_trip;
 pub fn target(data: &[u8]) {
     crate::group::codec::fuzz::target(data);
     crate::service::log::plain::fuzz::target(data);
+    crate::service::login::sigv4::fuzz::target(data);
     crate::share::fuzz_records(data);
     crate::share::fuzz_calls(data);
     replication(data);
@@ -45,7 +45,7 @@ fn replication(data: &[u8]) {
 
 #[cfg(test)]
 #[path = "../../../fuzz/src/mutate.rs"]
-mod mutate;
+pub(crate) mod mutate;
 
 #[cfg(test)]
 mod tests {

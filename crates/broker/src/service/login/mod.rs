@@ -1,4 +1,4 @@
-//! Logins by certificate, password or token, independent of the protocol.
+//! Logins by certificate, password, token or access key, independent of the protocol.
 //!
 //! A [`Login`] remembers the credential that opened it. It stays valid only while the metadata on
 //! this broker still has that credential.
@@ -8,6 +8,8 @@ mod decoy;
 pub(crate) mod derived;
 mod passwords;
 pub mod scram;
+mod signed;
+pub mod sigv4;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,17 +17,21 @@ use std::time::Duration;
 
 use tidelog_cluster::security::{Digest, Mechanism, SecurityImage, Verifier};
 use tidelog_tls::{BrokerCerts, Certificate, Holder};
-use tidelog_types::{Mutant, Printable, UserName, mutant};
+use tidelog_types::{AccessKeyId, Mutant, Printable, UserName, mutant};
 use tokio::sync::watch;
 
 use self::credentials::digest;
 use self::passwords::Passwords;
 use self::scram::{ClientFirst, Exchange};
+pub use self::signed::SignedLogin;
+use self::sigv4::SignatureError;
 use crate::clock::{WallClock, machine_ms};
 use crate::health::Health;
 use crate::service::access::authorizer::{Authorizer, SecurityMode};
 use crate::service::access::caller::LoginCheck;
 
+/// Delay before a failed login is answered, which slows down guessing and tight retry loops.
+pub const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Longest sleep while waiting for a login to expire. The clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -37,6 +43,10 @@ pub enum LoginError {
     Password,
     #[error("the token is invalid, revoked or expired; create a new one with `tidelog token create`")]
     Token,
+    #[error("the access key is unknown, revoked or expired; ask the cluster's operator for a new one")]
+    AccessKey,
+    #[error(transparent)]
+    Signature(#[from] SignatureError),
     /// The caller has proved that it holds this certificate, so the text may be specific.
     #[error("the client certificate {0}")]
     Certificate(String),
@@ -78,6 +88,10 @@ enum Credential {
         expires_ms: i64,
         /// The token's note, if it was given for a login to the console.
         origin: Option<Arc<str>>,
+    },
+    AccessKey {
+        id: AccessKeyId,
+        expires_ms: i64,
     },
 }
 
@@ -241,7 +255,9 @@ impl Logins {
     /// Returns the time until a login expires, if it ever does.
     pub fn remaining(&self, login: &Login) -> Option<Duration> {
         let token = match login.credential {
-            Credential::Token { expires_ms, .. } => Some(expires_ms.saturating_sub(self.now_ms())),
+            Credential::Token { expires_ms, .. } | Credential::AccessKey { expires_ms, .. } => {
+                Some(expires_ms.saturating_sub(self.now_ms()))
+            }
             _ => None,
         };
         let certificate = login.certificate.as_ref().map(Certificate::remaining_ms);
@@ -314,6 +330,10 @@ impl Logins {
                     .filter(|token| !self.is_orphaned(token, &security));
                 let is_current = token.is_some() && self.now_ms() < *expires_ms;
                 is_current.then_some(()).ok_or(LoginError::Token)
+            }
+            Credential::AccessKey { id, expires_ms } => {
+                let is_current = security.access_key(*id).is_some() && self.now_ms() < *expires_ms;
+                is_current.then_some(()).ok_or(LoginError::AccessKey)
             }
         }
     }
@@ -406,7 +426,7 @@ impl Logins {
         }
         // Clients give up after a refusal, so only a broker with current metadata may refuse.
         result.map_err(|error| match error {
-            LoginError::Password | LoginError::Token | LoginError::Certificate(_)
+            LoginError::Password | LoginError::Token | LoginError::AccessKey | LoginError::Certificate(_)
                 if !self.health.unready_reasons().is_empty() =>
             {
                 LoginError::OutOfTouch
