@@ -99,7 +99,8 @@ impl FrontEnd {
             }))),
             Err(error) => {
                 tracing::debug!(action = name, request = id, ?error, "rejected an SQS request");
-                response
+                login::prepare_refusal(&self.services.logins, error.kind, response)
+                    .await
                     .status(error.kind.status())
                     .header("x-amzn-query-error", error.kind.query_error())
                     .body(Body::from(protocol.encode_error(&error, &id)))
@@ -120,8 +121,9 @@ impl FrontEnd {
         self.check(head)?;
         let endpoint = endpoint(head, connection.origin.is_encrypted)?;
         let logins = &self.services.logins;
-        let login = login::begin(logins, connection, head)?;
+        let pending = login::begin(logins, connection, head)?;
         let (bytes, _charge) = body::read(body, &connection.usage).await?;
+        let login = pending.finish(&bytes)?;
         let envelope = Envelope::open(text_of(head, TARGET), &bytes)?;
         drop(bytes);
         let action = *known.insert(envelope.action);

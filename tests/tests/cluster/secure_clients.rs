@@ -2,13 +2,16 @@
 
 use std::path::Path;
 use std::process::Output;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::future::join_all;
+use tidelog_tests::cluster::binary;
 use tidelog_tests::kafka::login::{Errors, Site, USER};
 use tidelog_tests::program::stderr;
-use tidelog_tests::{python, secure};
+use tidelog_tests::{python, secure, sqs};
 use tokio::process::Command;
+use tokio::time::timeout;
 
 const LIBRDKAFKA: Errors = Errors {
     password: "wrong user name or password",
@@ -90,5 +93,43 @@ fn failed(output: &Output, words: &str) -> Result<()> {
         !output.status.success() && errors.contains(words),
         "no {words:?} in: {errors}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn boto3_needs_a_valid_signature_and_rights() -> Result<()> {
+    let cluster = secure::start(1, &sqs::LISTEN).await?;
+    let (admin, certs) = (secure::admin(&cluster), secure::certs(&cluster));
+    secure::create_user(
+        &cluster,
+        "billing",
+        &[("all", "topic:orders"), ("all", "group:orders")],
+    )?;
+    admin.ok(&["topic", "create", "salaries"])?;
+    admin.ok(&["queue", "create", "salaries", "--topic", "salaries"])?;
+    let broker = &cluster.brokers()[0];
+    let endpoint = sqs::address(broker)?.replace("127.0.0.1", "https://localhost");
+    for requirements in [sqs::JSON, sqs::QUERY] {
+        let key = admin.ok(&["access-key", "create", "billing"])?;
+        let variables: Vec<_> = key.lines().filter_map(|line| line.split_once('=')).collect();
+        let scratch = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let mut command = Command::from(sqs::program(scratch, requirements, "secure.py")?);
+        command
+            .arg(&endpoint)
+            .arg(binary()?)
+            .envs(variables.iter().copied())
+            .env("AWS_CA_BUNDLE", certs.join("ca.crt"))
+            .env("TIDELOG_BOOTSTRAP", broker.client_address())
+            .env("TIDELOG_CERTS", certs.join(secure::ADMIN))
+            .kill_on_drop(true);
+        let output = timeout(Duration::from_mins(3), command.output()).await??;
+        ensure!(output.status.success(), "{requirements}: {}", stderr(&output));
+        let log = serde_json::to_string(&broker.log_lines()?)?;
+        ensure!(
+            log.contains("login failed: the signature does not match"),
+            "{log}"
+        );
+        ensure!(!log.contains(variables[1].1), "the secret was logged");
+    }
     Ok(())
 }
