@@ -162,6 +162,10 @@ impl Operator {
         let (Some(Notice::Deliveries(letters)), Some(dispatcher)) = (notice, &mut self.dead_letters) else {
             return;
         };
+        // A small list gives only a few letters a poll, and thousands may wait.
+        if dispatcher.is_calm && !letters.is_empty() {
+            self.fetch_at = context.now;
+        }
         let mut accepted = Vec::new();
         for letter in letters {
             let original = letter.original.expect("a dead letter names its original");
