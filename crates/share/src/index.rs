@@ -41,6 +41,8 @@ pub(crate) struct Index {
     /// Entries below this offset count as having no key. Only a mutant sets it.
     pub(crate) keyless_below: Offset,
     pub(crate) counts: Counts,
+    /// Number of entries that are visible, and were never delivered.
+    pub(crate) undelivered_entries: usize,
     /// Visible, and not waiting for another record of their key.
     pub(crate) line: Line,
     /// Visible, and without a delivery left. They are about to be marked dead.
@@ -155,6 +157,10 @@ impl Index {
             });
         } else {
             count(&mut self.counts.available);
+            if state.deliveries == 0 {
+                let entries = self.undelivered_entries;
+                self.undelivered_entries = if adds { entries + 1 } else { entries - 1 };
+            }
             match self.attempt(state) {
                 None => put(&mut self.spent, last, adds),
                 Some(attempt) if key.is_none() => self.line.file((attempt, lane, last), adds),

@@ -31,7 +31,7 @@ pub struct Limits {
     /// Number of available records up to which a partition is scanned ahead.
     pub lookahead_records: u64,
     /// Number of a partition's entries at which scanning stops. First deliveries stop at twice as
-    /// many.
+    /// many, unless most of them wait for one.
     pub list_entries: usize,
     /// Number of a coordinator's entries beyond which `crowded_list_entries` applies instead.
     pub coordinator_entries: usize,

@@ -177,7 +177,10 @@ impl<'a> Stock<'a> {
             let (list, index) = (&partition.list, partition.list.index());
             let gives =
                 index.counts.available > 0 && partition.is_usable() && partition.unread_until.is_none();
-            let attempts: &[_] = if list.entries().len() < 2 * limits.list_entries {
+            // Only first deliveries can empty a list that redrives or unused records have filled.
+            let entries = list.entries().len();
+            let is_mostly_new = entries - index.undelivered_entries < limits.list_entries;
+            let attempts: &[_] = if entries < 2 * limits.list_entries || is_mostly_new {
                 &[Attempt::First, Attempt::Repeat]
             } else {
                 &[Attempt::Repeat]

@@ -13,7 +13,7 @@ use super::{REJECT, RELEASE};
 use crate::command::{Acquire, DeadAction, Outcome};
 use crate::labels::PRIORITY_HEADER;
 use crate::report::{Density, Hindrance, Phase};
-use crate::{Limits, Request};
+use crate::{Labels, Limits, Request};
 
 fn settings(configs: &[(&str, &str)]) -> QueueSettings {
     let configs = configs
@@ -138,6 +138,22 @@ fn scan_goes_past_a_hot_key_and_its_backlog_is_no_hindrance() {
         rig.report().partitions[0].hindrance,
         Some(Hindrance::ListFull(_))
     ));
+}
+
+#[test]
+fn list_that_redrives_have_filled_is_worked_off() {
+    let limits = Limits {
+        list_entries: 4,
+        ..Limits::default()
+    };
+    let mut rig = Rig::with_limits(settings(&[]), limits, 20);
+    assert_eq!(drain(&mut rig).len(), 20);
+    let scattered: Vec<u64> = (0..20).step_by(2).collect();
+    let records = scattered
+        .iter()
+        .map(|offset| (place().partition, Offset(*offset), Labels::default()));
+    rig.call(Request::Reopen(records.collect()));
+    assert_eq!(drain(&mut rig), scattered);
 }
 
 #[test]
