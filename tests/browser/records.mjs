@@ -115,7 +115,7 @@ assert(takeProblems().every((problem) => !problem.includes('a dialog')));
 // A search ends with Stop, and with its tab. The requests are held back, so that it cannot end by itself.
 tidelog('topic create large -p 1');
 produce('large', [{ value: 'the needle' }]);
-tidelog('bench produce large --keep -n 9000 --record-size 16384');
+tidelog('bench produce large --keep -n 9000 --seconds 300 --record-size 16384');
 const fetched = async () => (await Promise.all(site.http.map(async (http) => (await (await fetch(`http://${http}/metrics`)).text()).match(/^tidelog_fetched_bytes_total (\d+)/m)[1]))).join();
 const standsStill = () => until('the brokers to be left alone', async () => {
   const before = await fetched();

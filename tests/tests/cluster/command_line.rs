@@ -416,7 +416,18 @@ async fn shows_the_cluster(program: &Program, cluster: &mut Cluster) -> Result<(
 }
 
 fn measures(program: &Program) -> Result<()> {
-    let produced = program.json(&["bench", "produce", "bench", "-n", "5000", "--keep", "-o", "json"])?;
+    let produced = program.json(&[
+        "bench",
+        "produce",
+        "bench",
+        "-n",
+        "5000",
+        "--seconds",
+        "300",
+        "--keep",
+        "-o",
+        "json",
+    ])?;
     assert_eq!(
         (&produced["records"], &produced["failed"]),
         (&json!(5000), &json!(0))
