@@ -261,15 +261,20 @@ async fn producer_adopts_new_topic_without_moving_old_records() -> Result<()> {
     let waiting = enqueue(&producer, "waits").await?;
     let begun = Instant::now();
     recreate(&operator, 1).await?;
+    // The first refusal fails all batches. Those still under way to other brokers are in doubt.
+    let mut refused = 0;
     for delivery in waiting {
         let error = delivery.await.expect_err("the topic is gone");
-        ensure!(is_gone(&error) && !error.maybe_written(), "{error:?}");
+        ensure!(is_gone(&error), "{error:?}");
+        refused += usize::from(!error.maybe_written());
     }
+    ensure!(refused > 0, "even the refused records count as maybe written");
     // Only one partition is left, for keyless and keyed records alike.
     let stored = enqueue(&producer, "after").await?;
     producer.flush().await?;
     for delivery in stored {
-        assert_eq!(delivery.await?.partition, 0);
+        let stored = delivery.await?;
+        ensure!(stored.partition == 0 && stored.offset < 50, "{stored:?}");
     }
     ensure!(begun.elapsed() < TIMEOUT, "it took {:?}", begun.elapsed());
     // Recreate with more partitions. A partition that the old topic lacked is discovered with the
