@@ -183,14 +183,9 @@ pub(crate) struct Binaries {
 }
 
 impl Binaries {
-    /// Builds the product and the whole harness, for tests.
+    /// Builds the product, the whole harness and the client's examples, for tests. Without the
+    /// examples, dependencies would get other features, and everything would be compiled twice.
     pub(crate) fn for_tests() -> Result<Self> {
-        Profile::Dev.announce();
-        Self::build_programs(&[&["--bins"], &FOR_TESTS[..]].concat())
-    }
-
-    /// Like `for_tests`, but also builds the client's examples.
-    pub(crate) fn for_tests_with_examples() -> Result<Self> {
         Profile::Dev.announce();
         Self::build_programs(&[&["--bins"], &FOR_TESTS[..], &EXAMPLES[..]].concat())
     }

@@ -85,7 +85,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         Runner::CargoTest
     };
 
-    let built = Binaries::for_tests_with_examples()?;
+    let built = Binaries::for_tests()?;
     let mut tests = runner.command();
     match &reached {
         Some(crates) => tests.args(crates.iter().flat_map(|name| ["--package", name])),
