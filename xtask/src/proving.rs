@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::run::{Binaries, DemoArgs, absolute, demo, run};
+use crate::run::{Binaries, DemoArgs, absolute, cargo_command, demo, run};
 use crate::{prerequisites, releases};
 
 /// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
@@ -89,7 +89,7 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
 /// tortures real brokers, runs the demo with a release build, and runs every judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let mut stories = Command::new(env!("CARGO"));
+    let mut stories = cargo_command();
     stories.args([
         "test",
         "--locked",
@@ -116,7 +116,7 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
 /// Runs the long form of the test in which a queue's workers and brokers are killed.
 fn charge_orders() -> Result<()> {
     let built = Binaries::for_tests()?;
-    let mut test = Command::new(env!("CARGO"));
+    let mut test = cargo_command();
     test.args(["test", "--locked", "--package", "tidelog-tests"])
         .args(["--test", "cluster", "queues::orders", "--", "--nocapture"])
         .env("TIDELOG_BIN", built.binary("tidelog")?)

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Binaries, build_folder, run};
+use crate::run::{Binaries, build_folder, cargo_command, run};
 
 /// The revision of the newest release.
 pub(crate) const NEWEST: &str = "6babdd0";
@@ -45,7 +45,7 @@ pub(crate) fn program(revision: &str) -> Result<PathBuf> {
     let mut unpack = Command::new("tar");
     unpack.args(["-xf", "source.tar"]).current_dir(&work);
     run(unpack, "tar")?;
-    let mut build = Command::new(env!("CARGO"));
+    let mut build = cargo_command();
     build
         .args([
             "build",

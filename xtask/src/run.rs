@@ -220,7 +220,7 @@ impl Binaries {
     }
 
     fn add_programs(&self, words: &[&str]) -> Result<()> {
-        let mut cargo = Command::new(env!("CARGO"))
+        let mut cargo = cargo_command()
             .args(["build", "--locked"])
             .args(words)
             .args(["--message-format", "json-render-diagnostics"])
@@ -282,9 +282,23 @@ impl Drop for Binaries {
     }
 }
 
+/// Returns a command for cargo, without the variables that `cargo run` set for xtask. The build
+/// script of `ring` watches them, so each change between `cargo test` and `cargo xtask` would
+/// recompile it and everything above it.
+pub(crate) fn cargo_command() -> Command {
+    let mut command = Command::new(env!("CARGO"));
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Runs cargo with arguments and environment.
 pub(crate) fn cargo(args: &[&str], env: &[(&str, &str)]) -> Result<()> {
-    let mut command = Command::new(env!("CARGO"));
+    let mut command = cargo_command();
     command.args(args).envs(env.iter().copied());
     run(command, &format!("cargo {}", args.join(" ")))
 }

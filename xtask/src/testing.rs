@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 
-use crate::run::{Binaries, cargo, output_of, run};
+use crate::run::{Binaries, cargo, cargo_command, output_of, run};
 use crate::{image, package, prerequisites};
 
 /// The image of the program under test.
@@ -43,7 +43,7 @@ enum Runner {
 
 impl Runner {
     fn command(self) -> Command {
-        let mut command = Command::new(env!("CARGO"));
+        let mut command = cargo_command();
         match self {
             Self::Nextest => command.args(["nextest", "run", "--locked", "--no-tests=fail"]),
             Self::CargoTest => command.args(["test", "--locked", "--no-fail-fast"]),
