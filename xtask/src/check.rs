@@ -1,13 +1,21 @@
 //! `cargo xtask check`: all automated checks of the sources.
 
 use anyhow::Result;
+use clap::Args;
 
 use crate::prerequisites;
 use crate::run::cargo;
 use crate::{cycles, deny, languages, layering, messages, numbers, places, prose, sizes, texts};
 
+#[derive(Args)]
+pub(crate) struct CheckArgs {
+    /// Leave out the slow checks: dependencies, clippy and docs
+    #[arg(long)]
+    quick: bool,
+}
+
 /// Runs every check, the quick ones first.
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check(args: &CheckArgs) -> Result<()> {
     step("format", || cargo(&["fmt", "--all", "--check"], &[]))?;
     step("layering", layering::check)?;
     step("import cycles", cycles::check)?;
@@ -19,6 +27,9 @@ pub(crate) fn check() -> Result<()> {
     step("numbers of rules and invariants", numbers::check)?;
     prerequisites::for_build()?;
     step("JavaScript, Python, Java and Go", languages::check)?;
+    if args.quick {
+        return Ok(());
+    }
     step("dependencies", deny::check)?;
     step("lints", || {
         cargo(

@@ -49,7 +49,7 @@ enum Command {
     Test(testing::TestArgs),
     /// Check format, lints, docs, layering, import cycles, file sizes and dependencies, and the
     /// JavaScript, Python, Java and Go files
-    Check,
+    Check(check::CheckArgs),
     /// Simulate whole clusters from seeds, and every known mutant
     Sim(proving::SimArgs),
     /// Run three real brokers under load and faults for minutes, and check the recorded history
@@ -92,7 +92,7 @@ fn run_command() -> Result<()> {
         Command::Install(args) => install::install(&args),
         Command::Demo(args) => run::demo(&args),
         Command::Test(args) => testing::test(&args),
-        Command::Check => check::check(),
+        Command::Check(args) => check::check(&args),
         Command::Sim(args) => proving::sim(&args),
         Command::Torture(args) => proving::torture(&args),
         Command::Judges(args) => proving::judges(&args),
