@@ -129,7 +129,7 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
     found
 }
 
-/// True if a broker's trouble is damaged data. Otherwise it is a full disk.
+/// True if a broker's trouble is damaged data. The other troubles make it refuse writes.
 pub fn is_damage(trouble: &str) -> bool {
     trouble.starts_with("damaged data")
 }
@@ -142,6 +142,12 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
             "Check its disk. If the other replicas are intact and in sync, restart this broker on an empty \
              data directory.",
         )
+    } else if trouble.starts_with("no room for message ids") {
+        (
+            "MessageIdsFull",
+            format!("Broker {id} has no room for message ids"),
+            "Shorten message.id.window.ms of busy topics, or spread their partitions over more brokers.",
+        )
     } else {
         (
             "DiskFillsUp",
@@ -149,7 +155,7 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
             "Delete or trim a topic, reduce retention, or enlarge the disk.",
         )
     };
-    // The action replaces the broker's own advice about a full disk.
+    // The action replaces the broker's own advice.
     let effect = if is_damage(trouble) {
         trouble
     } else {
@@ -411,6 +417,13 @@ mod tests {
             after(|cluster| cluster.offline = 1),
             "1 partition cannot be read or written."
         );
+    }
+
+    #[test]
+    fn lack_of_room_for_ids_is_not_taken_for_full_disk() {
+        let found = troubled_broker(2, "no room for message ids (9 of 9 are taken); shorten it");
+        assert_eq!((found.name, found.severity), ("MessageIdsFull", Severity::Error));
+        assert_eq!(found.effect, "No room for message ids (9 of 9 are taken).");
     }
 
     #[test]

@@ -77,6 +77,7 @@ impl Health for HealthChecker {
             .refusal()
             .into_iter()
             .chain(self.replicas.damage())
+            .chain(self.replicas.id_shortage())
             .collect()
     }
 

@@ -37,6 +37,19 @@ impl IdBudget {
         self.counts.lock().keys().copied().collect()
     }
 
+    /// Returns a sentence for operators once 99 % of the room is taken, where large batches are
+    /// already refused.
+    pub(super) fn shortage(&self, limit: usize) -> Option<String> {
+        let total = self.total();
+        (total >= limit - limit / 100).then(|| {
+            format!(
+                "no room for message ids ({total} of {limit} are taken), so records with new ids are \
+                 refused; shorten message.id.window.ms of busy topics, or spread their partitions over \
+                 more brokers"
+            )
+        })
+    }
+
     /// Refuses `more` ids if the broker would then have more than `limit`.
     pub(super) fn check(&self, more: usize, limit: usize, local: BrokerId) -> Result<(), Refusal> {
         let total = self.total();

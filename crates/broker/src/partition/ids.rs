@@ -72,6 +72,11 @@ impl ReplicaManager {
         self.context.ids.total() as u64
     }
 
+    /// Returns a sentence for operators if this broker has no room for more message ids.
+    pub fn id_shortage(&self) -> Option<String> {
+        self.context.ids.shortage(self.context.limits.message_ids)
+    }
+
     /// Returns the number of records that this broker has left out for their message ids.
     pub fn duplicate_records(&self) -> u64 {
         self.context.ids.duplicates.load(Ordering::Relaxed)

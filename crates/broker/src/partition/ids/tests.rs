@@ -130,13 +130,16 @@ async fn full_broker_refuses_new_ids_but_reports_duplicates() {
         partition: PartitionIndex(1),
         ..id
     };
+    assert_eq!(rig.manager.id_shortage(), None);
     rig.manager.context.ids.set(other, 999_999);
+    assert!(rig.manager.id_shortage().unwrap().contains("1000000 of 1000000"));
     assert_eq!(
         send(&rig, id, &["b"]).await.err(),
         Some(ErrorCode::ThrottlingQuotaExceeded)
     );
     assert_eq!(places(&rig, id, &["a", ""]).await, [(0, true), (1, false)]);
     rig.manager.expire_ids();
+    assert_eq!(rig.manager.id_shortage(), None);
     rig.disk.refuse(&[DiskUse::Produce]);
     assert_eq!(send(&rig, id, &["b"]).await.err(), Some(ErrorCode::DiskFull));
     assert_eq!(places(&rig, id, &["a"]).await, [(0, true)]);
