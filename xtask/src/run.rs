@@ -78,8 +78,8 @@ impl Default for DemoArgs {
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | failover | kills |
-    /// queue | backlog | routing | rebalance | storm | groups | partitions | offsets | snapshots |
-    /// retention | purge | turnover | erasure | compaction | week
+    /// queue | backlog | routing | overtake | rebalance | storm | groups | partitions | offsets |
+    /// snapshots | retention | purge | turnover | erasure | compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

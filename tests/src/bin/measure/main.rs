@@ -103,6 +103,8 @@ enum Measurement {
     Backlog(queue::backlog::Options),
     /// A producer's speed while 1,000 queues pick its records by subject, and without queues
     Routing(queue::routing::Options),
+    /// How soon an urgent record, or a quiet tenant's, overtakes a backlog of a million
+    Overtake(queue::overtake::Options),
     /// How long producers wait when a leader is killed, paused, cut off or stopped
     Failover {
         /// How many times each fault is injected
@@ -216,6 +218,7 @@ async fn run() -> Result<()> {
         } => throughput::measure(seconds, retained_mib).await,
         Measurement::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
         Measurement::Queue(options) => queue::compare::measure(&options).await,
+        Measurement::Overtake(options) => queue::overtake::measure(&options).await,
         Measurement::Routing(options) => queue::routing::measure(&options).await,
         Measurement::Backlog(options) => queue::backlog::measure(&options).await,
         Measurement::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,

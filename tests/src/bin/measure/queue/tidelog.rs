@@ -54,6 +54,10 @@ impl Tidelog {
         })
     }
 
+    pub(super) const fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub(super) fn pids(&self) -> Vec<u32> {
         process::pids(&self.cluster)
     }
