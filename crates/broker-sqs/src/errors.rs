@@ -25,13 +25,15 @@ pub(crate) fn refused(refusal: Refusal) -> Error {
     Error::new(kind, refusal.message)
 }
 
-/// Returns an error that SDKs retry, if no entry of a batch succeeded for such a reason. They do
-/// not retry single entries.
+/// Fails a batch as a whole if no entry succeeded, and one lacked a right or is worth a retry. SDKs
+/// neither retry single entries, nor raise their errors.
 pub(crate) fn check_batch<T>(results: &[Result<T, Error>]) -> Result<(), Error> {
     let mut errors = results.iter().filter_map(|result| result.as_ref().err());
-    let passing =
-        errors.find(|error| !error.kind.is_sender_fault() || error.kind == ErrorKind::RequestThrottled);
-    match passing {
+    let general = errors.find(|error| {
+        !error.kind.is_sender_fault()
+            || matches!(error.kind, ErrorKind::RequestThrottled | ErrorKind::AccessDenied)
+    });
+    match general {
         Some(error) if results.iter().all(Result::is_err) => Err(error.clone()),
         _ => Ok(()),
     }
