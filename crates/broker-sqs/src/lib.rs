@@ -26,3 +26,4 @@ mod records;
 mod send;
 
 pub use front_end::{LISTENER, routes};
+pub use tidelog_sqs::Action;

@@ -1,10 +1,13 @@
-//! Rights and quotas of a secure broker, over both protocols.
+//! Rights and quotas of a secure broker, over all protocols.
 
 mod cluster;
 mod grpc_calls;
 mod kafka_calls;
 mod quotas;
 mod rig;
+mod sqs_calls;
+mod sqs_client;
+mod sqs_listener;
 mod streams;
 mod topics;
 mod walk;

@@ -3,19 +3,11 @@
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DescribeLogDirsRequest, ListConfigResourcesRequest, ListGroupsRequest,
 };
-use tidelog_cluster::security::Operation::{self, All, Delete, Describe, DescribeConfigs};
-use tidelog_cluster::security::Resource::{self, Cluster, Group, Topic};
-use tidelog_cluster::security::{Permission, Rule};
+use tidelog_cluster::security::Operation::{All, Delete, Describe, DescribeConfigs};
+use tidelog_cluster::security::Resource::{Cluster, Group, Topic};
 use tidelog_proto::v1;
 
-use super::rig::{GROUP, Rig, TOPIC, allow, named};
-
-fn deny(operation: Operation, resource: Resource<'_>) -> Rule {
-    Rule {
-        permission: Permission::Deny,
-        ..allow(operation, resource)
-    }
-}
+use super::rig::{GROUP, Rig, TOPIC, allow, deny, named};
 
 #[tokio::test]
 async fn monitor_lists_groups_and_sizes_unless_denied() {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{self, ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, StrBytes};
 use tidelog_cluster::command::AlterSecurity;
 use tidelog_cluster::proposal;
-use tidelog_cluster::security::{Digest, Edit, Operation, Resource, Rule, Token, User};
+use tidelog_cluster::security::{Digest, Edit, Operation, Permission, Resource, Rule, Token, User};
 use tidelog_proto::v1;
 use tidelog_proto::v1::admin_client::AdminClient;
 use tidelog_proto::v1::groups_client::GroupsClient;
@@ -32,7 +32,7 @@ pub(super) const TOPIC: &str = "orders";
 pub(super) const GROUP: &str = "shipping";
 /// The user whose rules the tests change.
 pub(super) const USER: &str = "billing";
-const ADMIN: &str = "admin";
+pub(super) const ADMIN: &str = "admin";
 
 pub(super) fn user() -> UserName {
     USER.parse().unwrap()
@@ -42,12 +42,19 @@ pub(super) fn allow(operation: Operation, resource: Resource<'_>) -> Rule {
     Rule::allow(&user(), operation, resource)
 }
 
+pub(super) fn deny(operation: Operation, resource: Resource<'_>) -> Rule {
+    Rule {
+        permission: Permission::Deny,
+        ..allow(operation, resource)
+    }
+}
+
 fn token(user: &str) -> String {
     format!("tidelog_{user:x<43}")
 }
 
 pub(super) struct Rig {
-    broker: SecureBroker,
+    pub(super) broker: SecureBroker,
     pub(super) admin: Grpc,
     pub(super) user: Grpc,
 }
@@ -74,7 +81,11 @@ impl Rig {
     }
 
     async fn with_topic() -> Arc<Self> {
-        let broker = SecureBroker::start_with(|config| config.kafka.auto_create_topics = true).await;
+        let broker = SecureBroker::start_with(|config| {
+            config.kafka.auto_create_topics = true;
+            config.sqs_bind = Some("127.0.0.1:0".to_owned());
+        })
+        .await;
         let rig = Self {
             admin: Grpc(connect(&broker.server).await, ADMIN),
             user: Grpc(connect(&broker.server).await, USER),
