@@ -98,10 +98,10 @@ services:
         case "$$*" in
           cert*--user*)
             echo "this service has no CA key; use: run --rm -T user-cert NAME | tar -x" >&2; exit 2 ;;
-          "user create "* | "user password "* | "token create "*)
+          "user create "* | "user password "* | "token create "* | "access-key create "*)
             [ -t 1 ] || exec tidelog "$$@"
             tidelog "$$@" > /tmp/out 2> /tmp/err; code=$$?
-            if [ "$$(wc -l < /tmp/out)" = 1 ]; then stty -onlcr <&1; else cat /tmp/err; fi
+            case "$$(wc -l < /tmp/out)" in 1 | 2) stty -onlcr <&1 ;; *) cat /tmp/err ;; esac
             cat /tmp/out; exit $$code ;;
         esac
         exec tidelog "$$@"
