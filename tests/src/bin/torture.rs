@@ -73,6 +73,12 @@ fn print(report: &Report, took: Duration) {
         "  handed to workers    {}, dead letters {}",
         queue.deliveries, queue.dead_letters
     );
+    for (name, counts) in &report.ordered {
+        println!(
+            "  {name:20} stored {}, sends repeated {}, handed to workers {}",
+            counts.stored, counts.repeated_sends, counts.deliveries
+        );
+    }
     println!("  with keys, compacted {}", report.keyed);
     println!("  changes of a topic   {}", by_kind(&report.changes));
     if !report.security_changes.is_empty() {

@@ -8,6 +8,7 @@
 //!    to the [`recorder`], which passes each event to the checker at once. A second, compacted
 //!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
 //!    trimmed, extended, deleted, restored and recreated. A queue's [`workers`] work off the first.
+//!    Two [`ordered`] queues have message ids, and one of them is used through SQS.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
 //!    unreadable, and rolls back the metadata leader's disk.
@@ -28,6 +29,7 @@ pub mod librdkafka;
 mod log_files;
 pub mod members;
 pub mod nemesis;
+pub mod ordered;
 pub mod readers;
 pub mod recorder;
 mod rollback;
@@ -59,6 +61,7 @@ use keys::Keys;
 use librdkafka::Librdkafka;
 use members::Members;
 use nemesis::{Fault, Nemesis};
+use ordered::{OrderedCounts, OrderedQueues, SqsPorts};
 use readers::Readers;
 use recorder::Recorder;
 use security::{Churn, Security};
@@ -140,6 +143,8 @@ pub struct Report {
     /// Records delivered to the group, including redeliveries.
     pub delivered: ByKind,
     pub queue: QueueCounts,
+    /// The counts of each queue with order per key.
+    pub ordered: Vec<(&'static str, OrderedCounts)>,
     /// Acknowledged records of the compacted topic.
     pub keyed: u64,
     /// Number of changes to the constantly changing topic, by kind.
@@ -159,9 +164,10 @@ pub async fn run(plan: Plan) -> Result<Report> {
         (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
         plan.security.prepare(cluster)?;
         let syncs = SlowDisks::under(cluster)?;
-        Ok((nemesis::give_a_small_disk(cluster)?, syncs))
+        let sqs = SqsPorts::open(cluster)?;
+        Ok((nemesis::give_a_small_disk(cluster)?, syncs, sqs))
     };
-    let (cluster, links, (mut disk, syncs)) = start_prepared(BROKERS, plan.keep, prepare).await?;
+    let (cluster, links, (mut disk, syncs, sqs)) = start_prepared(BROKERS, plan.keep, prepare).await?;
     if plan.keep {
         disk.keep();
     }
@@ -172,6 +178,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let mut random = StdRng::seed_from_u64(plan.seed);
 
     let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
+    let mut ordered = OrderedQueues::start(&cluster, &client, (sqs, plan.security), &stop).await?;
     let senders = Senders::start(&clients, &topic, &recorder, &stop);
     let keys = Keys::start(&client, &stop).await?;
     let mut changes = Changes::start(&client, plan.seed, &stop).await?;
@@ -187,7 +194,11 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 let folder = nemesis.keep();
                 anyhow::bail!("{reason}\nthe brokers' data and logs are in {}", folder.display());
             }
-            (error, ..) = select_all([changes.failed().boxed_local(), churn.failed().boxed_local()]) => {
+            (error, ..) = select_all([
+                changes.failed().boxed_local(),
+                churn.failed().boxed_local(),
+                ordered.failed().boxed_local(),
+            ]) => {
                 let folder = nemesis.keep();
                 return Err(error.context(format!("the brokers' data and logs are in {}", folder.display())));
             }
@@ -210,6 +221,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         readers,
         members,
         workers,
+        ordered,
         stop,
     })
     .await?;

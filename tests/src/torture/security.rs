@@ -50,6 +50,11 @@ impl Security {
         }
     }
 
+    /// True if the clients of the load log in.
+    pub(super) fn has_logins(self) -> bool {
+        self.modes()[0] != Mode::Open
+    }
+
     pub(super) fn prepare(self, cluster: &mut Cluster) -> Result<()> {
         secure::certify(cluster)?;
         for id in 1..=BROKERS {
@@ -72,10 +77,7 @@ impl Security {
     /// Returns the operator's client, and the clients of the load.
     pub(super) async fn connect(self, cluster: &Cluster) -> Result<(Client, Clients)> {
         let builder = || Client::builder(cluster.bootstrap()).client_id("torture");
-        let (operator, tidelog, login) = if self.modes()[0] == Mode::Open {
-            let client = builder().connect().await?;
-            (client.clone(), client, json!({}))
-        } else {
+        let (operator, tidelog, login) = if self.has_logins() {
             let certs = secure::certs(cluster);
             secure::cert(cluster, &["--user", USER])?;
             let password = secure::create_user(
@@ -96,6 +98,9 @@ impl Security {
             });
             let connect = |user| builder().certs(certs.join(user)).connect();
             (connect(ADMIN).await?, connect(USER).await?, login)
+        } else {
+            let client = builder().connect().await?;
+            (client.clone(), client, json!({}))
         };
         let librdkafka = Librdkafka::with(cluster, login)?;
         Ok((operator, Clients { tidelog, librdkafka }))

@@ -16,6 +16,7 @@ use super::changes::Changes;
 use super::keys::Keys;
 use super::members::{GROUP, Members, record_committed_offsets};
 use super::nemesis::Nemesis;
+use super::ordered::OrderedQueues;
 use super::readers::Readers;
 use super::recorder::Recorder;
 use super::security::Churn;
@@ -53,6 +54,7 @@ pub struct ActiveRun {
     pub members: Members,
     /// Workers of the queue.
     pub workers: Workers,
+    pub ordered: OrderedQueues,
     /// Stops the producers and readers.
     pub stop: CancellationToken,
 }
@@ -103,6 +105,7 @@ impl ActiveRun {
         })
         .await?;
         let queue = self.workers.settle().await?;
+        let ordered = self.ordered.settle().await?;
         self.members.leave().await?;
         record_committed_offsets(&self.client, &self.topic, &self.recorder).await;
         self.recorder.note(EventKind::GroupSettled {
@@ -122,6 +125,7 @@ impl ActiveRun {
             unknown,
             delivered: self.members.delivered(),
             queue,
+            ordered,
             keyed,
             changes,
             security_changes,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng};
-use tidelog_client::{Acknowledgement, Client, NewQueue, OffsetAt, QueueMessage, ReceiveOptions};
+use tidelog_client::{Acknowledgement, Admin, Client, NewQueue, OffsetAt, QueueMessage, ReceiveOptions};
 use tidelog_history::EventKind;
 use tidelog_history::event::{self, CommitResult, Outcome, Place, QueueEvent, QueueRules, Request, Session};
 use tidelog_types::Offset;
@@ -59,6 +59,27 @@ fn queue_event(event: QueueEvent) -> EventKind {
     }
 }
 
+/// Waits until a queue is empty.
+pub(super) async fn wait_worked_off(admin: Admin, name: &str) -> Result<()> {
+    // A probe that borrows cannot run in a task.
+    let name = name.to_owned();
+    wait::until("the queue to be worked off", TIMEOUT, move || {
+        let (admin, name) = (admin.clone(), name.clone());
+        async move {
+            let queue = admin.describe_queue(&name).await?.summary;
+            let counts = queue.counts.context("the coordinator did not answer")?;
+            let open = counts.available + counts.acquired + counts.delayed + counts.dead;
+            ensure!(
+                open == 0 && queue.hindrance.is_none(),
+                "it has {counts:?}, {:?}",
+                queue.hindrance
+            );
+            Ok(())
+        }
+    })
+    .await
+}
+
 impl Workers {
     /// Creates the queue and starts its workers. The topic must still be empty.
     pub async fn start(client: &Client, topic: &Topic, recorder: &Recorder, seed: u64) -> Result<Self> {
@@ -96,19 +117,7 @@ impl Workers {
     /// Waits until the queue is empty, and reads its dead letters. The topic must have been read to
     /// its end.
     pub async fn settle(&mut self) -> Result<QueueCounts> {
-        let admin = self.shared.client.admin();
-        wait::until("the queue to be worked off", TIMEOUT, async || {
-            let queue = admin.describe_queue(QUEUE).await?.summary;
-            let counts = queue.counts.context("the coordinator did not answer")?;
-            let open = counts.available + counts.acquired + counts.delayed + counts.dead;
-            ensure!(
-                open == 0 && queue.hindrance.is_none(),
-                "it has {counts:?}, {:?}",
-                queue.hindrance
-            );
-            Ok(())
-        })
-        .await?;
+        wait_worked_off(self.shared.client.admin(), QUEUE).await?;
         self.stop.cancel();
         while let Some(ended) = self.tasks.join_next().await {
             ended??;
