@@ -53,7 +53,7 @@ async fn on_queue(
         }
         QueueAction::SendMessageBatch(entries) => {
             let (ids, messages) = split(entries);
-            join(ids, send::send(call, queue, messages).await?).map(Response::SendBatch)
+            join(ids, send::send_batch(call, queue, messages).await?).map(Response::SendBatch)
         }
         QueueAction::ReceiveMessage(request) => {
             let messages;

@@ -15,6 +15,22 @@ use crate::call::{Call, Queue};
 use crate::errors::refused;
 use crate::records::{message_id, record_of};
 
+/// Like [`send`]. As at AWS, a FIFO queue refuses the whole batch if an entry lacks one of its ids.
+pub(crate) async fn send_batch(
+    call: &Call<'_>,
+    name: &str,
+    messages: Vec<Result<NewMessage, Error>>,
+) -> Result<Vec<Result<SendResult, Error>>, Error> {
+    let queue = call.find(Operation::Describe, name)?;
+    if queue.is_fifo() {
+        for message in messages.iter().flatten() {
+            // AWS reports a batch's missing group as an invalid value too.
+            check_ids(&queue, message).map_err(|error| Error::invalid(error.message))?;
+        }
+    }
+    send(call, name, messages).await
+}
+
 /// Sends the messages that are valid, and returns one result for each.
 pub(crate) async fn send(
     call: &Call<'_>,
@@ -82,28 +98,32 @@ fn record(queue: &Queue, message: NewMessage, now_ms: i64) -> Result<QueueRecord
     record_of(message, own.into_iter().collect())
 }
 
+/// Refuses a message for a FIFO queue that lacks its group or its deduplication id. Returns the
+/// group.
+fn check_ids<'a>(queue: &Queue, message: &'a NewMessage) -> Result<&'a str, Error> {
+    let group = message.group_id.as_deref();
+    let group = group.ok_or_else(|| Error::missing("MessageGroupId"))?;
+    let by_content = || attributes::value(queue, Attribute::ContentBasedDeduplication);
+    if message.deduplication_id.is_none() && by_content() != Some(Value::Flag(true)) {
+        let text =
+            "the message needs a MessageDeduplicationId, unless its queue has ContentBasedDeduplication";
+        return Err(Error::invalid(text));
+    }
+    Ok(group)
+}
+
 /// Checks a message for a FIFO queue, and returns the id by which its leader finds duplicates.
 fn deduplication_id(queue: &Queue, message: &NewMessage) -> Result<String, Error> {
-    let group = message
-        .group_id
-        .as_ref()
-        .ok_or_else(|| Error::missing("MessageGroupId"))?;
+    let group = check_ids(queue, message)?;
     if message.delay_seconds.is_some_and(|seconds| seconds > 0) {
         let text =
             "a FIFO queue takes no DelaySeconds for single messages; set the queue's attribute instead";
         return Err(Error::invalid(text));
     }
-    let has = |attribute, value| attributes::value(queue, attribute) == Some(value);
-    let id = match &message.deduplication_id {
-        Some(id) => id.clone(),
-        None if has(Attribute::ContentBasedDeduplication, Value::Flag(true)) => content_id(&message.body),
-        None => {
-            let text =
-                "the message needs a MessageDeduplicationId, unless its queue has ContentBasedDeduplication";
-            return Err(Error::invalid(text));
-        }
-    };
+    let id = message.deduplication_id.clone();
+    let id = id.unwrap_or_else(|| content_id(&message.body));
+    let scope = attributes::value(queue, Attribute::DeduplicationScope);
     // Neither part can contain a space.
-    let is_by_group = has(Attribute::DeduplicationScope, Value::Word("messageGroup"));
+    let is_by_group = scope == Some(Value::Word("messageGroup"));
     Ok(if is_by_group { format!("{group} {id}") } else { id })
 }

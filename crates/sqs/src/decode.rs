@@ -27,7 +27,10 @@ pub(crate) fn request(action: Action, mut all: Params, path: &str) -> Result<Req
     let params = &mut all;
     let request = match action {
         Action::CreateQueue => Request::CreateQueue {
-            queue: params.required("QueueName")?,
+            // An empty name is invalid rather than missing.
+            queue: params
+                .text("QueueName")?
+                .ok_or_else(|| Error::missing("QueueName"))?,
             attributes: attributes(params)?,
             tags: tags(params, "tags")?,
         },

@@ -96,6 +96,7 @@ def delay_of_message_replaces_that_of_queue(sqs):
 
 def queue_keeps_attributes_and_tags_until_deleted(sqs):
     name = f"{PREFIX}-admin"
+    refused("InvalidParameterValue", sqs.create_queue, QueueName="")
     url = sqs.create_queue(QueueName=name, tags={"team": "a&b", "old": ""})["QueueUrl"]
     queue = Queue(sqs, name, VisibilityTimeout="30")
     assert queue.url == url == sqs.get_queue_url(QueueName=name)["QueueUrl"]
@@ -195,6 +196,19 @@ def fifo_queue_keeps_order_and_drops_duplicates(sqs):
     assert len(ids) == 2
 
 
+def fifo_batch_fails_whole_without_an_id(sqs):
+    queue = Queue(sqs, f"{PREFIX}-whole.fifo", FifoQueue="true")
+    ids = {"MessageGroupId": "g", "MessageDeduplicationId": "d"}
+    for name, value in ids.items():
+        entries = [
+            {"Id": "lacking", "MessageBody": "1", name: value},
+            {"Id": "valid", "MessageBody": "2", **ids},
+        ]
+        batch = {"QueueUrl": queue.url, "Entries": entries}
+        refused("InvalidParameterValue", sqs.send_message_batch, **batch)
+    assert queue.poll() == []
+
+
 def kcat_shares_the_topic(sqs):
     name = f"{PREFIX}-kafka"
     queue = Queue(sqs, name)
@@ -261,6 +275,7 @@ STORIES = [
     queue_keeps_attributes_and_tags_until_deleted,
     dead_letters_are_moved_back,
     fifo_queue_keeps_order_and_drops_duplicates,
+    fifo_batch_fails_whole_without_an_id,
     kcat_shares_the_topic,
     queue_on_shared_topic_protects_it,
     bad_request_fails_alone,
