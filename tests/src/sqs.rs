@@ -1,4 +1,4 @@
-//! Programs that use a cluster through boto3.
+//! Programs that use a cluster through SQS's clients.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,12 +29,18 @@ pub fn address(broker: &Broker) -> Result<String> {
     Ok(address.to_owned())
 }
 
-/// Returns the command that runs one of the [`programs`]. Its boto3 has dummy keys, reads none of
-/// the user's files, and looks for no other host.
+/// Returns the [isolated](isolate) command that runs one of the Python [`programs`].
 pub fn program(scratch: &Path, requirements: &str, name: &str) -> Result<Command> {
     let environment = python::environment(scratch, &programs().join(requirements))?;
     let mut command = Command::new(environment.join("bin/python"));
     command.arg("-B").arg(programs().join(name));
+    isolate(&mut command);
+    Ok(command)
+}
+
+/// Gives a command's SDK dummy keys. It reads none of the user's files, and looks for no other
+/// host.
+pub fn isolate(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("AWS_") {
             command.env_remove(name);
@@ -44,9 +50,9 @@ pub fn program(scratch: &Path, requirements: &str, name: &str) -> Result<Command
         ("AWS_ACCESS_KEY_ID", "dummy"),
         ("AWS_SECRET_ACCESS_KEY", "dummy"),
         ("AWS_DEFAULT_REGION", "local"),
+        ("AWS_REGION", "local"),
         ("AWS_EC2_METADATA_DISABLED", "true"),
         ("AWS_CONFIG_FILE", "/dev/null"),
         ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null"),
     ]);
-    Ok(command)
 }

@@ -80,3 +80,15 @@ impl Suite<'_> {
         Ok(passed)
     }
 }
+
+/// Parses `PASSED FILE::NAME[PARAMETERS]`, or the same with `FAILED` or `ERROR` and a reason.
+pub(crate) fn parse_pytest_result(line: &str) -> Option<(&str, bool)> {
+    let (ended, place) = line.split_once(' ')?;
+    let is_passed = match ended {
+        "PASSED" => true,
+        "FAILED" | "ERROR" => false,
+        _ => return None,
+    };
+    let (_, test) = place.split_once("::")?;
+    Some((test.split(['[', ' ']).next()?, is_passed))
+}

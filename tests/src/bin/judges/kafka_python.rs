@@ -7,7 +7,7 @@ use tidelog_tests::{kafka, python};
 use tokio::process::Command;
 
 use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
-use crate::by_name::Suite;
+use crate::by_name::{self, Suite};
 use crate::{list, sources};
 
 const LIST: &str = include_str!("../../../judges/kafka-python.txt");
@@ -39,7 +39,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
         name: "kafka-python",
         listed,
         run: &run,
-        parse_result,
+        parse_result: by_name::parse_pytest_result,
     };
     suite.judge(folder).await
 }
@@ -56,16 +56,4 @@ async fn fetched(folder: &Path, python: &Path) -> Result<PathBuf> {
     sources::shell(folder, &line).await?;
     std::fs::write(sources.join("test/service.py"), SERVICE)?;
     Ok(sources)
-}
-
-/// Parses `PASSED FILE::NAME[PARAMETERS]`, or the same with `FAILED` or `ERROR` and a reason.
-fn parse_result(line: &str) -> Option<(&str, bool)> {
-    let (ended, place) = line.split_once(' ')?;
-    let is_passed = match ended {
-        "PASSED" => true,
-        "FAILED" | "ERROR" => false,
-        _ => return None,
-    };
-    let (_, test) = place.split_once("::")?;
-    Some((test.split(['[', ' ']).next()?, is_passed))
 }

@@ -34,6 +34,11 @@ pub(crate) fn read<'a>(list: &'a str, only: &[String]) -> Result<Vec<ListedTest<
     Ok(listed)
 }
 
+/// True if the list has a line for this test, whether the test runs or not.
+pub(crate) fn has(list: &str, test: &str) -> bool {
+    list.lines().any(|line| line.split(' ').next() == Some(test))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
