@@ -104,6 +104,12 @@ const JUDGES: &[Need] = &[
     JDK,
     MAVEN,
     Need {
+        what: "Debian's awscli",
+        packages: &["awscli"],
+        // An `aws` from pip may come first on the path.
+        present: || Path::new("/usr/bin/aws").exists(),
+    },
+    Need {
         what: "make",
         packages: &["make"],
         present: || runs("make"),

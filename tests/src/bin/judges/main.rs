@@ -1,5 +1,6 @@
-//! Runs compatibility suites ("judges"), which others wrote for Kafka's brokers, against three
-//! Tidelog brokers. They define the behaviour that clients expect. Run by `cargo xtask judges`.
+//! Runs compatibility suites ("judges"), which others wrote for Kafka's brokers or for SQS, against
+//! three Tidelog brokers. They define the behaviour that clients expect. Run by `cargo xtask
+//! judges`.
 //!
 //! Each judge has a list in `tests/judges` that states which of its tests must pass, and why the
 //! others are skipped.
@@ -15,8 +16,10 @@ mod kafka_tools;
 mod librdkafka;
 mod list;
 mod mirror_maker;
+mod moto;
 mod node;
 mod security;
+mod sqs_clients;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -71,6 +74,10 @@ enum Judge {
     MirrorMaker,
     /// Logins of Java, franz-go, sarama and kafkajs; users, ACLs and quotas by Kafka's tools
     Security,
+    /// boto3, awscli, Celery, sqs-consumer, Go's SDK and Spring Cloud AWS, while brokers are killed
+    SqsClients,
+    /// The SQS tests of moto, a mock of AWS
+    Moto,
 }
 
 #[tokio::main]
@@ -124,6 +131,8 @@ impl Judge {
             Self::KafkaTools => kafka_tools::judge(folder).await,
             Self::MirrorMaker => mirror_maker::judge(folder).await,
             Self::Security => security::judge(folder, only).await,
+            Self::SqsClients => sqs_clients::judge(folder, only).await,
+            Self::Moto => moto::judge(folder, only).await,
         }
     }
 

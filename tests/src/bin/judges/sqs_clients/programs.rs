@@ -1,0 +1,62 @@
+//! Installs the clients, and builds our programs for them.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use tidelog_tests::kafka::java::{ClassPath, QUICK};
+use tidelog_tests::kafka::{node, sources};
+use tidelog_tests::{python, sqs};
+use tokio::process::Command;
+
+/// Returns the command of a part of the judge. It still needs its queues and its endpoint.
+pub(super) async fn build(folder: &Path, part: &str) -> Result<Command> {
+    let (ours, scratch) = (sqs::programs().join("orders"), python::scratch()?);
+    let python = |requirements, file| sqs::program(&scratch, requirements, file).map(Command::from);
+    let mut command;
+    match part {
+        "boto3" | "boto3-secure" | "boto3-fifo" => {
+            let (workers, sends) = if part == "boto3-fifo" {
+                ("20", "2")
+            } else {
+                ("3", "1")
+            };
+            command = python(sqs::JSON, "orders/with_boto3.py")?;
+            command.args([workers, sends]);
+        }
+        "celery" => {
+            command = python("requirements-celery.txt", "orders/with_celery.py")?;
+            // Otherwise Celery warns if it is run as root, as it is in a container.
+            command.env("PYTHONWARNINGS", "ignore");
+        }
+        "awscli" => {
+            command = Command::new("bash");
+            // An `aws` from pip may come first on the user's path.
+            let path = format!("/usr/bin:{}", std::env::var("PATH")?);
+            command.arg(ours.join("with_awscli.sh")).env("PATH", path);
+        }
+        "sqs-consumer" => {
+            let installed = node::install("clients/sqs/orders/node", folder.join("sqs-node")).await?;
+            command = Command::new("node");
+            // The SDK warns of the end of its support for Node.js 20.
+            command.arg("--no-warnings").arg(installed.join("orders.js"));
+        }
+        "go" => {
+            let copy = folder.join("sqs-go");
+            std::fs::create_dir_all(&copy)?;
+            for file in ["go.mod", "orders.go"] {
+                std::fs::copy(ours.join("go").join(file), copy.join(file))?;
+            }
+            sources::shell(&copy, "go build -mod=mod -o orders").await?;
+            command = Command::new(copy.join("orders"));
+        }
+        "spring" => {
+            let jars = ClassPath::of_project(&ours.join("spring/pom.xml"), &scratch.join("jars-spring"))?;
+            let classes = jars.with_compiled(&ours.join("spring"), &scratch.join("sqs-spring"))?;
+            command = Command::from(classes.java(QUICK));
+            command.arg("shop.Orders");
+        }
+        _ => bail!("part {part} has no program"),
+    }
+    sqs::isolate(command.as_std_mut());
+    Ok(command)
+}
