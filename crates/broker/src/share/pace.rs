@@ -9,17 +9,18 @@ use tokio::time::{Instant, sleep_until};
 /// Work that may be done at once after a quiet time.
 const BURST: Duration = Duration::from_millis(100);
 
-// Each kind of work takes this much of the broker's budget, which is one second per second.
+// Each kind of work takes this much of the broker's budget, which is one second per second. The
+// figures lie above the real costs: `measure routing` tuned them.
 /// Waking a scan.
-pub(super) const LOOK: Duration = Duration::from_micros(30);
+pub(super) const LOOK: Duration = Duration::from_micros(45);
 /// Testing one record against a filter.
-pub(super) const TEST: Duration = Duration::from_nanos(500);
+pub(super) const TEST: Duration = Duration::from_nanos(750);
 /// Sending a result, which its coordinator stores.
-pub(super) const RESULT: Duration = Duration::from_micros(400);
+pub(super) const RESULT: Duration = Duration::from_micros(600);
 /// Storing one entry of a queue's list.
-pub(super) const ENTRY: Duration = Duration::from_micros(10);
+pub(super) const ENTRY: Duration = Duration::from_micros(15);
 /// Reading one KiB of the log.
-pub(super) const KIB: Duration = Duration::from_micros(4);
+pub(super) const KIB: Duration = Duration::from_micros(6);
 
 pub(super) struct Pace {
     /// The time at which all work so far is paid for.
@@ -64,6 +65,6 @@ mod tests {
         assert_eq!(began.elapsed(), Duration::ZERO);
         pace.charge(RESULT, 2500);
         pace.turn().await;
-        assert_eq!(began.elapsed(), Duration::from_millis(930));
+        assert_eq!(began.elapsed(), Duration::from_millis(1445));
     }
 }
