@@ -64,4 +64,6 @@ pub enum Change {
     /// A queue was created or altered.
     Queue(Arc<QueueImage>),
     QueueDeleted(QueueId),
+    /// The move rate was set, or reset to its default.
+    MoveRate(Option<u64>),
 }

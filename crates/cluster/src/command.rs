@@ -63,7 +63,21 @@ pub enum Command {
     AlterQueue(AlterQueue),
     /// Deletes a queue. Its coordinator then drops its state. Does nothing if the queue is gone.
     DeleteQueue(QueueId),
+    /// Starts, replaces or cancels moves of partitions ([`crate::moves`]). Each is accepted or
+    /// refused by itself.
+    MovePartitions(PartitionMoves),
+    /// Sets the bytes per second that each broker may copy for moves. `None` is the default.
+    SetMoveRate(Option<u64>),
+    /// Drops a broker's removed replicas from their partitions, once it has deleted them (R14).
+    ForgetRemoved {
+        broker: BrokerId,
+        /// The broker has acted on the metadata up to this index.
+        through: MetadataIndex,
+    },
 }
+
+/// The brokers that shall hold each partition, the preferred leader first. `None` cancels a move.
+pub type PartitionMoves = BTreeMap<TopicIdPartition, Option<Vec<BrokerId>>>;
 
 /// See [`Command::InitCluster`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,6 +125,9 @@ pub struct CreateTopic {
     /// Start position of replica placement among the brokers. The proposer picks a random number,
     /// so that topics spread evenly.
     pub placement_start: u64,
+    /// Each partition's replicas, if they are placed by hand. `partitions` and `replication_factor`
+    /// must then be `None`.
+    pub replicas: Vec<Vec<BrokerId>>,
     /// True if the cluster creates the topic for its own use. Must be true for an internal topic
     /// name, and false for any other name.
     pub internal: bool,
@@ -148,9 +165,11 @@ pub struct PurgeTopics {
 }
 
 /// See [`Command::AddPartitions`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddPartitions {
     pub topic_id: TopicId,
+    /// Each new partition's replicas, if they are placed by hand.
+    pub replicas: Vec<Vec<BrokerId>>,
     /// Partition count that the proposer saw. If the actual count differs, nothing is changed.
     pub expected: u32,
     /// New total number of partitions.

@@ -15,6 +15,8 @@ pub struct PartitionCounts {
     pub under_min_isr: u32,
     /// Partitions without a leader.
     pub offline: u32,
+    /// Partitions that are moving to other brokers.
+    pub moving: u32,
 }
 
 impl PartitionCounts {
@@ -22,9 +24,10 @@ impl PartitionCounts {
     pub fn of(image: &ClusterImage) -> Self {
         let mut counts = Self::default();
         for registration in image.topics().flat_map(|topic| &topic.partitions) {
-            counts.under_replicated += u32::from(registration.isr.len() < registration.replicas.len());
+            counts.under_replicated += u32::from(registration.is_under_replicated());
             counts.under_min_isr +=
                 u32::from(registration.isr.len() < registration.effective_min_insync_replicas());
+            counts.moving += u32::from(registration.reassignment.is_some());
             counts.offline += u32::from(registration.leader.is_none());
         }
         counts

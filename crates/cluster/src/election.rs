@@ -11,11 +11,15 @@
 //!    slow disk leads only if no other active ISR member can.
 //! 3. A leader change, including a change to no leader, bumps the leader epoch. Any change bumps
 //!    the partition epoch (M28).
+//!
+//! Every change of an ISR is an election, so a [move](crate::moves) ends here, between steps 1 and
+//! 2.
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, PartitionRegistration};
 
 use crate::image::ClusterImage;
+use crate::moves;
 
 /// The inputs of an election for one partition.
 #[derive(Debug, Clone)]
@@ -83,6 +87,21 @@ impl<'a> Election<'a> {
     pub fn hold(mut self, image: &ClusterImage) -> Option<ElectionResult> {
         self.drop_draining(image);
         self.drop_slow(image);
+        let Some(settled) = moves::ended(self.registration, &self.isr, image.index) else {
+            return self.elect(image, false);
+        };
+        let election = Election {
+            registration: &settled,
+            ..self
+        };
+        election.elect(image, true).map(|mut result| {
+            moves::fence_removed(self.registration, &mut result.registration);
+            result
+        })
+    }
+
+    /// `is_changed` is true if the registration is already a new one.
+    fn elect(mut self, image: &ClusterImage, is_changed: bool) -> Option<ElectionResult> {
         self.isr = self.in_replica_order(&self.isr);
         let mut elr = self.eligible();
         let mut isr = std::mem::take(&mut self.isr);
@@ -104,7 +123,12 @@ impl<'a> Election<'a> {
         if isr.len() >= self.registration.effective_min_insync_replicas() {
             elr.clear();
         }
-        self.registered(isr, elr, leader, unclean)
+        let registration = self.registered(isr, elr, leader);
+        let is_changed = is_changed || differs(self.registration, &registration);
+        is_changed.then_some(ElectionResult {
+            registration,
+            unclean,
+        })
     }
 
     /// Removes draining brokers from the ISR, unless no active member would remain.
@@ -172,7 +196,9 @@ impl<'a> Election<'a> {
         if let Some(leader) = elr.iter().find(active) {
             return LeaderChoice::Eligible(*leader);
         }
-        match old.replicas.iter().find(active) {
+        // A copy may be empty.
+        let is_member = |replica: &&BrokerId| !old.is_copying(**replica);
+        match old.replicas.iter().filter(is_member).find(active) {
             Some(leader) if mutant::is_on(Mutant::ElectOutsideIsr) => LeaderChoice::InSync(*leader),
             Some(leader) if self.unclean_allowed => LeaderChoice::Unclean(*leader),
             _ => LeaderChoice::NoLeader,
@@ -184,38 +210,30 @@ impl<'a> Election<'a> {
         isr: Vec<BrokerId>,
         elr: Vec<BrokerId>,
         leader: Option<BrokerId>,
-        unclean: bool,
-    ) -> Option<ElectionResult> {
+    ) -> PartitionRegistration {
         let old = self.registration;
-        let moved = leader != old.leader;
-        let last_known_leader = if leader.is_some() {
-            None
-        } else {
-            old.leader.or(old.last_known_leader)
-        };
-        let same_isr = old.isr.len() == isr.len() && old.isr.iter().all(|member| isr.contains(member));
-        let same_elr = old.elr.len() == elr.len() && old.elr.iter().all(|member| elr.contains(member));
-        if !moved && same_isr && same_elr && last_known_leader == old.last_known_leader {
-            return None;
-        }
-        let registration = PartitionRegistration {
-            replicas: old.replicas.clone(),
+        PartitionRegistration {
             isr,
             elr,
             leader,
-            last_known_leader,
-            leader_epoch: if moved {
-                old.leader_epoch.next()
-            } else {
+            last_known_leader: old.leader.or(old.last_known_leader).filter(|_| leader.is_none()),
+            leader_epoch: if leader == old.leader {
                 old.leader_epoch
+            } else {
+                old.leader_epoch.next()
             },
             partition_epoch: old.partition_epoch.next(),
-            min_insync_replicas: old.min_insync_replicas,
-            created_ms: old.created_ms,
-        };
-        Some(ElectionResult {
-            registration,
-            unclean,
-        })
+            ..old.clone()
+        }
     }
+}
+
+/// True if an election has changed more than the partition epoch and the order of members.
+fn differs(old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+    let is_same = |old: &[BrokerId], new: &[BrokerId]| {
+        old.len() == new.len() && old.iter().all(|member| new.contains(member))
+    };
+    (old.leader, old.last_known_leader) != (new.leader, new.last_known_leader)
+        || !is_same(&old.isr, &new.isr)
+        || !is_same(&old.elr, &new.elr)
 }

@@ -33,6 +33,8 @@ pub struct ClusterImage {
     pub next_producer_id: ProducerIdMark,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
     pub security: Arc<SecurityImage>,
+    /// Bytes per second that each broker may copy for moves, unless it is the default.
+    pub move_rate: Option<u64>,
     pub queues: Arc<BTreeMap<QueueId, Arc<QueueImage>>>,
     queue_ids: Arc<BTreeMap<GroupId, QueueId>>,
     topics: BTreeMap<TopicId, Arc<TopicImage>>,
@@ -192,6 +194,12 @@ impl ClusterImage {
         self.partition(partition).or_else(deleted)
     }
 
+    /// Returns all partitions, including those of deleted but restorable topics.
+    pub fn kept_partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionRegistration)> {
+        let topics = self.topics.values().chain(self.deleted.values());
+        topics.flat_map(|topic| topic.iter())
+    }
+
     /// A broker, if it was ever registered.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerImage>> {
         self.brokers.get(&id)
@@ -329,6 +337,7 @@ impl ClusterImage {
                     Arc::make_mut(&mut self.queue_ids).insert(queue.name.clone(), queue.id);
                 }
             }
+            Change::MoveRate(rate) => self.move_rate = *rate,
             Change::QueueDeleted(id) => {
                 if let Some(queue) = Arc::make_mut(&mut self.queues).remove(id) {
                     Arc::make_mut(&mut self.queue_ids).remove(&queue.name);
@@ -411,6 +420,7 @@ impl ClusterImage {
         }
         changes.extend(self.security.entries().map(Change::SecuritySet));
         changes.extend(self.queues.values().cloned().map(Change::Queue));
+        changes.extend(self.move_rate.map(|rate| Change::MoveRate(Some(rate))));
         changes
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
 use crate::broker::DiskPace;
-use crate::command::{AlterTopicConfigs, Command};
+use crate::command::{AddPartitions, AlterTopicConfigs, Command, CreateTopic};
 use crate::configs::{
     CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS,
     MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS,
@@ -36,7 +36,7 @@ const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 /// Adds networks in rules, elections of single partitions, the mark of a damaged broker, and a
 /// `retention.ms` that is known to be the user's choice. Adds queues, and reserves the name of
-/// their state topic.
+/// their state topic. Adds moves of partitions.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
 
 /// Names of the topic configs that exist at feature level 1.
@@ -164,6 +164,12 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::DeleteTopic(delete) if !delete.at_once => "restorable topic deletion",
         Command::RestoreTopic(_) => "restoring a topic",
         Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "purging deleted topics",
+        Command::CreateTopic(CreateTopic { replicas, .. })
+        | Command::AddPartitions(AddPartitions { replicas, .. })
+            if !replicas.is_empty() =>
+        {
+            return Some((FOURTH, "placing replicas by hand".to_owned()));
+        }
         Command::AddPartitions(_) => "adding partitions",
         Command::CreateTopic(create) if !create.internal => return newest_config(&create.configs, &[]),
         Command::CreateTopic(create) if create.name.as_str() == TopicName::SHARE_GROUP_STATE => {
@@ -171,6 +177,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         }
         Command::CreateQueue(_) | Command::AlterQueue(_) | Command::DeleteQueue(_) => {
             return Some((FOURTH, "a queue".to_owned()));
+        }
+        Command::MovePartitions(_) | Command::SetMoveRate(_) | Command::ForgetRemoved { .. } => {
+            return Some((FOURTH, "moving partitions".to_owned()));
         }
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
@@ -410,6 +419,7 @@ mod tests {
                 replication_factor: None,
                 configs: configs.collect(),
                 placement_start: 0,
+                replicas: Vec::new(),
                 internal: false,
             })
         };

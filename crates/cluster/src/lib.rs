@@ -19,7 +19,7 @@
 //! - [`broker`], [`ids`]: a broker's entry in the image, and identifiers
 //! - [`mod@decide`]: one file for each family of commands
 //! - [`election`]: leader, ISR and ELR of one partition (R8, KIP-966)
-//! - [`placement`]: replica placement for new topics
+//! - [`placement`]: replica placement for new topics; [`moves`]: moving replicas afterwards
 //! - [`plan`]: the replica changes that an image requires on a broker, and when the broker serves
 //!   (R3)
 //! - [`configs`]: topic configs by Kafka's names
@@ -52,6 +52,7 @@ pub mod ids;
 pub mod image;
 pub mod inbound_monitor;
 pub mod level;
+pub mod moves;
 pub mod outcome;
 pub mod placement;
 pub mod plan;

@@ -1,6 +1,10 @@
 //! Results of metadata commands.
 
-use tidelog_types::{BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, Refusal, TopicId, TopicName};
+use std::collections::BTreeMap;
+
+use tidelog_types::{
+    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, Refusal, TopicId, TopicIdPartition, TopicName,
+};
 
 use crate::image::MetadataIndex;
 
@@ -84,4 +88,12 @@ pub enum CommandOutput {
     SecurityAltered,
     /// The queue is created, altered or deleted as requested.
     QueueChanged,
+    /// The partitions move as requested, except for these.
+    PartitionsMoved {
+        refused: BTreeMap<TopicIdPartition, Refusal>,
+    },
+    /// The move rate is as requested.
+    MoveRateSet,
+    /// A broker's deleted replicas are no longer listed.
+    RemovedForgotten,
 }

@@ -9,9 +9,9 @@
 //!    ([`ServingState::applied`]). It stops when it loses contact with the cluster
 //!    ([`ServingState::fence`]) or registers again.
 //!
-//! Replicas are deleted only if the metadata lists their topic as purged (R12). The broker reports
-//! to the metadata leader up to which log index it has deleted them. An entry is dropped from the
-//! purged list once every broker has reported that entry's index ([`crate::upkeep`]).
+//! Replicas are deleted only if the metadata lists their topic as purged (R12), or lists them as
+//! removed by a move (R14). The broker reports to the metadata leader up to which log index it has
+//! deleted them, and [`crate::upkeep`] then drops the entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerEpoch, BrokerId, TopicId, TopicIdPartition};
 
 use crate::image::{ClusterImage, ImageDelta};
+use crate::moves;
 
 /// The newest image that was applied to a broker's replicas.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +35,11 @@ pub struct AppliedImage {
 pub struct Plan {
     /// Purged topics. [`Plan::gone`] returns their replicas, which must be deleted.
     pub purged: BTreeSet<TopicId>,
+    /// Replicas that a move has taken from this broker. They are notified of the image, which ends
+    /// their role, and then deleted.
+    pub removed: Vec<TopicIdPartition>,
+    /// This broker's replicas that are copies, in the order in which they take turns.
+    pub copies: Vec<TopicIdPartition>,
     /// Replicas to create: they are assigned to this broker and do not exist yet.
     pub create: Vec<TopicIdPartition>,
     /// Replicas to notify of the image, including the newly created replicas.
@@ -82,24 +88,32 @@ impl AppliedImage {
         };
         // Partitions of deleted topics have no leader. Their replicas keep their logs but do not
         // serve.
-        let retired = delta
-            .deleted_topics
-            .iter()
-            .filter_map(|topic| image.deleted_topic(*topic))
-            .flat_map(|topic| topic.iter());
+        let retired = || {
+            let topics = delta.deleted_topics.iter();
+            let topics = topics.filter_map(|topic| image.deleted_topic(*topic));
+            topics.flat_map(|topic| topic.iter())
+        };
         let is_missing =
             |id: TopicIdPartition, replicas: &[BrokerId]| replicas.contains(&local) && !exists(id);
         let create = changed()
             .filter(|(id, registration)| is_missing(*id, &registration.replicas))
             .map(|(id, _)| id)
             .collect();
+        let keeps_removed = mutant::is_on(Mutant::KeepRemovedReplica);
+        let removed = changed()
+            .chain(retired())
+            .filter(|(id, registration)| registration.has_removed(local) && exists(*id) && !keeps_removed)
+            .map(|(id, _)| id)
+            .collect();
         let notify = if delta.brokers.is_empty() {
-            NotifyScope::Only(changed().chain(retired).map(|(id, _)| id).collect())
+            NotifyScope::Only(changed().chain(retired()).map(|(id, _)| id).collect())
         } else {
             NotifyScope::All
         };
         let active = image.brokers.values().filter(|broker| broker.is_active());
         Some(Plan {
+            removed,
+            copies: moves::copies(image, local),
             create,
             notify,
             broker_epoch,

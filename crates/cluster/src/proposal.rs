@@ -3,15 +3,16 @@
 //! For each [`Command`] there is a function that builds its [`Proposal`]. The metadata leader may
 //! run another version, so [`Proposal::read`] checks the response type instead of trusting it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::{
-    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition, TopicName,
+    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, QueueId, Refusal, TopicId, TopicIdPartition,
+    TopicName,
 };
 
 use crate::command::{
     AddPartitions, AlterPartition, AlterQueue, AlterSecurity, AlterTopicConfigs, Command, CreateQueue,
-    CreateTopic, DeleteTopic, InitCluster, RegisterBroker, RestoreTopic,
+    CreateTopic, DeleteTopic, InitCluster, PartitionMoves, RegisterBroker, RestoreTopic,
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{CommandOutput, Outcome};
@@ -111,6 +112,11 @@ proposals! {
     alter_queue(AlterQueue) -> () = AlterQueue, CommandOutput::QueueChanged => ();
     /// Proposes [`Command::DeleteQueue`].
     delete_queue(QueueId) -> () = DeleteQueue, CommandOutput::QueueChanged => ();
+    /// Proposes [`Command::MovePartitions`], which returns the partitions that were refused.
+    move_partitions(PartitionMoves) -> BTreeMap<TopicIdPartition, Refusal> = MovePartitions,
+        CommandOutput::PartitionsMoved { refused } => refused;
+    /// Proposes [`Command::SetMoveRate`].
+    set_move_rate(Option<u64>) -> () = SetMoveRate, CommandOutput::MoveRateSet => ();
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
         CommandOutput::PartitionAltered { registration } => registration;

@@ -45,10 +45,13 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::CreateQueue(_)
         | Command::AlterQueue(_)
         | Command::DeleteQueue(_)
+        | Command::MovePartitions(_)
+        | Command::SetMoveRate(_)
         | Command::AlterTopicConfigs(_) => return Ok(()),
         Command::CreateTopic(_)
         | Command::PurgeTopics(_)
         | Command::ForgetPurged { .. }
+        | Command::ForgetRemoved { .. }
         | Command::InitCluster(_)
         | Command::MarkBroker(_) => AllowedProposer::MetadataLeader,
     };

@@ -6,7 +6,8 @@
 //!    is smaller. The state topic of queues is created with the first queue.
 //! 2. A deleted topic is purged after its restore deadline. It stays in the purged list until every
 //!    registered broker has reported that it removed the records from its disk. This includes
-//!    fenced brokers, which may come back with the records.
+//!    fenced brokers, which may come back with the records. A replica that a move has removed
+//!    stays listed until its broker has reported the same.
 //! 3. The cluster is raised to the newest feature level when all brokers support it
 //!    ([`crate::level`]).
 //! 4. Leaderships periodically move back to their preferred leaders.
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 use tidelog_types::limits::{CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{BrokerId, TopicId, TopicName};
+use tidelog_types::{BrokerId, RemovedReplica, TopicId, TopicName};
 
 use crate::command::{Command, CreateTopic, PurgeTopics};
 use crate::configs::CLEANUP_POLICY;
@@ -31,11 +32,11 @@ use crate::level::{LevelUpgrade, SupportedLevels};
 
 /// Delay before the next proposal after a command failed.
 const RETRY: Duration = Duration::from_secs(1);
-/// Interval between checks of the brokers' purge progress while the purged list is not empty.
+/// Interval between checks of the brokers' purge progress while they have something to delete.
 const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The metadata index up to which each broker has durably removed purged topics, as reported by
-/// that broker.
+/// The metadata index up to which each broker has durably removed purged topics and moved replicas,
+/// as reported by that broker.
 pub type PurgeProgress = BTreeMap<BrokerId, MetadataIndex>;
 
 /// Inputs for one call of `Upkeep::advance`.
@@ -96,6 +97,8 @@ pub struct Upkeep {
     balance_at: Duration,
     /// Time of the next restore deadline, or of the next check of the purged list.
     purge_at: Option<Duration>,
+    /// Time of the next check of the removed replicas, while there are some.
+    forget_at: Option<Duration>,
     /// `None` if an operator decides when the feature level is raised.
     rise: Option<LevelUpgrade>,
     /// Earliest time of the next proposal. `None` while a command is in flight.
@@ -111,6 +114,7 @@ impl Upkeep {
             balance_interval,
             balance_at: now + balance_interval,
             purge_at: None,
+            forget_at: None,
             rise: Some(LevelUpgrade::default()),
             propose_at: Some(now),
         }
@@ -137,6 +141,7 @@ impl Upkeep {
             Some((topic, replicas)) => topic.creation(fresh_id(), replicas),
             None => self
                 .purge(input)
+                .or_else(|| self.forget_removed(input))
                 .or_else(|| self.raise(input))
                 .or_else(|| self.balance(image, input.now))?,
         };
@@ -157,7 +162,7 @@ impl Upkeep {
             return Some(at);
         }
         let rise_at = self.rise.as_ref().and_then(LevelUpgrade::next_wake);
-        let checks = [Some(self.balance_at), self.purge_at, rise_at];
+        let checks = [Some(self.balance_at), self.purge_at, self.forget_at, rise_at];
         checks.into_iter().flatten().min()
     }
 
@@ -204,6 +209,21 @@ impl Upkeep {
         None
     }
 
+    /// Returns a command for a broker that has deleted some of its removed replicas.
+    fn forget_removed(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
+        let partitions = input.image.kept_partitions();
+        let mut listed = partitions.flat_map(|(_, known)| &known.removed).peekable();
+        self.forget_at = listed.peek().map(|_| input.now + PURGE_CHECK_INTERVAL);
+        listed.find_map(|&RemovedReplica { broker, held_until }| {
+            let through = if mutant::is_on(Mutant::ForgetRemovedEarly) {
+                input.image.index
+            } else {
+                *input.purge_progress.get(&broker)?
+            };
+            (through.0 > held_until).then_some(Command::ForgetRemoved { broker, through })
+        })
+    }
+
     fn raise(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
         let rise = self.rise.as_mut()?;
         let level = rise.advance(input.image, input.supported, input.now);
@@ -246,6 +266,7 @@ impl InternalTopic {
                 .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
                 .collect(),
             placement_start: 0,
+            replicas: Vec::new(),
             internal: true,
         })
     }

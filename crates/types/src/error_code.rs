@@ -134,6 +134,8 @@ error_codes! {
     SaslAuthenticationFailed = 58, "SASL_AUTHENTICATION_FAILED", false;
     /// The partition has no state for this producer, and the batch does not start at sequence 0.
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false;
+    /// An earlier move of the partition is not cleaned up yet.
+    ReassignmentInProgress = 60, "REASSIGNMENT_IN_PROGRESS", true;
     /// The group still has members.
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", false;
     /// No such group.
@@ -158,6 +160,8 @@ error_codes! {
     GroupMaxSizeReached = 81, "GROUP_MAX_SIZE_REACHED", false;
     /// Another member took over this instance id.
     FencedInstanceId = 82, "FENCED_INSTANCE_ID", false;
+    /// The partition has no move to cancel.
+    NoReassignmentInProgress = 85, "NO_REASSIGNMENT_IN_PROGRESS", false;
     /// Members of the group are subscribed to the topic.
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false;
     /// The topic does not accept one of the records.

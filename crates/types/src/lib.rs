@@ -71,7 +71,7 @@ pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};
 pub use network::Network;
 pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
 pub use operation::{AclOperation, UnknownOperation};
-pub use partition::PartitionRegistration;
+pub use partition::{PartitionRegistration, Reassignment, RemovedReplica};
 pub use plural::plural;
 pub use printable::Printable;
 pub use topic_id_check::check_topic_id;

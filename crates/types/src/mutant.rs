@@ -213,6 +213,14 @@ pub enum Mutant {
     ForgetToWake,
     /// Q12: retention uses a queue's answer from before a redrive.
     KeepOldHold,
+    /// R13, P41: a move ends before its new replicas are in sync.
+    EndMoveEarly,
+    /// R14, P40: a broker keeps a replica that a move has taken from it.
+    KeepRemovedReplica,
+    /// R14, P40: a removed replica is forgotten before its broker has deleted it.
+    ForgetRemovedEarly,
+    /// R15: the move rate also limits replicas that are in the ISR.
+    HoldMembers,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -259,7 +267,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 93] = [
+        pub const ALL: [Self; 97] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -353,6 +361,10 @@ mod switched {
             Self::AnswerDuplicatesEarly,
             Self::ForgetToWake,
             Self::KeepOldHold,
+            Self::EndMoveEarly,
+            Self::KeepRemovedReplica,
+            Self::ForgetRemovedEarly,
+            Self::HoldMembers,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -452,6 +464,10 @@ mod switched {
                 Self::AnswerDuplicatesEarly => "mutant:answer-duplicates-early",
                 Self::ForgetToWake => "mutant:forget-to-wake",
                 Self::KeepOldHold => "mutant:keep-old-hold",
+                Self::EndMoveEarly => "mutant:end-move-early",
+                Self::KeepRemovedReplica => "mutant:keep-removed-replica",
+                Self::ForgetRemovedEarly => "mutant:forget-removed-early",
+                Self::HoldMembers => "mutant:hold-members",
             }
         }
 

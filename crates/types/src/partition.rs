@@ -6,7 +6,8 @@ use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
 /// followers act on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionRegistration {
-    /// The brokers that hold a replica, the preferred leader first.
+    /// The brokers that hold a replica, the preferred leader first. During a move, the target's
+    /// brokers come first.
     pub replicas: Vec<BrokerId>,
     /// The committed in-sync replicas, a subset of `replicas`.
     pub isr: Vec<BrokerId>,
@@ -29,12 +30,82 @@ pub struct PartitionRegistration {
     /// was created with the topic. A consumer group that is older than the partition starts reading
     /// it from the beginning.
     pub created_ms: i64,
+    /// Set while the partition moves to other brokers (R13).
+    pub reassignment: Option<Box<Reassignment>>,
+    /// Former replicas that their brokers may not have deleted yet (R14).
+    pub removed: Vec<RemovedReplica>,
+}
+
+/// A move of a partition's replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The replicas before the move. A cancelled move returns to them.
+    pub from: Vec<BrokerId>,
+    /// The replicas after the move, the preferred leader first.
+    pub to: Vec<BrokerId>,
+    /// The partition's `min.insync.replicas` after the move.
+    pub min_insync_replicas: u32,
+}
+
+/// A replica that a move has taken from its broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemovedReplica {
+    /// The broker that must delete it.
+    pub broker: BrokerId,
+    /// The last metadata index at which the broker was a replica.
+    pub held_until: u64,
 }
 
 impl PartitionRegistration {
     /// Returns the ISR size that writes need: `min.insync.replicas`, capped at the number of
-    /// replicas (R1).
+    /// replicas (R1). A move changes it only at its end.
     pub fn effective_min_insync_replicas(&self) -> usize {
-        (self.min_insync_replicas as usize).min(self.replicas.len())
+        (self.min_insync_replicas as usize).min(self.origin().len())
+    }
+
+    /// Returns the replicas without the effects of a running move.
+    pub fn origin(&self) -> &[BrokerId] {
+        self.reassignment.as_ref().map_or(&self.replicas, |it| &it.from)
+    }
+
+    /// Returns the replicas that the partition has once no move is running.
+    pub fn target(&self) -> &[BrokerId] {
+        self.reassignment.as_ref().map_or(&self.replicas, |it| &it.to)
+    }
+
+    /// Returns the replication factor. During a move, it is the target's.
+    pub fn factor(&self) -> u32 {
+        self.target().len() as u32
+    }
+
+    /// Returns the brokers that a running move gives a replica.
+    pub fn adding(&self) -> impl Iterator<Item = BrokerId> {
+        let target = self.target().iter().copied();
+        target.filter(|broker| !self.origin().contains(broker))
+    }
+
+    /// Returns the brokers that lose their replica at the end of a running move.
+    pub fn removing(&self) -> impl Iterator<Item = BrokerId> {
+        let replicas = self.replicas.iter().copied();
+        replicas.filter(|broker| !self.target().contains(broker))
+    }
+
+    /// True if a move has given the broker a replica that is not complete. Nothing depends on such
+    /// a *copy* yet.
+    pub fn is_copying(&self, broker: BrokerId) -> bool {
+        self.reassignment.is_some()
+            && self.adding().any(|added| added == broker)
+            && !self.isr.contains(&broker)
+            && !self.elr.contains(&broker)
+    }
+
+    /// True if a replica is out of sync. Copies do not count.
+    pub fn is_under_replicated(&self) -> bool {
+        self.isr.len() < self.origin().len()
+    }
+
+    /// True if the broker must delete its former replica, or has not reported that yet.
+    pub fn has_removed(&self, broker: BrokerId) -> bool {
+        self.removed.iter().any(|removed| removed.broker == broker)
     }
 }

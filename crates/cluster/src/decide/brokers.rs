@@ -1,5 +1,6 @@
 //! Commands that register, fence, unfence and drain brokers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
@@ -236,4 +237,27 @@ pub(super) fn for_new_replicas(image: &ClusterImage, active: Vec<BrokerId>, repl
     } else {
         active
     }
+}
+
+/// Returns the reason and advice if a partition cannot have these replicas. Brokers that hold it
+/// already may be down.
+pub(super) fn misplacement(
+    image: &ClusterImage,
+    replicas: &[BrokerId],
+    holders: &[BrokerId],
+) -> Option<String> {
+    if replicas.is_empty() {
+        return Some("the list of brokers is empty; name at least one".to_owned());
+    }
+    let mut seen = BTreeSet::new();
+    replicas.iter().find_map(|&id| match image.broker(id) {
+        _ if !seen.insert(id) => Some(format!("broker {id} is named twice; name each broker once")),
+        None => Some(format!(
+            "the cluster has no broker {id}; check its id, or start it first"
+        )),
+        Some(broker) if !broker.is_active() && !holders.contains(&id) => {
+            Some(format!("broker {id} is down; start it, or name another"))
+        }
+        Some(_) => None,
+    })
 }

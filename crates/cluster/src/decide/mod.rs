@@ -3,6 +3,7 @@
 
 mod brokers;
 mod deletion;
+mod moves;
 mod partitions;
 mod queues;
 mod security;
@@ -72,12 +73,15 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::RestoreTopic(restore) => deletion::restore(image, restore),
         Command::PurgeTopics(purge) => Ok(deletion::purge(image, index, purge)),
         Command::ForgetPurged { through } => Ok(deletion::forget(image, *through)),
-        Command::AddPartitions(add) => topics::add_partitions(image, *add),
+        Command::AddPartitions(add) => topics::add_partitions(image, add),
         Command::AlterTopicConfigs(alter) => topics::alter_configs(image, alter),
         Command::AlterSecurity(alter) => security::alter(image, alter),
         Command::CreateQueue(create) => queues::create(image, create),
         Command::AlterQueue(alter) => queues::alter(image, alter),
         Command::DeleteQueue(id) => Ok(queues::delete(image, *id)),
+        Command::MovePartitions(targets) => moves::start(image, targets),
+        Command::SetMoveRate(rate) => moves::set_rate(image, *rate),
+        Command::ForgetRemoved { broker, through } => Ok(moves::forget(image, *broker, *through)),
         Command::AlterPartition(alter) => partitions::alter(image, alter),
         Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image, |_| true)),
         Command::ElectLeadersOf(named) => Ok(partitions::elect_preferred(image, |id| named.contains(id))),

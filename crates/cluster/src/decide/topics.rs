@@ -13,7 +13,7 @@ use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
 use crate::election::Election;
 use crate::ids::FeatureLevel;
-use crate::image::ClusterImage;
+use crate::image::{ClusterImage, TopicImage};
 use crate::level;
 use crate::outcome::CommandOutput;
 use crate::placement::place;
@@ -46,7 +46,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
                 created(
                     create,
                     known.partitions.len() as u32,
-                    known.partitions[0].replicas.len(),
+                    known.partitions[0].target().len(),
                 ),
             ));
         }
@@ -57,7 +57,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     }
     if let Some(known) = image.deleted_topic(create.topic_id) {
         // A late retry of the same proposal. The topic has been deleted since.
-        let replicas = known.partitions[0].replicas.len();
+        let replicas = known.partitions[0].target().len();
         return Ok((
             Vec::new(),
             created(create, known.partitions.len() as u32, replicas),
@@ -72,9 +72,8 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
             ),
         );
     }
-    let partitions = check_partitions(image, create)?;
-    let active = brokers::active(image);
-    let replication_factor = check_replication_factor(image, create, active.len() as u32)?;
+    let placed = place_new_topic(image, create)?;
+    let (partitions, replication_factor) = (placed.len() as u32, placed[0].len() as u32);
     let mut configs = TopicConfigs::validated(create.configs.clone(), create.internal, image.feature_level)?;
     // Internal topics manage their own retention. At feature level 1, all records are kept.
     if !create.internal && image.feature_level > FeatureLevel::FIRST {
@@ -89,8 +88,6 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         configs,
         deletion: None,
     }];
-    let brokers = brokers::for_new_replicas(image, active, replication_factor);
-    let placed = place(&brokers, partitions, replication_factor, create.placement_start);
     changes.extend(
         placed
             .into_iter()
@@ -105,6 +102,50 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
             }),
     );
     Ok((changes, created(create, partitions, replication_factor as usize)))
+}
+
+/// Returns the replicas of each of a new topic's partitions.
+fn place_new_topic(image: &ClusterImage, create: &CreateTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    let Some(first) = create.replicas.first() else {
+        let partitions = check_partitions(image, create, create.partitions.unwrap_or(DEFAULT_PARTITIONS))?;
+        let active = brokers::active(image);
+        let factor = check_replication_factor(image, create, active.len() as u32)?;
+        let brokers = brokers::for_new_replicas(image, active, factor);
+        return Ok(place(&brokers, partitions, factor, create.placement_start));
+    };
+    if create.partitions.or(create.replication_factor).is_some() {
+        let text = format!(
+            "topic {} has replicas that are placed by hand; leave out its partition count and replication \
+             factor",
+            create.name
+        );
+        return refuse(ErrorCode::InvalidRequest, text);
+    }
+    check_partitions(image, create, create.replicas.len() as u32)?;
+    check_placed(image, &create.name, &create.replicas, first.len())?;
+    Ok(create.replicas.clone())
+}
+
+/// Checks the replicas of new partitions that are placed by hand.
+fn check_placed(
+    image: &ClusterImage,
+    name: &TopicName,
+    placed: &[Vec<BrokerId>],
+    factor: usize,
+) -> Result<(), Refusal> {
+    let why = placed.iter().find_map(|replicas| {
+        let other_factor = || {
+            format!(
+                "one would have {}; give each {factor}",
+                plural(replicas.len(), "replica")
+            )
+        };
+        brokers::misplacement(image, replicas, &[]).or_else(|| (replicas.len() != factor).then(other_factor))
+    });
+    why.map_or(Ok(()), |why| {
+        let text = format!("the new partitions of topic {name} cannot be placed, because {why}");
+        refuse(ErrorCode::InvalidReplicaAssignment, text)
+    })
 }
 
 fn created(create: &CreateTopic, partitions: u32, replicas: usize) -> CommandOutput {
@@ -129,12 +170,14 @@ fn new_partition(
         partition_epoch: PartitionEpoch(0),
         min_insync_replicas,
         created_ms,
+        reassignment: None,
+        removed: Vec::new(),
         replicas,
     }
 }
 
-fn check_partitions(image: &ClusterImage, create: &CreateTopic) -> Result<u32, Refusal> {
-    let (name, partitions) = (&create.name, create.partitions.unwrap_or(DEFAULT_PARTITIONS));
+fn check_partitions(image: &ClusterImage, create: &CreateTopic, partitions: u32) -> Result<u32, Refusal> {
+    let name = &create.name;
     if !(1..=MAX_PARTITIONS_PER_TOPIC).contains(&partitions) {
         return refuse(
             ErrorCode::InvalidPartitions,
@@ -206,9 +249,8 @@ fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
     }
 }
 
-/// Adds partitions to a topic. Their replicas are placed as if the topic had been created with the
-/// new partition count. Existing partitions do not move.
-pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decision {
+/// Adds partitions to a topic. Existing partitions do not move.
+pub(super) fn add_partitions(image: &ClusterImage, add: &AddPartitions) -> Decision {
     let topic = user_topic(image, add.topic_id, "be given more partitions")?;
     let (name, present) = (&topic.name, topic.partitions.len() as u32);
     let added = CommandOutput::PartitionsAdded {
@@ -250,8 +292,41 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         );
     }
     check_cluster_has_room(image, name, add.total - present)?;
-    let first = &topic.partitions[0];
-    let replication_factor = first.replicas.len() as u32;
+    let placed = place_added(image, topic, add)?;
+    let minimum = topic.configs.min_insync_replicas(topic.partitions[0].factor());
+    let new = placed.into_iter().zip(present..);
+    let changes = new.map(|(replicas, index)| Change::Partition {
+        partition: TopicIdPartition {
+            topic_id: topic.id,
+            partition: PartitionIndex(index),
+        },
+        registration: new_partition(replicas, minimum, add.now_ms.max(1)),
+        unclean: false,
+    });
+    Ok((changes.collect(), added))
+}
+
+/// Returns the replicas of each added partition. Unless they are given, they are placed as if the
+/// topic had been created with the new partition count.
+fn place_added(
+    image: &ClusterImage,
+    topic: &TopicImage,
+    add: &AddPartitions,
+) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    let (name, first) = (&topic.name, &topic.partitions[0]);
+    let replication_factor = first.factor();
+    if !add.replicas.is_empty() {
+        let (given, new) = (add.replicas.len(), add.total - add.expected);
+        if given != new as usize {
+            let text = format!(
+                "topic {name} gets {}, but the request places {given}; name the brokers of each",
+                plural(new, "new partition")
+            );
+            return refuse(ErrorCode::InvalidReplicaAssignment, text);
+        }
+        check_placed(image, name, &add.replicas, replication_factor as usize)?;
+        return Ok(add.replicas.clone());
+    }
     let active = brokers::active(image);
     if (active.len() as u32) < replication_factor {
         return refuse(
@@ -267,18 +342,7 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
     // Derive the original placement start from the first replica of partition 0. The result is
     // exact if the set of brokers has not changed since the topic was created.
     let start = brokers.partition_point(|broker| Some(broker) < first.replicas.first());
-    let placed = place(&brokers, add.total, replication_factor, start as u64);
-    let minimum = topic.configs.min_insync_replicas(replication_factor);
-    let new = placed.into_iter().zip(0..).skip(present as usize);
-    let changes = new.map(|(replicas, index)| Change::Partition {
-        partition: TopicIdPartition {
-            topic_id: topic.id,
-            partition: PartitionIndex(index),
-        },
-        registration: new_partition(replicas, minimum, add.now_ms.max(1)),
-        unclean: false,
-    });
-    Ok((changes.collect(), added))
+    Ok(place(&brokers, add.total, replication_factor, start as u64).split_off(topic.partitions.len()))
 }
 
 /// Changes a topic's configs. A new `min.insync.replicas` also updates the ELR and the partition
@@ -293,20 +357,23 @@ pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> 
         let fewest = topic
             .partitions
             .iter()
-            .map(|partition| partition.replicas.len())
+            .map(|partition| partition.origin().len().min(partition.target().len()))
             .min();
         configs.check_replicas(fewest.unwrap_or_default() as u32)?;
     }
     let mut changes = Vec::new();
     for (partition, old) in topic.iter() {
-        let changed = PartitionRegistration {
-            min_insync_replicas: configs.min_insync_replicas(old.replicas.len() as u32),
+        let mut changed = PartitionRegistration {
+            min_insync_replicas: configs.min_insync_replicas(old.origin().len() as u32),
             ..old.clone()
         };
+        if let Some(reassignment) = &mut changed.reassignment {
+            reassignment.min_insync_replicas = configs.min_insync_replicas(old.factor());
+        }
         // Run the election even if `min.insync.replicas` is unchanged: the new configs may allow an
         // unclean election for a leaderless partition.
         let election = Election::of(&changed, configs.unclean_leader_election());
-        if changed.min_insync_replicas == old.min_insync_replicas {
+        if changed == *old {
             changes.extend(partition_change(partition, election, image));
         } else {
             changes.push(partition_change_or_epoch(partition, election, image));

@@ -53,6 +53,8 @@ fn with_topic(mut image: ClusterImage, number: u8, replicas: &[u32]) -> ClusterI
         partition_epoch: PartitionEpoch(0),
         min_insync_replicas: 1,
         created_ms: 0,
+        reassignment: None,
+        removed: Vec::new(),
     };
     let placed = Change::Partition {
         partition: partition(number),

@@ -154,6 +154,7 @@ fn with_topic(delay_ms: &str) -> ClusterImage {
         replication_factor: Some(3),
         configs: [("delete.delay.ms".to_owned(), delay_ms.to_owned())].into(),
         placement_start: 0,
+        replicas: Vec::new(),
         internal: false,
     };
     apply(&mut image, &Command::CreateTopic(create));

@@ -53,6 +53,8 @@ pub(super) fn metadata(index: u64, settings: Option<QueueSettings>) -> Arc<Clust
         partition_epoch: PartitionEpoch(0),
         min_insync_replicas: 1,
         created_ms: 0,
+        reassignment: None,
+        removed: Vec::new(),
     };
     let (mut image, unclean) = (ClusterImage::default(), false);
     image.replay(

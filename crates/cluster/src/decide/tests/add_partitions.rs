@@ -8,6 +8,7 @@ use crate::placement::place;
 
 fn add(expected: u32, total: u32) -> Command {
     Command::AddPartitions(AddPartitions {
+        replicas: Vec::new(),
         topic_id: topic_id(1),
         expected,
         total,

@@ -4,6 +4,7 @@ mod add_partitions;
 mod configs;
 mod deletion;
 mod level_4;
+mod moves;
 mod queues;
 mod random;
 mod security;
@@ -152,6 +153,7 @@ fn topic(name: &str, partitions: u32, factor: u32, configs: &[(&str, &str)]) -> 
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
             .collect(),
         placement_start: 0,
+        replicas: Vec::new(),
         internal: name.starts_with("__"),
     }
 }

@@ -144,6 +144,7 @@ fn create_with_topic(number: u32, note_bytes: usize) -> Command {
         replication_factor: None,
         configs: BTreeMap::new(),
         placement_start: 0,
+        replicas: Vec::new(),
         internal: false,
     };
     Command::CreateQueue(CreateQueue {

@@ -49,6 +49,13 @@ enum Step {
         stale: bool,
     },
     Balance,
+    /// An empty target cancels the move.
+    Move {
+        topic: u32,
+        partition: u32,
+        to: Vec<u32>,
+    },
+    ForgetRemoved(u32),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -71,6 +78,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         8 => (1_u32..4, 0_u32..3, any::<u8>(), prop::bool::weighted(0.1))
             .prop_map(|(topic, partition, members, stale)| Step::Alter { topic, partition, members, stale }),
         1 => Just(Step::Balance),
+        6 => (1_u32..4, 0_u32..3, prop::collection::vec(1_u32..6, 0..4))
+            .prop_map(|(topic, partition, to)| Step::Move { topic, partition, to }),
+        2 => (1_u32..6).prop_map(Step::ForgetRemoved),
     ];
     prop::collection::vec(step, 1..120)
 }
@@ -122,6 +132,7 @@ fn command(log: &Log, step: &Step) -> Option<Command> {
         Step::Grow { topic, by } => {
             let present = log.image.topic(topic_id(topic))?.partitions.len() as u32;
             Command::AddPartitions(AddPartitions {
+                replicas: Vec::new(),
                 topic_id: topic_id(topic),
                 expected: present,
                 total: present + by,
@@ -163,6 +174,21 @@ fn command(log: &Log, step: &Step) -> Option<Command> {
             })
         }
         Step::Balance => Command::ElectPreferredLeaders,
+        Step::Move {
+            topic,
+            partition,
+            ref to,
+        } => {
+            let partition = TopicIdPartition {
+                topic_id: topic_id(topic),
+                partition: PartitionIndex(partition),
+            };
+            Command::MovePartitions([(partition, (!to.is_empty()).then(|| ids(to)))].into())
+        }
+        Step::ForgetRemoved(broker) => Command::ForgetRemoved {
+            broker: id(broker),
+            through: log.image.index,
+        },
     })
 }
 
@@ -211,7 +237,28 @@ fn check(old: &ClusterImage, new: &ClusterImage) {
             );
             assert!(now.leader_epoch >= before.leader_epoch);
             check_r3(partition, before, now, old, new);
+            check_r13_r14(before, now);
         }
+    }
+}
+
+fn check_r13_r14(before: &PartitionRegistration, now: &PartitionRegistration) {
+    let named = || now.origin().iter().chain(now.target());
+    assert!(named().all(|broker| now.replicas.contains(broker)), "{now:?}");
+    assert!(
+        !now.replicas.iter().any(|broker| now.has_removed(*broker)),
+        "{now:?}"
+    );
+    for left in before
+        .replicas
+        .iter()
+        .filter(|broker| !now.replicas.contains(broker))
+    {
+        assert!(now.has_removed(*left) && now.leader_epoch > before.leader_epoch);
+        assert!(
+            before.is_copying(*left) || now.isr.len() >= now.effective_min_insync_replicas(),
+            "{before:?} became {now:?}"
+        );
     }
 }
 
