@@ -141,6 +141,7 @@ mod tests {
             replication_factor: Some(1),
             configs: [("max.message.bytes".to_owned(), "1000".to_owned())].into(),
             placement_start: 0,
+            replicas: Vec::new(),
             internal: false,
         })
     }

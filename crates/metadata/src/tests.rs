@@ -439,6 +439,7 @@ async fn oversized_command_is_refused_before_append() {
             replication_factor: Some(1),
             configs: [("retention.ms".to_owned(), "9".repeat(bytes))].into(),
             placement_start: 0,
+            replicas: Vec::new(),
             internal: false,
         })
     };
@@ -478,6 +479,7 @@ async fn refusal_is_outcome_and_missing_leader_is_retriable() {
         replication_factor: Some(3),
         configs: BTreeMap::new(),
         placement_start: 0,
+        replicas: Vec::new(),
         internal: false,
     });
     let alone = group

@@ -14,7 +14,7 @@ use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_command::Command as Kind;
 use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicIdPartition};
 
-use super::{DecodeError, broker_id, queue, security, topic, uuid};
+use super::{DecodeError, broker_id, moves, queue, security, topic, uuid};
 
 /// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
@@ -69,6 +69,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         }),
         Command::ForgetPurged { through } => Kind::ForgetPurged(through.0),
         Command::AddPartitions(add) => Kind::AddPartitions(pb::AddPartitionsCommand {
+            replicas: topic::placed_to(&add.replicas),
             topic_id: bytes(add.topic_id.as_bytes()),
             expected: add.expected,
             total: add.total,
@@ -94,6 +95,12 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         Command::CreateQueue(create) => Kind::CreateQueue(queue::create_to(create)),
         Command::AlterQueue(alter) => Kind::AlterQueue(queue::alter_to(alter)),
         Command::DeleteQueue(id) => Kind::DeleteQueue(bytes(id.as_bytes())),
+        Command::MovePartitions(targets) => Kind::MovePartitions(moves::command_to(targets)),
+        &Command::SetMoveRate(bytes_per_second) => Kind::SetMoveRate(pb::MoveRate { bytes_per_second }),
+        Command::ForgetRemoved { broker, through } => Kind::ForgetRemoved(pb::ForgetRemovedCommand {
+            broker_id: broker.get(),
+            through: through.0,
+        }),
     };
     pb::ClusterCommand { command: Some(kind) }
 }
@@ -147,6 +154,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
             through: MetadataIndex(through),
         },
         Kind::AddPartitions(add) => Command::AddPartitions(AddPartitions {
+            replicas: topic::placed_from(add.replicas)?,
             topic_id: uuid!(TopicId, add.topic_id, "topic id")?,
             expected: add.expected,
             total: add.total,
@@ -165,6 +173,12 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::CreateQueue(create) => Command::CreateQueue(queue::create_from(create)?),
         Kind::AlterQueue(alter) => Command::AlterQueue(queue::alter_from(alter)?),
         Kind::DeleteQueue(id) => Command::DeleteQueue(uuid!(QueueId, id, "queue id")?),
+        Kind::MovePartitions(command) => Command::MovePartitions(moves::command_from(command)?),
+        Kind::SetMoveRate(rate) => Command::SetMoveRate(rate.bytes_per_second),
+        Kind::ForgetRemoved(forget) => Command::ForgetRemoved {
+            broker: broker_id(forget.broker_id)?,
+            through: MetadataIndex(forget.through),
+        },
     })
 }
 

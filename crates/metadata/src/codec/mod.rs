@@ -5,6 +5,7 @@
 //! recognised and refused.
 
 pub(crate) mod command;
+mod moves;
 pub(crate) mod outcome;
 mod queue;
 pub(crate) mod raft;
@@ -85,6 +86,10 @@ pub(crate) fn broker_id(id: u32) -> Result<BrokerId, DecodeError> {
 
 fn broker_ids(ids: Vec<u32>) -> Result<Vec<BrokerId>, DecodeError> {
     ids.into_iter().map(broker_id).collect()
+}
+
+fn broker_numbers(brokers: &[BrokerId]) -> Vec<u32> {
+    brokers.iter().map(|broker| broker.get()).collect()
 }
 
 /// Encodes `None` as 0.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::command::bytes;
 use super::record::{partition_from, partition_to};
-use super::{DecodeError, uuid};
+use super::{DecodeError, moves, uuid};
 
 pub(crate) fn to_bytes(outcome: Outcome) -> Vec<u8> {
     to_message(outcome).encode_to_vec()
@@ -66,6 +66,9 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(CommandOutput::PreferredLeadersElected { moved }) => Kind::PreferredLeadersMoved(moved),
         Ok(CommandOutput::SecurityAltered) => Kind::SecurityAltered(Done {}),
         Ok(CommandOutput::QueueChanged) => Kind::QueueChanged(Done {}),
+        Ok(CommandOutput::PartitionsMoved { refused }) => Kind::PartitionsMoved(moves::refusals_to(refused)),
+        Ok(CommandOutput::MoveRateSet) => Kind::MoveRateSet(Done {}),
+        Ok(CommandOutput::RemovedForgotten) => Kind::RemovedForgotten(Done {}),
     };
     pb::CommandOutcome {
         index: outcome.index.0,
@@ -112,6 +115,11 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         Kind::PreferredLeadersMoved(moved) => Ok(CommandOutput::PreferredLeadersElected { moved }),
         Kind::SecurityAltered(Done {}) => Ok(CommandOutput::SecurityAltered),
         Kind::QueueChanged(Done {}) => Ok(CommandOutput::QueueChanged),
+        Kind::PartitionsMoved(refused) => Ok(CommandOutput::PartitionsMoved {
+            refused: moves::refusals_from(refused)?,
+        }),
+        Kind::MoveRateSet(Done {}) => Ok(CommandOutput::MoveRateSet),
+        Kind::RemovedForgotten(Done {}) => Ok(CommandOutput::RemovedForgotten),
     };
     Ok(Outcome {
         index: MetadataIndex(message.index),

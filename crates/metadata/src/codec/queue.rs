@@ -223,6 +223,7 @@ mod tests {
             replication_factor: Some(3),
             configs: BTreeMap::new(),
             placement_start: 9,
+            replicas: Vec::new(),
             internal: false,
         };
         let create = CreateQueue {

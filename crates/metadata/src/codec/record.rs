@@ -15,7 +15,9 @@ use tidelog_types::{
 };
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
-use super::{DecodeError, broker_id, broker_ids, optional_broker, queue, security, uuid};
+use super::{
+    DecodeError, broker_id, broker_ids, broker_numbers, moves, optional_broker, queue, security, uuid,
+};
 
 /// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,6 +74,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         } => Record::Partition(partition_to(*partition, registration)),
         Change::NextProducerId(id) => Record::NextProducerId(id.0),
         Change::SecuritySet(entry) => Record::Security(security::entry_to(entry)),
+        &Change::MoveRate(bytes_per_second) => Record::MoveRate(pb::MoveRate { bytes_per_second }),
         Change::Queue(image) => Record::Queue(queue::image_to(image)),
     };
     pb::ClusterRecord { record: Some(record) }
@@ -125,6 +128,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::Broker(_)
             | Change::NextProducerId(_)
             | Change::SecuritySet(_)
+            | Change::MoveRate(_)
             | Change::Queue(_) => {}
         }
     }
@@ -161,6 +165,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
             Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
             Record::Queue(record) => Change::Queue(Arc::new(queue::image_from(record)?)),
+            Record::MoveRate(rate) => Change::MoveRate(rate.bytes_per_second),
             Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),
         },
     ))
@@ -197,19 +202,20 @@ pub(crate) fn partition_to(
     partition: TopicIdPartition,
     registration: &PartitionRegistration,
 ) -> pb::ClusterPartitionRecord {
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.get()).collect();
     pb::ClusterPartitionRecord {
         topic_id: bytes(partition.topic_id.as_bytes()),
         partition: partition.partition.0,
-        replicas: ids(&registration.replicas),
-        isr: ids(&registration.isr),
-        elr: ids(&registration.elr),
+        replicas: broker_numbers(&registration.replicas),
+        isr: broker_numbers(&registration.isr),
+        elr: broker_numbers(&registration.elr),
         leader: optional_broker(registration.leader),
         last_known_leader: optional_broker(registration.last_known_leader),
         leader_epoch: registration.leader_epoch.0,
         partition_epoch: registration.partition_epoch.0,
         min_insync_replicas: registration.min_insync_replicas,
         created_ms: registration.created_ms,
+        reassignment: registration.reassignment.as_deref().map(moves::reassignment_to),
+        removed: moves::removed_to(&registration.removed),
     }
 }
 
@@ -230,6 +236,8 @@ pub(crate) fn partition_from(
         partition_epoch: PartitionEpoch(record.partition_epoch),
         min_insync_replicas: record.min_insync_replicas,
         created_ms: record.created_ms,
+        reassignment: record.reassignment.map(moves::reassignment_from).transpose()?,
+        removed: moves::removed_from(&record.removed)?,
     };
     Ok((partition, registration))
 }

@@ -11,7 +11,8 @@ use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::{Command, CommandOutput, DiskPace, FeatureLevel, Outcome};
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex,
-    PartitionRegistration, ProducerId, QueueId, Refusal, TopicId, TopicIdPartition,
+    PartitionRegistration, ProducerId, QueueId, Reassignment, Refusal, RemovedReplica, TopicId,
+    TopicIdPartition,
 };
 
 use super::*;
@@ -57,6 +58,7 @@ fn commands() -> Vec<Command> {
             replication_factor: None,
             configs: [("min.insync.replicas".to_owned(), "2".to_owned())].into(),
             placement_start: 99,
+            replicas: Vec::new(),
             internal: false,
         }),
         Command::DeleteTopic(DeleteTopic {
@@ -126,6 +128,7 @@ fn later_commands() -> Vec<Command> {
             through: MetadataIndex(8),
         },
         Command::AddPartitions(AddPartitions {
+            replicas: vec![vec![broker(2), broker(1)]; 3],
             topic_id: topic_id(),
             expected: 3,
             total: 6,
@@ -161,7 +164,29 @@ fn later_commands() -> Vec<Command> {
         }),
         Command::DeleteQueue(queue_id),
     ];
-    marks.into_iter().chain(topics).chain(queues).collect()
+    let targets = [None, Some(Vec::new()), Some(vec![broker(4), broker(1)])];
+    let moves = [
+        Command::MovePartitions((0..).map(partition).zip(targets).collect()),
+        Command::SetMoveRate(None),
+        Command::SetMoveRate(Some(1 << 40)),
+        Command::ForgetRemoved {
+            broker: broker(2),
+            through: MetadataIndex(8),
+        },
+    ];
+    marks
+        .into_iter()
+        .chain(topics)
+        .chain(queues)
+        .chain(moves)
+        .collect()
+}
+
+fn partition(index: u32) -> TopicIdPartition {
+    TopicIdPartition {
+        topic_id: topic_id(),
+        partition: PartitionIndex(index),
+    }
 }
 
 #[test]
@@ -186,10 +211,24 @@ fn outcomes_round_trip() {
         partition_epoch: PartitionEpoch(9),
         min_insync_replicas: 2,
         created_ms: 5,
+        reassignment: Some(Box::new(Reassignment {
+            from: vec![broker(2), broker(1)],
+            to: vec![broker(1), broker(2), broker(3)],
+            min_insync_replicas: 3,
+        })),
+        removed: vec![RemovedReplica {
+            broker: broker(4),
+            held_until: 70,
+        }],
     };
     let refusal =
         Refusal::new(ErrorCode::FencedLeaderEpoch, "old").with_leader(Some((broker(2), LeaderEpoch(4))));
     let results = [
+        Ok(CommandOutput::PartitionsMoved {
+            refused: [(partition(3), refusal.clone())].into(),
+        }),
+        Ok(CommandOutput::MoveRateSet),
+        Ok(CommandOutput::RemovedForgotten),
         Err(refusal),
         Ok(CommandOutput::Cluster {
             cluster_id: ClusterId::from_slice(&[1; 16]).unwrap(),

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use tidelog_cluster::command::CreateTopic;
 use tidelog_proto::storage::v1 as pb;
+use tidelog_types::BrokerId;
 
-use super::{DecodeError, uuid};
+use super::{DecodeError, broker_ids, broker_numbers, uuid};
 
 pub(super) fn create_to(create: &CreateTopic) -> pb::CreateTopicCommand {
     pb::CreateTopicCommand {
@@ -14,6 +15,7 @@ pub(super) fn create_to(create: &CreateTopic) -> pb::CreateTopicCommand {
         replication_factor: create.replication_factor,
         configs: create.configs.clone(),
         placement_start: create.placement_start,
+        replicas: placed_to(&create.replicas),
         internal: create.internal,
     }
 }
@@ -29,6 +31,19 @@ pub(super) fn create_from(create: pb::CreateTopicCommand) -> Result<CreateTopic,
         replication_factor: create.replication_factor,
         configs: create.configs,
         placement_start: create.placement_start,
+        replicas: placed_from(create.replicas)?,
         internal: create.internal,
     })
+}
+
+pub(super) fn placed_to(placed: &[Vec<BrokerId>]) -> Vec<pb::ReplicaList> {
+    let lists = placed.iter().map(|replicas| broker_numbers(replicas));
+    lists.map(|broker_ids| pb::ReplicaList { broker_ids }).collect()
+}
+
+pub(super) fn placed_from(lists: Vec<pb::ReplicaList>) -> Result<Vec<Vec<BrokerId>>, DecodeError> {
+    lists
+        .into_iter()
+        .map(|list| broker_ids(list.broker_ids))
+        .collect()
 }

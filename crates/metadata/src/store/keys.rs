@@ -56,6 +56,7 @@ pub(super) enum StateKey {
     ImageIndex,
     NextProducerId,
     FeatureLevel,
+    MoveRate,
     Broker(u32),
     Topic(TopicId),
     Partition(TopicIdPartition),
@@ -77,6 +78,7 @@ impl StateKey {
             Self::ImageIndex => vec![0x03],
             Self::NextProducerId => vec![0x04],
             Self::FeatureLevel => vec![0x05],
+            Self::MoveRate => vec![0x06],
             Self::Broker(id) => [&[0x10][..], &id.to_be_bytes()].concat(),
             Self::Topic(id) => [&[0x20][..], id.as_bytes()].concat(),
             Self::Partition(partition) => [
@@ -101,6 +103,7 @@ impl StateKey {
         Some(match change {
             Change::ClusterNamed(_) => Self::ClusterId,
             Change::FeatureLevel(_) => Self::FeatureLevel,
+            Change::MoveRate(_) => Self::MoveRate,
             Change::Broker(broker) => Self::Broker(broker.id.get()),
             Change::Topic { topic_id, .. } => Self::Topic(*topic_id),
             Change::TopicPurged { topic_id, at } => Self::Purged(*at, *topic_id),
