@@ -39,10 +39,12 @@
 //!
 //! - [`link`]: the follower's side, which connects and sends requests
 //! - [`feed`]: the leader's side, which schedules responses
+//! - [`copying`]: when the new replicas of a move may fetch
 //! - [`subscriptions`]: the streams that a leader partition notifies of its progress
 //! - [`silence`]: detection of brokers that have gone silent
 
 pub mod compaction;
+pub mod copying;
 pub mod effect;
 pub mod epochs;
 pub mod feed;

@@ -42,6 +42,11 @@ pub struct ReplicaLog {
 }
 
 impl ReplicaLog {
+    /// Returns the number of offsets that this log lacks of a leader's high watermark.
+    pub fn lag_behind(&self, leader: LeaderProgress) -> u64 {
+        leader.high_watermark.0.saturating_sub(self.log_end.0)
+    }
+
     /// Creates the state of a log recovered from disk. All of it is durable.
     pub fn recovered(state: PartitionLog, now: Duration) -> Self {
         assert!(

@@ -44,6 +44,8 @@ fn registration(leader: u32, leader_epoch: u32, partition_epoch: u32, isr: &[u32
         partition_epoch: PartitionEpoch(partition_epoch),
         min_insync_replicas: 2,
         created_ms: 0,
+        reassignment: None,
+        removed: Vec::new(),
     }
 }
 
