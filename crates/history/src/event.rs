@@ -362,6 +362,11 @@ pub enum EventKind {
         /// The Raft node id of the lost data directory.
         node: u64,
     },
+    /// A broker deleted a replica that a move had taken from it.
+    ReplicaRemoved {
+        broker: BrokerId,
+        partition: TopicIdPartition,
+    },
     /// A replica became the leader.
     Leads {
         broker: BrokerId,

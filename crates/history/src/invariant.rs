@@ -69,6 +69,8 @@ invariants! {
     P34: "records that were reported as deleted never come back",
     P35: "compaction takes a record only where a newer one of its key is committed, or it deletes its key, and changes nothing else",
     P36: "no replica is left with a record whose key was deleted since, once compaction has removed that deletion elsewhere",
+    P40: "a broker that a move gives a partition starts with nothing of what it once had",
+    P41: "a move ends with its new replicas in sync, and with enough replicas for writes",
     Q1: "every record of a queue is accepted, open or dead, unless it was deleted",
     Q2: "after an acknowledged accept, a record is not handed out again, unless it is redriven",
     Q3: "a record has one holder, until its lock ends or it is given back",

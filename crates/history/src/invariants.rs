@@ -41,6 +41,8 @@ mod p33_expires_what_is_old;
 mod p34_deleted_stays_deleted;
 mod p35_newest_of_key_stays;
 mod p36_deleted_keys_stay_deleted;
+mod p40_returns_empty;
+mod p41_moves_end_safely;
 mod q01_none_dropped;
 mod q02_accepted_is_done;
 mod q03_one_holder;
@@ -122,6 +124,8 @@ checks! {
     P34: p34_deleted_stays_deleted::DeletedStaysDeleted,
     P35: p35_newest_of_key_stays::NewestOfKeyStays,
     P36: p36_deleted_keys_stay_deleted::DeletedKeysStayDeleted,
+    P40: p40_returns_empty::ReturnsEmpty,
+    P41: p41_moves_end_safely::MovesEndSafely,
     Q1: q01_none_dropped::NoneDropped,
     Q2: q02_accepted_is_done::AcceptedIsDone,
     Q3: q03_one_holder::OneHolder,

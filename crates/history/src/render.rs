@@ -267,6 +267,9 @@ impl EventKind {
                 List(log)
             ),
             Self::Crashed { broker } => write!(f, "broker {broker} crashes"),
+            Self::ReplicaRemoved { broker, partition } => {
+                write!(f, "broker {broker} deletes its former replica of {partition}")
+            }
             Self::DiskLost { broker, node } => {
                 write!(f, "broker {broker} loses its disk, which was node {node}")
             }

@@ -369,6 +369,8 @@ pub(crate) fn registration(
         partition_epoch: PartitionEpoch(partition_epoch),
         min_insync_replicas: 2,
         created_ms: 0,
+        reassignment: None,
+        removed: Vec::new(),
     }
 }
 
@@ -377,6 +379,14 @@ pub(crate) fn registered(registration: PartitionRegistration) -> EventKind {
         partition: p0(),
         registration,
     }
+}
+
+/// Registers partition 0 on these brokers. The first in-sync replica leads.
+pub(crate) fn placed(epoch: u32, replicas: &[u32], isr: &[u32]) -> EventKind {
+    registered(PartitionRegistration {
+        replicas: brokers(replicas),
+        ..registration(isr.first().copied(), epoch, epoch, isr, &[])
+    })
 }
 
 /// Sets whether the topic allows unclean elections.

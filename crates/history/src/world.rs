@@ -349,6 +349,7 @@ impl World {
                     partition.lose_disk(*broker);
                 }
             }
+            EventKind::ReplicaRemoved { broker, partition } => self.at(*partition).lose_disk(*broker),
             EventKind::Registered {
                 partition,
                 registration,

@@ -5,8 +5,8 @@ pub(crate) mod queues;
 use std::time::Duration;
 
 use tidelog_cluster::FeatureLevel;
-use tidelog_replica::Settings;
 use tidelog_replica::feed::Limits;
+use tidelog_replica::{Settings, copying};
 use tidelog_types::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 
 use self::queues::{DEAD_LETTER_TOPIC, QueuesConfig, dead_letter_partition};
@@ -23,6 +23,11 @@ pub const fn has_queues(seed: u64) -> bool {
 /// True if the run of this seed has records with message ids. No such run has queues.
 pub const fn has_ids(seed: u64) -> bool {
     matches!(seed % 16, 9 | 13 | 14)
+}
+
+/// True if the run of this seed moves partitions, as about every fourth does.
+pub const fn has_moves(seed: u64) -> bool {
+    matches!(seed % 64, 32..47)
 }
 
 /// A topic of the run.
@@ -110,6 +115,9 @@ pub(crate) struct Config {
     /// True if clients act only on a scenario's instructions until the scenario ends.
     pub(crate) is_directed: bool,
     pub(crate) queues: Option<QueuesConfig>,
+    /// True if the operator moves partitions.
+    pub(crate) has_moves: bool,
+    pub(crate) copying: copying::Limits,
 }
 
 impl Config {
@@ -185,6 +193,8 @@ impl Config {
             },
             is_directed: false,
             queues: None,
+            has_moves: false,
+            copying: copying::Limits::DEFAULT,
         }
     }
 
@@ -225,7 +235,20 @@ impl Config {
             coordinator_faults: CoordinatorFaults::default(),
             is_directed: true,
             queues: None,
+            has_moves: false,
+            copying: copying::Limits::DEFAULT,
         }
+    }
+
+    /// Lets the operator of a configuration that was drawn move partitions.
+    pub(crate) fn add_moves(&mut self, random: &mut Random) {
+        self.feature_level = FeatureLevel::NEWEST;
+        self.brokers = self.brokers.max(4);
+        self.has_moves = true;
+        self.copying = copying::Limits {
+            concurrent_copies: random.between(1, 4) as usize,
+            patience: random.millis(500, 4000),
+        };
     }
 
     /// Adds queues to a configuration that was drawn.

@@ -62,10 +62,11 @@ enum Kind {
     PauseQueueCoordinator,
     AlterQueue,
     DeleteDeadLetterTopic,
+    Move,
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 31] = [
+const KINDS: [(Kind, u64); 32] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -97,6 +98,7 @@ const KINDS: [(Kind, u64); 31] = [
     (Kind::PauseQueueCoordinator, 7),
     (Kind::AlterQueue, 12),
     (Kind::DeleteDeadLetterTopic, 2),
+    (Kind::Move, 80),
 ];
 
 /// Time allowed for operations in progress to finish once all faults are repaired. It is much
@@ -160,11 +162,12 @@ impl Nemesis {
             | Kind::PauseQueueCoordinator
             | Kind::AlterQueue
             | Kind::DeleteDeadLetterTopic => config.queues.is_some(),
+            Kind::Move => config.has_moves,
             _ => true,
         };
         let mut kinds = Vec::new();
         for (kind, weight) in KINDS {
-            if is_possible(kind) && !random.per_mille(250) {
+            if is_possible(kind) && (kind == Kind::Move || !random.per_mille(250)) {
                 kinds.push((kind, weight * random.between(1, 4)));
             }
         }
@@ -372,6 +375,7 @@ impl World {
             Kind::PauseQueueCoordinator => self.pause_one(self.queue_coordinator()),
             Kind::AlterQueue => self.alter_queue(),
             Kind::DeleteDeadLetterTopic => self.delete_dead_letter_topic(),
+            Kind::Move => self.move_partitions(),
         }
     }
 
@@ -703,6 +707,7 @@ impl World {
 
 mod forgery;
 mod forgetting;
+mod moves;
 mod network;
 mod queues;
 #[cfg(test)]

@@ -7,13 +7,13 @@ use std::fmt::Display;
 use tidelog_history::Invariant;
 use tidelog_types::mutant::Mutant;
 
-use crate::config::{has_ids, has_queues};
+use crate::config::{has_ids, has_moves, has_queues};
 use crate::recorder::FailureKind;
 use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 68] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 70] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -82,6 +82,8 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 68] = [
     (Mutant::AnswerDuplicatesEarly, 9, By(Invariant::Q10)),
     (Mutant::ForgetToWake, 3, By(Invariant::Q11)),
     (Mutant::KeepOldHold, 159, By(Invariant::Q12)),
+    (Mutant::EndMoveEarly, 32, By(Invariant::P41)),
+    (Mutant::KeepRemovedReplica, 32, By(Invariant::P40)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -91,10 +93,10 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 68] = [
 ///   crates.
 /// - Bugs with recreated topics and classic groups are caught by the group crate's random
 ///   schedules.
-/// - Bugs with purged topics, or with a disk that loses entries which only one other voter has, are
-///   caught by scripted scenarios.
+/// - Bugs with purged topics, with the clean-up and the rate of moves, or with a disk that loses
+///   entries which only one other voter has, are caught by scripted scenarios.
 /// - Bugs in logins and rights are caught by the tests beside those rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 25] = [
+pub const ELSEWHERE: [(Mutant, &str, &str); 27] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -107,6 +109,12 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 25] = [
         "directed scenario",
         Invariant::L31.name(),
     ),
+    (
+        Mutant::ForgetRemovedEarly,
+        "directed scenario",
+        Invariant::P40.name(),
+    ),
+    (Mutant::HoldMembers, "directed scenario", Invariant::L31.name()),
     (Mutant::TakeLateAssignment, "random schedules", "K37"),
     (
         Mutant::AcceptOldGeneration,
@@ -165,6 +173,8 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         Mutant::AnswerDuplicatesEarly => Some(Invariant::Q10),
         Mutant::ForgetToWake => Some(Invariant::Q11),
         Mutant::KeepOldHold => Some(Invariant::Q12),
+        Mutant::EndMoveEarly => Some(Invariant::P41),
+        Mutant::KeepRemovedReplica => Some(Invariant::P40),
         _ => None,
     }
 }
@@ -178,6 +188,7 @@ pub fn needs_queues(mutant: Mutant) -> bool {
 pub fn can_catch(seed: u64, mutant: Mutant) -> bool {
     match own(mutant) {
         Some(Invariant::Q10) => has_ids(seed),
+        Some(Invariant::P40 | Invariant::P41) => has_moves(seed),
         _ => has_queues(seed) || !needs_queues(mutant),
     }
 }

@@ -47,6 +47,7 @@
 //!   new start, and no dead record is discarded by an operator.
 //! - **Message ids**: three seeds in sixteen have some ([`has_ids`]). No window is changed, and no
 //!   broker runs out of room for ids.
+//! - **Moves**: fifteen seeds in 64 move partitions ([`has_moves`]), also the cluster's own.
 //! - **Threads**: the handling of one event is never interrupted. A broker's background reads and
 //!   writes run as separate events at random later times.
 
@@ -71,7 +72,7 @@ pub mod scenario;
 mod schedule;
 mod world;
 
-pub use config::{has_ids, has_queues};
+pub use config::{has_ids, has_moves, has_queues};
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
 pub use scenario::{Cluster, Scenario};

@@ -140,7 +140,7 @@ pub(crate) struct Heartbeat {
 /// The result of a proposal.
 #[derive(Debug, Clone)]
 pub(crate) enum ProposalResult {
-    Applied(Outcome),
+    Applied(Box<Outcome>),
     NotLeader,
     Indeterminate,
 }

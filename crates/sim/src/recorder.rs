@@ -96,6 +96,10 @@ pub struct RunStats {
     pub restored_topics: u64,
     /// Partitions that were added to topics.
     pub added_partitions: u64,
+    /// Replicas that brokers deleted after a move.
+    pub moved_replicas: u64,
+    /// Fetches of copies that waited for their turn.
+    pub held_copies: u64,
     /// Clusters that moved to a higher feature level.
     pub upgrades: u64,
     /// Metadata disks that lost synced entries.
@@ -195,6 +199,8 @@ impl RunStats {
             ("changes of min.insync.replicas", &mut self.alterations),
             ("topics restored", &mut self.restored_topics),
             ("partitions added", &mut self.added_partitions),
+            ("replicas moved", &mut self.moved_replicas),
+            ("copies held back", &mut self.held_copies),
             ("clusters upgraded", &mut self.upgrades),
             ("disks that forgot", &mut self.forgetful_disks),
             ("deliveries of queues", &mut self.deliveries),

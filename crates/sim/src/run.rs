@@ -215,6 +215,8 @@ impl World {
                 let why = "what is older than its topic asks is still kept";
                 (Invariant::P33, why.to_owned())
             })?;
+        self.wait(SETTLED_WITHIN, |world| world.have_moves_ended())
+            .ok_or_else(|| late("a move does not end"))?;
         self.wait(SETTLED_WITHIN, |world| world.have_applied_the_same())
             .ok_or_else(|| {
                 let why = "the brokers do not come to know the same metadata";

@@ -30,6 +30,7 @@
 mod clients;
 mod faults;
 mod inspect;
+mod moves;
 mod topics;
 mod upgrades;
 
@@ -97,6 +98,12 @@ impl Scenario {
         for topic in &mut self.config.topics {
             topic.is_compacted = true;
         }
+        self
+    }
+
+    /// Lets followers fetch one batch at a time, so that a short log takes several fetches.
+    pub fn with_small_fetches(mut self) -> Self {
+        self.config.feed.partition_bytes = 1;
         self
     }
 

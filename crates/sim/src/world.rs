@@ -10,7 +10,7 @@ use tidelog_types::{BrokerId, DirectoryId};
 
 use crate::broker::{Disks, ExitReason, Process, Timer};
 use crate::clients::Clients;
-use crate::config::{Config, VOTERS, has_ids, has_queues};
+use crate::config::{Config, VOTERS, has_ids, has_moves, has_queues};
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
 use crate::faults::{FaultStep, Nemesis};
@@ -75,6 +75,9 @@ impl World {
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
         let mut config = Config::draw(&mut random);
+        if has_moves(seed) {
+            config.add_moves(&mut random);
+        }
         if has_ids(seed) {
             config.add_ids(&mut random);
         }
@@ -152,6 +155,15 @@ impl World {
         };
         self.hosts.iter().all(is_active)
             && partitions.all(|known| known.leader.is_some() && known.isr.len() == known.replicas.len())
+            && self.have_moves_ended()
+    }
+
+    /// True if no partition moves, and every removed replica is deleted and forgotten.
+    pub(crate) fn have_moves_ended(&self) -> bool {
+        self.newest_image().is_some_and(|image| {
+            let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+            partitions.all(|known| known.reassignment.is_none() && known.removed.is_empty())
+        })
     }
 
     /// Starts a machine's process unless it is running.

@@ -37,6 +37,8 @@ mod p33_expires_what_is_old;
 mod p34_deleted_stays_deleted;
 mod p35_newest_of_key_stays;
 mod p36_deleted_keys_stay_deleted;
+mod p40_returns_empty;
+mod p41_moves_end_safely;
 mod q01_none_dropped;
 mod q02_accepted_is_done;
 mod q03_one_holder;
@@ -134,6 +136,8 @@ each! {
     p34_deleted_stays_deleted: P34,
     p35_newest_of_key_stays: P35,
     p36_deleted_keys_stay_deleted: P36,
+    p40_returns_empty: P40,
+    p41_moves_end_safely: P41,
     q01_none_dropped: Q1,
     q02_accepted_is_done: Q2,
     q03_one_holder: Q3,

@@ -15,7 +15,7 @@ use crate::paged::PagedMap;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Partition {
     pub(crate) replicas: BTreeMap<BrokerId, Replica>,
-    /// The replicas on lost disks, as they were at the time of the loss.
+    /// The replicas on lost disks and those that moves have removed, as they were at that time.
     pub(crate) lost: Vec<(BrokerId, Replica)>,
     pub(crate) committed: CommittedLog,
     /// The end of the committed log reached in each leader epoch.

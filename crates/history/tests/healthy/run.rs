@@ -209,6 +209,8 @@ impl Run {
             partition_epoch: partition.changes,
             min_insync_replicas: 2,
             created_ms: 0,
+            reassignment: None,
+            removed: Vec::new(),
         };
         self.emit(EventKind::Registered {
             partition: id,

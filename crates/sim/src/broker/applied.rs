@@ -71,6 +71,9 @@ impl AppliedMetadata {
         if !image.purged().is_empty() {
             digest = digest_onto(digest, image.purged());
         }
+        if let Some(rate) = image.move_rate {
+            digest = digest_onto(digest, &rate);
+        }
         if !image.queues.is_empty() {
             digest = digest_onto(digest, &image.queues);
         }

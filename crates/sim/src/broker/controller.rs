@@ -356,6 +356,7 @@ fn create(topic: &TopicSpec, placement_start: u64) -> CreateTopic {
             .chain(compacted.into_iter().flatten())
             .collect(),
         placement_start,
+        replicas: Vec::new(),
         internal: false,
     }
 }

@@ -48,6 +48,13 @@ impl Process {
         self.advance_link(leader, context);
     }
 
+    /// Queues the fetches of the copies whose turn has come.
+    pub(super) fn resume_copies(&mut self, context: &mut Context) {
+        while let Some(id) = self.copier.advance(context.now) {
+            self.notify_leader(id, LinkWork::Fetch, context);
+        }
+    }
+
     /// Advances each replication stream (link) to a leader: opens or closes it, and sends its
     /// heartbeats when due.
     pub(super) fn advance_links(&mut self, context: &mut Context) {
@@ -106,11 +113,16 @@ impl Process {
             return;
         };
         stream.is_flushing = false;
-        let replicas = &self.replicas;
+        let (replicas, copier) = (&self.replicas, &mut self.copier);
         let reply = |query: LinkQuery| {
             let partition = replicas.get(&query.partition);
             let link_reply = partition.map(|partition| partition.replica.link_reply(query));
-            (query.partition, link_reply.unwrap_or_default())
+            let mut link_reply = link_reply.unwrap_or_default();
+            if link_reply.fetch.is_some() && !copier.may_fetch(query.partition, context.now) {
+                link_reply.fetch = None;
+                context.history.stats.held_copies += 1;
+            }
+            (query.partition, link_reply)
         };
         let replies = stream.link.take_queries().into_iter().map(reply).collect();
         let request = stream.link.request(replies);
@@ -196,6 +208,11 @@ impl Process {
             response: fetched.as_ref().map(|_| headers.as_slice()),
             now,
         })?;
+        if let FetchResult::Batches { progress, .. } = &fetched {
+            let bytes = headers.iter().map(|batch| u64::from(batch.size_bytes)).sum();
+            let lag = partition.replica.log().lag_behind(*progress);
+            self.copier.fetched(id, bytes, lag, context.now);
+        }
         let batches = fetched.into_batches().unwrap_or_default();
         for batch in &batches {
             context.record(EventKind::Appended {

@@ -227,7 +227,7 @@ impl Process {
     /// Handles the leader's response to a proposal.
     pub(super) fn proposed(&mut self, id: u64, result: ProposalResult, context: &mut Context) {
         match result {
-            ProposalResult::Applied(outcome) => self.finish_proposal(id, Some(outcome), context),
+            ProposalResult::Applied(outcome) => self.finish_proposal(id, Some(*outcome), context),
             ProposalResult::Indeterminate => self.finish_proposal(id, None, context),
             ProposalResult::NotLeader => {
                 if let Some(waiting) = self.proposals.own.get_mut(&id) {
@@ -310,7 +310,7 @@ impl Process {
             self.applied.index = index;
             if let Some((term, origin)) = self.proposals.taken.remove(&index) {
                 let result = match outcome {
-                    Some(outcome) if term == entry.term => ProposalResult::Applied(outcome),
+                    Some(outcome) if term == entry.term => ProposalResult::Applied(Box::new(outcome)),
                     _ => ProposalResult::Indeterminate,
                 };
                 self.report_outcome(origin, result, context);

@@ -53,6 +53,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::level::{FeatureLevel, SupportedLevels};
 use tidelog_history::event::{Entry, Incarnation};
 use tidelog_replica::ConsumerRead;
+use tidelog_replica::copying::Copier;
 use tidelog_replica::retention::RetentionSchedule;
 use tidelog_types::{BrokerId, DirectoryId, TopicId, TopicIdPartition};
 
@@ -163,6 +164,7 @@ pub(crate) struct Process {
     compaction: Compaction,
     replicas: BTreeMap<TopicIdPartition, Partition>,
     links: BTreeMap<BrokerId, LeaderStream>,
+    copier: Copier,
     followers: BTreeMap<Handle, FollowerSession>,
     /// One [`shard::Shards`] for each kind of coordinator.
     shards: Vec<Box<dyn Any>>,
@@ -231,6 +233,7 @@ impl Process {
             compaction: Compaction::default(),
             replicas: BTreeMap::new(),
             links: BTreeMap::new(),
+            copier: Copier::new(context.config.copying),
             followers: BTreeMap::new(),
             shards: Vec::new(),
             queues: QueueWork::default(),

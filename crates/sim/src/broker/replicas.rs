@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::plan::{AppliedImage, NotifyScope, Plan, ServingState};
-use tidelog_cluster::{ClusterImage, MetadataIndex};
+use tidelog_cluster::{ClusterImage, MetadataIndex, moves};
 use tidelog_history::EventKind;
 use tidelog_replica::{Assignment, Replica, SilenceDetector};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal, TopicIdPartition};
@@ -168,6 +168,7 @@ impl Process {
         };
         let gone = plan.gone(image, || self.replicas.keys().copied());
         self.delete(&gone, context);
+        self.copier.set(&plan.copies, moves::rate(image), context.now);
         for id in &plan.create {
             self.make(*id, context);
         }
@@ -178,6 +179,13 @@ impl Process {
         for id in shown {
             self.apply_registration(id, image, &plan, context);
         }
+        self.delete(&plan.removed, context);
+        for &partition in &plan.removed {
+            let broker = self.broker;
+            context.record(EventKind::ReplicaRemoved { broker, partition });
+            context.history.stats.moved_replicas += 1;
+        }
+        self.resume_copies(context);
         self.note_retention(image);
         self.manager.applied.done(Arc::clone(image), &plan);
         self.manager.serving.applied(plan.broker_epoch);
@@ -239,6 +247,7 @@ impl Process {
     pub(super) fn tick_replicas(&mut self, context: &mut Context) {
         self.expire_produces(context);
         self.expire_fetches(context);
+        self.resume_copies(context);
         if self.manager.tick_at <= context.now {
             self.manager.tick_at = context.now + TICK_INTERVAL;
             let (now, lag_time_max) = (self.local(context), context.config.replica.lag_time_max);

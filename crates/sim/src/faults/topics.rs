@@ -57,6 +57,7 @@ impl World {
         }
         let now_ms = self.context.wall_ms();
         self.submit_command(Command::AddPartitions(AddPartitions {
+            replicas: Vec::new(),
             topic_id,
             expected,
             total: expected + 1,

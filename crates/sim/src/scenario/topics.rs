@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     /// True if the condition holds for the image of every running broker.
-    fn is_known_by_all(&self, condition: impl Fn(&tidelog_cluster::ClusterImage) -> bool) -> bool {
+    pub(super) fn is_known_by_all(&self, condition: impl Fn(&tidelog_cluster::ClusterImage) -> bool) -> bool {
         let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
         processes.all(|process| condition(&process.applied().image))
     }

@@ -5,6 +5,7 @@ mod compaction;
 mod elections;
 mod groups;
 mod metadata;
+mod moves;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod producers;

@@ -5,11 +5,11 @@ use std::panic::catch_unwind;
 
 use tidelog_types::mutant::{Mutant, switch_here};
 
-use crate::{compaction, elections, groups, metadata, producers, replication, retention, topics};
+use crate::{compaction, elections, groups, metadata, moves, producers, replication, retention, topics};
 
 /// Each mutant, with a scenario that must fail under it.
 #[rustfmt::skip]
-const NOTICED: [(Mutant, fn()); 41] = [
+const NOTICED: [(Mutant, fn()); 45] = [
     (Mutant::AcknowledgeBeforeSync, replication::a_leader_waits_for_its_own_disk_too),
     (Mutant::CountUnsyncedLeader, replication::a_leader_waits_for_its_own_disk_too),
     (Mutant::ResumeOldEpoch, elections::quickly_restarted_leader_gets_new_epoch),
@@ -51,6 +51,10 @@ const NOTICED: [(Mutant, fn()); 41] = [
     (Mutant::ForgetPurgedEarly, topics::returning_broker_removes_purged_topic),
     (Mutant::LeadOnAfterRestart, metadata::rolled_back_leader_yields_to_most_current_voter),
     (Mutant::StandBeforeWhoKnowsMore, metadata::rolled_back_leader_yields_to_most_current_voter),
+    (Mutant::EndMoveEarly, moves::move_waits_for_its_new_replica),
+    (Mutant::KeepRemovedReplica, moves::broker_that_was_down_gets_partition_back_empty),
+    (Mutant::ForgetRemovedEarly, moves::broker_that_was_down_gets_partition_back_empty),
+    (Mutant::HoldMembers, moves::lowest_rate_delays_no_producer),
 ];
 
 #[test]
