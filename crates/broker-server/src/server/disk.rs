@@ -122,6 +122,7 @@ impl DiskHandle {
 
     fn mark_bytes(&self, purpose: DiskUse) -> u64 {
         match purpose {
+            DiskUse::Move => self.reserve_bytes / 2 * 3,
             DiskUse::Produce => self.reserve_bytes,
             DiskUse::Replication => self.reserve_bytes / 2,
             DiskUse::Coordinator => self.reserve_bytes / 8 * 3,

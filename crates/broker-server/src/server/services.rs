@@ -18,6 +18,7 @@ use tidelog_broker::service::load::LoadService;
 use tidelog_broker::service::log::LogService;
 use tidelog_broker::service::log::leaders::Leaders;
 use tidelog_broker::service::login::Logins;
+use tidelog_broker::service::moves::MoveService;
 use tidelog_broker::service::queues::QueueService;
 use tidelog_broker::service::security::SecurityService;
 use tidelog_broker::service::topics::{TopicService, TopicSettings};
@@ -105,6 +106,7 @@ impl Components<'_> {
             queues,
             topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
+            moves: MoveService::new(metadata.clone(), Arc::clone(replicas)),
             groups: GroupService::new(groups, Arc::new(move || images.image())),
             security: SecurityService::new(metadata.clone(), Arc::clone(&authorizer), clock.clone()),
             load,

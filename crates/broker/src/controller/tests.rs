@@ -365,6 +365,7 @@ async fn r11_leaderships_move_away_before_broker_leaves() {
         replication_factor: Some(3),
         configs: BTreeMap::new(),
         placement_start: 0,
+        replicas: Vec::new(),
         internal: false,
     };
     let topic_id = create.topic_id;

@@ -85,6 +85,7 @@ const fn describe(command: &Command) -> &'static str {
     match command {
         Command::CreateTopic(_) => "create an internal topic",
         Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "finish removing deleted topics",
+        Command::ForgetRemoved { .. } => "finish moving partitions",
         Command::RaiseFeatureLevel(_) => "raise the cluster's feature level",
         Command::ElectPreferredLeaders => "move leaderships back to the preferred leaders",
         _ => "update the cluster metadata",

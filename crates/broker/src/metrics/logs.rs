@@ -41,6 +41,8 @@ pub struct LogStats {
     pub uncleanable_partitions: u64,
     /// Number of logs in which reads have found damage.
     pub damaged_partitions: u64,
+    /// Bytes that this broker has copied for moves.
+    pub copied_bytes: u64,
     /// Number of message ids that this broker's leaders have in memory.
     pub remembered_ids: u64,
     /// Number of records that were left out for their message ids.
@@ -89,20 +91,27 @@ impl LogStats {
             let labels = vec![("reason", reason.to_owned())];
             deleted.get_or_create(&labels).inc_by(bytes);
         }
-        let compacted = Counter::<u64>::default();
-        compacted.inc_by(self.compacted_bytes);
-        registry.register(
-            "compaction_removed_bytes",
-            "Bytes that compaction removed from the logs on this broker's disk",
-            compacted,
-        );
-        let duplicates = Counter::<u64>::default();
-        duplicates.inc_by(self.duplicate_records);
-        registry.register(
-            "message_id_duplicates",
-            "Records that this broker left out, because their message id was already stored",
-            duplicates,
-        );
+        for (name, help, value) in [
+            (
+                "compaction_removed_bytes",
+                "Bytes that compaction removed from the logs on this broker's disk",
+                self.compacted_bytes,
+            ),
+            (
+                "message_id_duplicates",
+                "Records that this broker left out, because their message id was already stored",
+                self.duplicate_records,
+            ),
+            (
+                "reassignment_bytes",
+                "Bytes that this broker copied for partitions that move to it",
+                self.copied_bytes,
+            ),
+        ] {
+            let counter = Counter::<u64>::default();
+            counter.inc_by(value);
+            registry.register(name, help, counter);
+        }
         self.register_gauges(&mut registry);
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("writing to a String cannot fail");
@@ -200,6 +209,7 @@ mod tests {
             uncleanable_partitions: 1,
             damaged_partitions: 2,
             remembered_ids: 6,
+            copied_bytes: 7,
             duplicate_records: 8,
             erasure: PendingErasure {
                 partitions: 3,
@@ -216,6 +226,7 @@ mod tests {
             "tidelog_uncleanable_partitions 1",
             "tidelog_damaged_partitions 2",
             "tidelog_message_ids 6",
+            "tidelog_reassignment_bytes_total 7",
             "tidelog_message_id_duplicates_total 8",
             "tidelog_erasure_pending_partitions 3",
             "tidelog_erasure_pending_bytes 4",

@@ -65,6 +65,8 @@ pub struct Snapshot {
     pub under_min_isr_partitions: u64,
     /// Partitions without a leader.
     pub offline_partitions: u64,
+    /// Partitions in the cluster that are moving to other brokers.
+    pub reassigning_partitions: u64,
     /// Partitions that this broker leads.
     pub leader_partitions: u64,
     /// Replicas on this disk that are not assigned to this broker.
@@ -92,6 +94,7 @@ struct Gauges {
     under_replicated: Gauge,
     under_min_isr: Gauge,
     offline: Gauge,
+    reassigning: Gauge,
     led: Gauge,
     stray: Gauge,
     alive: Gauge,
@@ -232,6 +235,11 @@ impl Gauges {
             ),
             ("offline_partitions", "Partitions without a leader", &self.offline),
             (
+                "reassigning_partitions",
+                "Partitions that are moving to other brokers",
+                &self.reassigning,
+            ),
+            (
                 "leader_partitions",
                 "Partitions that this broker leads",
                 &self.led,
@@ -288,6 +296,7 @@ impl Gauges {
             (&self.under_replicated, snapshot.under_replicated_partitions),
             (&self.under_min_isr, snapshot.under_min_isr_partitions),
             (&self.offline, snapshot.offline_partitions),
+            (&self.reassigning, snapshot.reassigning_partitions),
             (&self.led, snapshot.leader_partitions),
             (&self.stray, snapshot.stray_partitions),
             (&self.alive, snapshot.alive_brokers),

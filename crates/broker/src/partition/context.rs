@@ -30,6 +30,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
+use super::copy_pace::CopyPace;
 use super::event_log::{PartitionEvent, PendingEvents};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
@@ -91,7 +92,9 @@ pub trait DiskRoom: Send + Sync + 'static {
 /// their leaders have accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskUse {
-    /// Client records, which are refused first.
+    /// Records that a move copies. They stop first, so that a move never blocks producers.
+    Move,
+    /// Client records.
     Produce,
     /// Client records that a follower replicates. They are refused later than `Produce`, so that
     /// with equally sized disks a follower can store everything that its leader accepted.
@@ -131,7 +134,7 @@ pub enum Role {
     /// The replica keeps its log and waits for metadata. The partition has no leader, or is not
     /// assigned to this broker.
     Offline,
-    /// The replica was removed because its topic was deleted.
+    /// The replica was removed, because its topic was deleted or it was moved.
     Deleted,
 }
 
@@ -202,6 +205,7 @@ pub(crate) struct Context {
     pub(crate) events: Mutex<PendingEvents>,
     pub(crate) retention: Retention,
     pub(crate) ids: IdBudget,
+    pub(crate) copies: CopyPace,
     /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,
     /// Number of logs whose last compaction found corruption.

@@ -27,15 +27,21 @@ pub(crate) enum PartitionEvent {
     IsrExpanding,
     /// The partition's topic was deleted.
     Deleted,
+    /// A move has given this broker a replica.
+    CopyBegun,
+    /// A move has taken this broker's replica.
+    Removed,
 }
 
 impl PartitionEvent {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 7] = [
         Self::BecameLeader,
         Self::LostLeadership,
         Self::IsrShrinking,
         Self::IsrExpanding,
         Self::Deleted,
+        Self::CopyBegun,
+        Self::Removed,
     ];
 
     const fn sentence(self) -> &'static str {
@@ -45,6 +51,8 @@ impl PartitionEvent {
             Self::IsrShrinking => "shrinking the ISR of partitions that this broker leads",
             Self::IsrExpanding => "expanding the ISR of partitions that this broker leads",
             Self::Deleted => "deleted the local replicas of deleted topics",
+            Self::CopyBegun => "copying partitions that move to this broker",
+            Self::Removed => "deleted the local replicas of partitions that have moved to other brokers",
         }
     }
 }

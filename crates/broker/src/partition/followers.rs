@@ -15,6 +15,7 @@ use tidelog_replica::{FetchResult, FetchedFromLeader, FollowerDurable, FollowerF
 use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 
+use super::context::DiskUse;
 use super::partition::Partition;
 use super::state::{FollowerWaker, State};
 
@@ -58,7 +59,27 @@ fn rest_of(first: &Bytes, from: Offset) -> Option<Bytes> {
     Some(Batch::header_only(rest.into()).ok()?.into_bytes())
 }
 
+/// The state of a replica that a move copies to this broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CopyState {
+    Copying,
+    /// Other partitions are copied first.
+    Queued,
+    DiskFull,
+}
+
 impl Partition {
+    /// Returns the state of this replica, which must be a copy.
+    pub fn copy_state(&self) -> CopyState {
+        if !self.context.hooks.disk().admits(DiskUse::Move, RESUME_BYTES) {
+            CopyState::DiskFull
+        } else if self.context.copies.is_queued(self.id()) {
+            CopyState::Queued
+        } else {
+            CopyState::Copying
+        }
+    }
+
     /// Handles a follower's fetch. If there is no data yet, registers `waker` to be woken when data
     /// arrives.
     pub fn follower_fetch(
@@ -146,9 +167,9 @@ impl Partition {
     }
 
     /// True if this follower may fetch now. It must wait while too much data is queued for writing,
-    /// or while the disk is full. In both cases the partition notifies the replication link when
-    /// the wait is over. Even with a full disk, a follower fetches once from each new leader, so
-    /// that the leader starts reporting deletions to it.
+    /// while the disk is full, or for its turn as a copy. The partition notifies the replication
+    /// link when the wait is over. Even with a full disk, a follower fetches once from each new
+    /// leader, so that the leader starts reporting deletions to it.
     fn may_fetch(&self, state: &mut State) -> bool {
         let log = state.replica().log();
         let has_unwritten = log.written_end() < log.log_end();
@@ -161,7 +182,7 @@ impl Partition {
             self.pause_fetching(state, RESPONSE_BYTES);
             return false;
         }
-        true
+        self.context.copies.may_fetch(self.id(), self.context.now())
     }
 
     /// True if the disk has space for `bytes` of replicated data.
@@ -234,6 +255,13 @@ impl Partition {
         })?;
         if has_batches {
             state.set_subscribed(true);
+        }
+        if let FetchResult::Batches { progress, .. } = &response {
+            let (lag, now) = (state.replica().log().lag_behind(*progress), self.context.now());
+            let copied_bytes = if has_room { bytes } else { 0 };
+            self.context
+                .copies
+                .fetched(self.id(), copied_bytes as u64, lag, now);
         }
         let batches = response.into_batches().unwrap_or_default();
         if !batches.is_empty() {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::moves;
 use tidelog_cluster::plan::{NotifyScope, Plan};
 use tidelog_log::StoreError;
 use tidelog_replica::{Assignment, Replica};
@@ -13,12 +14,13 @@ use super::event_log::PartitionEvent;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::readers::interrupted;
+use super::state::Removal;
 
 impl ReplicaManager {
     /// Applies an image: creates the replicas assigned to this broker, changes their roles, and
-    /// deletes those of purged topics. Images must arrive in order, but some may be skipped. Blocks
-    /// while creating or deleting replicas, so do not call it on a tokio thread (see
-    /// [`ReplicaManager::apply_image_on`]).
+    /// deletes those that were purged or moved. Images must arrive in order, but some may be
+    /// skipped. Blocks while creating or deleting replicas, so do not call it on a tokio thread
+    /// (see [`ReplicaManager::apply_image_on`]).
     ///
     /// Does nothing until this broker is registered ([`ReplicaManager::registered`]).
     pub fn apply_image(&self, image: &Arc<ClusterImage>) -> Result<(), StoreError> {
@@ -31,9 +33,19 @@ impl ReplicaManager {
             return Ok(());
         };
         let held = || self.partitions().into_iter().map(|partition| partition.id());
-        let gone = self.retire(&plan.gone(image, held));
+        let mut gone = self.retire(&plan.gone(image, held), Removal::TopicPurged);
+        let context = &self.context;
+        context
+            .copies
+            .set(&plan.copies, moves::rate(image), context.now());
         for id in &plan.create {
             self.create_replica(*id)?;
+            if image
+                .partition(*id)
+                .is_some_and(|known| known.is_copying(context.local))
+            {
+                context.note(PartitionEvent::CopyBegun, *id);
+            }
         }
         match &plan.notify {
             NotifyScope::All => self.each(|partition| apply_registration(partition, image, &plan)),
@@ -43,11 +55,12 @@ impl ReplicaManager {
                 }
             }
         }
+        gone.extend(self.retire(&plan.removed, Removal::Move));
         self.note_retention(applied.image().map(AsRef::as_ref), image);
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
         // Delete the logs last, because no client waits for that. If the process exits first, the
-        // metadata still lists the topics as purged, so the logs are deleted after the restart.
+        // metadata still lists them, so the logs are deleted after the restart.
         for partition in gone {
             self.context.store.delete(partition.local)?;
         }
@@ -113,11 +126,15 @@ impl ReplicaManager {
     }
 
     /// Takes replicas out of service. Their logs stay on disk.
-    fn retire(&self, gone: &[TopicIdPartition]) -> Vec<Arc<Partition>> {
+    fn retire(&self, gone: &[TopicIdPartition], removal: Removal) -> Vec<Arc<Partition>> {
+        let event = match removal {
+            Removal::TopicPurged => PartitionEvent::Deleted,
+            Removal::Move => PartitionEvent::Removed,
+        };
         let gone: Vec<_> = gone.iter().filter_map(|id| self.partition(*id)).collect();
         for partition in &gone {
-            self.context.note(PartitionEvent::Deleted, partition.id());
-            partition.retire();
+            self.context.note(event, partition.id());
+            partition.retire(removal);
             self.remove(partition);
             self.context.hooks.role_changed(RoleChange {
                 partition: partition.id(),
@@ -138,10 +155,16 @@ fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &P
         }
         match topic {
             None => partition.suspend(),
-            Some(topic) if topic.is_internal => {
-                partition.state.lock().copy_as(DiskUse::CoordinatorReplication);
-            }
-            Some(_) => {}
+            Some(topic) => partition.state.lock().copy_as(
+                match (
+                    registration.is_copying(partition.context.local),
+                    topic.is_internal,
+                ) {
+                    (true, _) => DiskUse::Move,
+                    (false, true) => DiskUse::CoordinatorReplication,
+                    (false, false) => DiskUse::Replication,
+                },
+            ),
         }
         partition.apply(&Assignment {
             registration,

@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
 use super::context::{Context, FollowerLinks, Hooks, Limits};
+use super::copy_pace::CopyPace;
 use super::fetch::{self, FetchRequest, FetchResponse};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
@@ -70,6 +71,7 @@ impl ReplicaManager {
             events: Mutex::default(),
             retention: Retention::default(),
             ids: IdBudget::default(),
+            copies: CopyPace::new(),
             compacted_bytes: AtomicU64::new(0),
             uncleanable_partitions: AtomicU64::new(0),
             serving: watch::Sender::new(()),
@@ -142,6 +144,11 @@ impl ReplicaManager {
     /// Returns how much of the removed records is still to be erased from this broker's disk.
     pub fn pending_erasure(&self) -> PendingErasure {
         self.context.store.pending_erasure()
+    }
+
+    /// Returns the bytes that this broker has copied for moves since its start.
+    pub fn copied_bytes(&self) -> u64 {
+        self.context.copies.total_bytes()
     }
 
     /// True if this broker is fenced.

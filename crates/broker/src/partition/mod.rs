@@ -41,6 +41,7 @@
 
 mod compaction;
 mod context;
+mod copy_pace;
 mod damage;
 mod delete_records;
 mod effects;
@@ -80,7 +81,7 @@ pub use context::{DiskRoom, DiskUse, FollowerLinks, Hooks, Limits, Role, RoleCha
 pub use delete_records::DeletedRecords;
 pub use fetch::{FetchRequest, FetchResponse, PartitionData, PartitionFetch};
 pub use fetch_budget::FetchPermit;
-pub use followers::{CopiedBatches, FetchResponseError};
+pub use followers::{CopiedBatches, CopyState, FetchResponseError};
 pub use holds::HoldQuestion;
 pub use ids::{ProduceOnce, id_window};
 pub use manager::ReplicaManager;

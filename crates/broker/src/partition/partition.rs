@@ -9,7 +9,7 @@ use tidelog_replica::{Assignment, Effect, PartitionStatus, Replica};
 use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, TopicIdPartition, TopicName};
 
 use super::context::Context;
-use super::state::{State, indeterminate};
+use super::state::{Removal, State, indeterminate};
 
 /// One partition replica of this broker.
 pub struct Partition {
@@ -124,13 +124,19 @@ impl Partition {
     }
 
     /// Fails all pending requests and takes the partition out of service.
-    pub(super) fn retire(&self) {
+    pub(super) fn retire(&self, removal: Removal) {
         let mut state = self.state.lock();
         // Queue a fetch, so that the replication link queries this partition once more, finds it
         // deleted, and forgets it.
         self.notify_leader(&state, LinkWork::Fetch);
         self.context.retention.schedule.lock().forget(self.id);
-        state.deleted(&deleted_meanwhile());
+        let error = match removal {
+            Removal::TopicPurged => deleted_meanwhile(),
+            Removal::Move => {
+                indeterminate("the partition moved to other brokers before the request completed")
+            }
+        };
+        state.deleted(removal, &error);
     }
 
     /// Fails all pending produce requests with an unknown outcome, because the broker is fenced
@@ -147,11 +153,17 @@ impl Partition {
     }
 
     pub(super) fn check_exists(&self, state: &State) -> Result<(), Refusal> {
-        if state.is_deleted() {
-            let message = format!("partition {} was deleted", self.id);
-            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+        match state.removal() {
+            None => Ok(()),
+            Some(Removal::TopicPurged) => {
+                let message = format!("partition {} was deleted", self.id);
+                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+            }
+            Some(Removal::Move) => {
+                let message = format!("{} has moved to other brokers; refresh metadata", self.name());
+                Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message))
+            }
         }
-        Ok(())
     }
 }
 

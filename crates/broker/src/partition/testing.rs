@@ -194,6 +194,7 @@ impl Rig {
             replication_factor: Some(replication_factor),
             configs: BTreeMap::new(),
             placement_start: u64::from(leader - 1),
+            replicas: Vec::new(),
             internal: name.starts_with("__"),
         }));
         self.apply();

@@ -1,10 +1,11 @@
-//! The single timer for lagging followers, high watermark checkpoints, and the expiry of producers
-//! and message ids.
+//! The single timer for lagging followers, the turns of copies, high watermark checkpoints, and the
+//! expiry of producers and message ids.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidelog_replica::SilenceDetector;
+use tidelog_replica::link::LinkWork;
 use tokio_util::sync::CancellationToken;
 
 use super::context::DiskUse;
@@ -29,6 +30,7 @@ impl ReplicaManager {
             tokio::select! {
                 () = stop.cancelled() => break,
                 _ = ticks.tick() => self.tick(&mut silence),
+                () = self.context.copies.due(self.context.started) => self.resume_copies(),
                 _ = checkpoints.tick() => self.checkpoint(),
                 _ = expiries.tick() => self.each(Partition::expire_producers),
             }
@@ -59,6 +61,14 @@ impl ReplicaManager {
                 .is_some_and(|partition| partition.tick_listed())
         });
         self.context.ticking.lock().append(&mut staying);
+    }
+
+    fn resume_copies(&self) {
+        while let Some(id) = self.context.copies.advance(self.context.now()) {
+            if let Some(partition) = self.partition(id) {
+                partition.notify_leader(&partition.state.lock(), LinkWork::Fetch);
+            }
+        }
     }
 
     fn log_events(&self, now: Duration) {

@@ -17,6 +17,7 @@
 //! - [`groups`]: consumer groups
 //! - [`queues`]: queues and their workers
 //! - [`security`]: lists and changes users, tokens, rules and quotas
+//! - [`moves`]: moving partitions to other brokers
 //! - [`load`]: sizes, rates and lag, with their history
 //! - `change`: proposes a caller's change of the metadata
 
@@ -27,6 +28,7 @@ pub mod groups;
 pub mod load;
 pub mod log;
 pub mod login;
+pub mod moves;
 pub mod queues;
 pub mod security;
 pub mod topics;
@@ -50,6 +52,7 @@ pub struct Services {
     pub log: log::LogService,
     pub topics: topics::TopicService,
     pub cluster: cluster::ClusterService,
+    pub moves: moves::MoveService,
     pub groups: groups::GroupService,
     pub queues: queues::QueueService,
     pub security: security::SecurityService,

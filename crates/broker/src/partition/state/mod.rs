@@ -34,6 +34,14 @@ pub(crate) struct IdRecall {
     pub(crate) outcome: watch::Receiver<Option<Result<(), Refusal>>>,
 }
 
+/// The reason why a replica is deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    TopicPurged,
+    /// The partition lives on at other brokers.
+    Move,
+}
+
 /// One replica and the requests that wait for it.
 pub(crate) struct State {
     replica: Replica,
@@ -57,7 +65,7 @@ pub(crate) struct State {
     /// On a follower, true once the leader has answered a fetch in the current epoch and on the
     /// current stream. From then on, the leader notifies this follower when records are deleted.
     is_subscribed: bool,
-    is_deleted: bool,
+    removal: Option<Removal>,
     /// True if the replica was the leader after its last role change.
     leads: bool,
     /// True once this replica, as leader, has been seen to know the latest offset. A new leader
@@ -80,7 +88,7 @@ impl State {
             is_fetch_deferred: false,
             awaited_bytes: 0,
             is_subscribed: false,
-            is_deleted: false,
+            removal: None,
             leads: false,
             knows_latest: false,
             id_recall: None,
@@ -97,14 +105,18 @@ impl State {
         &mut self.replica
     }
 
-    /// True if the partition's topic was deleted. The partition is then out of service.
+    /// True if the replica was deleted. It is then out of service.
     pub(crate) fn is_deleted(&self) -> bool {
-        self.is_deleted
+        self.removal.is_some()
+    }
+
+    pub(crate) fn removal(&self) -> Option<Removal> {
+        self.removal
     }
 
     /// Returns the leader that this replica follows, if any.
     pub(crate) fn follows(&self) -> Option<BrokerId> {
-        self.replica.follows().filter(|_| !self.is_deleted)
+        self.replica.follows().filter(|_| !self.is_deleted())
     }
 
     /// Records an enqueued batch that ends at `end`. Its permit is held until the batch is written.
@@ -215,10 +227,10 @@ impl State {
         self.wake_readers();
     }
 
-    /// Fails all requests that wait for replication, because the topic was deleted. Also releases
+    /// Fails all requests that wait for replication, because the replica was deleted. Also releases
     /// the buffer permits of pending writes, because their completion will no longer be reported.
-    pub(crate) fn deleted(&mut self, error: &Refusal) {
-        self.is_deleted = true;
+    pub(crate) fn deleted(&mut self, removal: Removal, error: &Refusal) {
+        self.removal = Some(removal);
         self.produces.free_room();
         self.refuse(error);
         self.wake_readers();
@@ -291,7 +303,7 @@ impl State {
 
     /// True if the partition stays on the timer's list. Otherwise the caller must remove it.
     pub(crate) fn stays_ticking(&mut self) -> bool {
-        self.is_ticking = !self.is_deleted && self.replica.needs_tick();
+        self.is_ticking = !self.is_deleted() && self.replica.needs_tick();
         self.is_ticking
     }
 
@@ -299,7 +311,7 @@ impl State {
     /// after taking the partition off the checkpoint list.
     pub(crate) fn checkpoint(&mut self) -> Option<Offset> {
         self.awaits_checkpoint = false;
-        (!self.is_deleted).then(|| self.replica.log().high_watermark())
+        (!self.is_deleted()).then(|| self.replica.log().high_watermark())
     }
 
     /// Fails all pending produce requests and record deletions. Deletions get a retriable error.
@@ -362,7 +374,7 @@ mod tests {
         assert!(!state.committed(Offset(2)));
         assert!(state.checkpoint().is_some());
         assert!(state.committed(Offset(3)));
-        state.deleted(&indeterminate("deleted"));
+        state.deleted(Removal::TopicPurged, &indeterminate("deleted"));
         assert_eq!(state.checkpoint(), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Changes to the cluster as a whole: feature levels, elections and reassignments.
+//! Changes to the cluster as a whole: feature levels and elections.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -80,18 +80,5 @@ impl ClusterService {
         let text = "feature versions cannot be changed; group.version is always 1, and share.version is 2 \
                     once the cluster is at feature level 4";
         Err(Refusal::new(ErrorCode::InvalidRequest, text))
-    }
-
-    /// Lists the reassignments in progress. There are none, because replicas do not move.
-    pub fn list_reassignments(&self, caller: &Caller) -> Result<(), Refusal> {
-        caller.authorize_cluster(Operation::Describe)
-    }
-
-    /// Refuses a reassignment: for a missing right, or else with INVALID_REPLICA_ASSIGNMENT.
-    pub fn reassign(&self, caller: &Caller) -> Refusal {
-        let text =
-            "partition reassignments are not supported; replicas are placed when a partition is created";
-        let denied = caller.authorize_cluster(Operation::Alter).err();
-        denied.unwrap_or_else(|| Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
     }
 }

@@ -1,7 +1,7 @@
 //! Describes the cluster and its brokers.
 //!
 //! - [`about`]: a broker's description of itself
-//! - `changes`: feature levels, elections and reassignments
+//! - `changes`: feature levels and elections
 
 pub mod about;
 mod changes;

@@ -16,7 +16,7 @@ use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueSettings};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::printable::is_printable;
-use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicName};
+use tidelog_types::{ErrorCode, GroupId, PartitionRegistration, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -411,9 +411,10 @@ fn dead_letter_topic(name: &TopicName, sources: &[Arc<TopicImage>]) -> NewTopic 
     let max_bytes = largest.map(|bytes| (bytes + HEADER_BYTES).min(MAX_MAX_MESSAGE_BYTES));
     let replicas = sources.iter().filter_map(|topic| topic.partitions.first());
     NewTopic {
+        replicas: Vec::new(),
         name: name.to_string(),
         partitions: Some(1),
-        replication_factor: replicas.map(|partition| partition.replicas.len() as u32).max(),
+        replication_factor: replicas.map(PartitionRegistration::factor).max(),
         configs: max_bytes
             .map(|bytes| (MAX_MESSAGE_BYTES.to_owned(), bytes.to_string()))
             .into_iter()

@@ -107,6 +107,7 @@ impl QueueService {
             // A send may reach the topic before the queue has stored its start.
             configs.insert(START.to_owned(), "earliest".to_owned());
             let topic = NewTopic {
+                replicas: Vec::new(),
                 name: name.to_string(),
                 partitions: Some(1),
                 configs: new

@@ -7,7 +7,7 @@ use tidelog_cluster::command::{AddPartitions, DeleteTopic, RestoreTopic};
 use tidelog_cluster::image::{MetadataIndex, TopicImage};
 use tidelog_cluster::level;
 use tidelog_cluster::proposal::{self, Proposal};
-use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName, plural};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicId, TopicName, plural};
 use tokio::time::Instant;
 
 use super::{MAX_CREATE_WAIT, TopicService, served, topic_name};
@@ -32,12 +32,14 @@ pub struct RestoredTopic {
 }
 
 /// A request to increase a topic's partition count.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewPartitions {
     /// The new total number of partitions.
     pub total: u32,
     /// Add partitions even if the topic is compacted.
     pub force: bool,
+    /// Each new partition's replicas, if they are placed by hand.
+    pub replicas: Vec<Vec<BrokerId>>,
 }
 
 impl TopicService {
@@ -188,13 +190,20 @@ impl TopicService {
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));
         }
+        let is_placed = !new.replicas.is_empty();
         let command = AddPartitions {
+            replicas: new.replicas,
             topic_id: found.id,
             expected: found.partitions.len() as u32,
             total: new.total,
             now_ms: self.settings.clock.stamp_ms(),
         };
-        Ok((found, proposal::add_partitions(command)))
+        let proposal = proposal::add_partitions(command);
+        if is_placed {
+            // Lists of any length must not reach the metadata log.
+            self.dry_run(&proposal)?;
+        }
+        Ok((found, proposal))
     }
 
     /// Waits until every partition that the topic has at metadata `index` is served.

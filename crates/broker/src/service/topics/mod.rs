@@ -75,6 +75,8 @@ pub struct NewTopic {
     pub partitions: Option<u32>,
     /// Number of replicas per partition. `None` means the default, capped at the number of brokers.
     pub replication_factor: Option<u32>,
+    /// Each partition's replicas, if they are placed by hand.
+    pub replicas: Vec<Vec<BrokerId>>,
     /// Kafka's topic configs.
     pub configs: BTreeMap<String, String>,
     /// Time to wait for the topic's leaders. Defaults to, and is capped at, [`MAX_CREATE_WAIT`].
@@ -247,22 +249,31 @@ impl TopicService {
     pub(super) fn creation(&self, caller: &Caller, topic: NewTopic) -> Result<CreateTopic, Refusal> {
         let name = topic_name(&topic.name)?;
         caller.authorize(Operation::Create, &name)?;
+        let mut command = CreateTopic {
+            name,
+            topic_id: TopicId(Uuid::new_v4()),
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            configs: with_lowercase_flags(topic.configs),
+            placement_start: rand::random(),
+            replicas: topic.replicas,
+            internal: false,
+        };
+        if !command.replicas.is_empty() {
+            // Lists of any length must not reach the metadata log.
+            return self
+                .dry_run(&proposal::create_topic(command.clone()))
+                .map(|_| command);
+        }
         let defaults = self.settings.defaults;
-        let replication_factor = replication_factor(
+        command.partitions.get_or_insert(defaults.partitions);
+        command.replication_factor = Some(replication_factor(
             topic.replication_factor,
             self.metadata.image().brokers.len() as u32,
             self.settings.voters.len() as u32,
             defaults,
-        )?;
-        Ok(CreateTopic {
-            name,
-            topic_id: TopicId(Uuid::new_v4()),
-            partitions: Some(topic.partitions.unwrap_or(defaults.partitions)),
-            replication_factor: Some(replication_factor),
-            configs: with_lowercase_flags(topic.configs),
-            placement_start: rand::random(),
-            internal: false,
-        })
+        )?);
+        Ok(command)
     }
 
     /// Finds the topic that a request wants to change. An invalid name gets INVALID_TOPIC_EXCEPTION

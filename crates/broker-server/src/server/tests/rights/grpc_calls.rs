@@ -235,6 +235,21 @@ fn admin_rows() -> Vec<Row> {
             admin.update_features,
             |t| v1::UpdateFeaturesRequest {}
         ),
+        unary!(
+            "Admin.MovePartitions",
+            [Cluster(Alter)],
+            admin.move_partitions,
+            |t| v1::MovePartitionsRequest::default()
+        ),
+        unary!("Admin.SetMoveRate", [Cluster(Alter)], admin.set_move_rate, |t| {
+            v1::SetMoveRateRequest::default()
+        }),
+        unary!(
+            "Admin.ListPlacements",
+            [Cluster(Describe)],
+            admin.list_placements,
+            |t| v1::ListPlacementsRequest::default()
+        ),
         unary!("Admin.DeleteTopic", [Topic(Delete)], admin.delete_topic, |t| {
             message!(DeleteTopicRequest { name: t.topic })
         }),
