@@ -2,6 +2,7 @@
 
 mod encode;
 mod load;
+mod moves;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::cluster::{ClusterDescription, ClusterService};
 use tidelog_broker::service::load::{LoadService, Span};
+use tidelog_broker::service::moves::MoveService;
 use tidelog_broker::service::topics::{
     ConfigChanges, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
 };
@@ -24,13 +26,14 @@ use tonic::{Request, Response, Status};
 use super::callers::Callers;
 use super::deadline;
 use super::page::Page;
-use super::refusals::{denied, invalid_token, malformed, respond};
+use super::refusals::{check_count, denied, invalid_token, malformed, respond};
 
 /// The Admin service of one client listener. Responses contain that listener's addresses.
 #[derive(Clone)]
 pub(crate) struct AdminApi {
     service: TopicService,
     cluster: ClusterService,
+    moves: MoveService,
     load: Arc<LoadService>,
     callers: Callers,
 }
@@ -41,6 +44,7 @@ impl AdminApi {
         Self {
             service: services.topics.clone(),
             cluster: services.cluster.clone(),
+            moves: services.moves.clone(),
             load: Arc::clone(&services.load),
             callers,
         }
@@ -85,6 +89,7 @@ impl AdminApi {
     ) -> Result<v1::CreateTopicResponse, Refusal> {
         let unless_zero = |value: u32| (value != 0).then_some(value);
         let topic = NewTopic {
+            replicas: Vec::new(),
             name: request.name,
             partitions: unless_zero(request.partitions),
             replication_factor: unless_zero(request.replication_factor),
@@ -170,6 +175,7 @@ impl AdminApi {
     ) -> Result<v1::AddPartitionsResponse, Refusal> {
         let topic = TopicRef::named(request.name);
         let new = NewPartitions {
+            replicas: Vec::new(),
             total: request.total,
             force: request.force,
         };
@@ -374,6 +380,44 @@ impl Admin for AdminApi {
             error: None,
             metadata_index: index.0,
             feature_level: level.0,
+        })))
+    }
+
+    async fn move_partitions(
+        &self,
+        request: Request<v1::MovePartitionsRequest>,
+    ) -> Result<Response<v1::MovePartitionsResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        check_count(request.get_ref().moves.len())?;
+        Ok(respond(
+            moves::start(&self.moves, &caller, request.into_inner(), within).await,
+        ))
+    }
+
+    async fn set_move_rate(
+        &self,
+        request: Request<v1::SetMoveRateRequest>,
+    ) -> Result<Response<v1::SetMoveRateResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        let rate = request.into_inner().bytes_per_second;
+        let set = self.moves.set_rate(&caller, rate, within).await;
+        Ok(respond(set.map(|index| v1::SetMoveRateResponse {
+            error: None,
+            metadata_index: index.0,
+        })))
+    }
+
+    async fn list_placements(
+        &self,
+        request: Request<v1::ListPlacementsRequest>,
+    ) -> Result<Response<v1::ListPlacementsResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let page = moves::list(&self.moves, &caller, request.into_inner());
+        Ok(respond(page.map(|page| v1::ListPlacementsResponse {
+            answered_by: Some(self.broker_health(&caller)),
+            ..page
         })))
     }
 

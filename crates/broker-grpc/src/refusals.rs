@@ -50,6 +50,7 @@ refusable! {
     MetadataResponse DescribeTopicResponse UpdateFeaturesResponse
     CreateTopicResponse AlterTopicConfigsResponse AddPartitionsResponse
     DeleteTopicResponse RestoreTopicResponse
+    MovePartitionsResponse SetMoveRateResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse
     ReceiveResponse AcknowledgeResponse CreateQueueResponse AlterQueueResponse DescribeQueueResponse

@@ -52,10 +52,7 @@ pub(super) fn about(
 }
 
 pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {
-    let replication_factor = topic
-        .partitions
-        .first()
-        .map_or(1, |partition| partition.replicas.len());
+    let replication_factor = topic.partitions.first().map_or(1, PartitionRegistration::factor);
     let config = |config: EffectiveConfig| v1::TopicConfig {
         name: config.name.to_owned(),
         value: config.value,
@@ -65,7 +62,7 @@ pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {
             v1::ConfigSource::Topic.into()
         },
     };
-    let configs = topic.configs.effective(replication_factor as u32);
+    let configs = topic.configs.effective(replication_factor);
     configs.into_iter().map(config).collect()
 }
 
@@ -182,16 +179,13 @@ pub(super) fn summary(topic: &TopicImage) -> v1::TopicSummary {
         name: topic.name.to_string(),
         topic_id: topic.id.as_bytes().to_vec().into(),
         partitions: topic.partitions.len() as u32,
-        replication_factor: topic
-            .partitions
-            .first()
-            .map_or(0, |partition| partition.replicas.len() as u32),
+        replication_factor: topic.partitions.first().map_or(0, PartitionRegistration::factor),
         internal: topic.is_internal,
         deleted_ms: topic.deletion.map(|deletion| deletion.deleted_ms),
         restorable_until_ms: topic.deletion.map(|deletion| deletion.purge_ms),
     }
 }
 
-fn ids(brokers: &[BrokerId]) -> Vec<u32> {
+pub(super) fn ids(brokers: &[BrokerId]) -> Vec<u32> {
     brokers.iter().map(|broker| broker.get()).collect()
 }

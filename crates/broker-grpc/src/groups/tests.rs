@@ -89,6 +89,8 @@ fn image(leader: u32) -> Arc<ClusterImage> {
                 partition_epoch: PartitionEpoch(1),
                 min_insync_replicas: 1,
                 created_ms: 0,
+                reassignment: None,
+                removed: Vec::new(),
             },
             unclean: false,
         });

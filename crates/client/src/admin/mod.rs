@@ -3,6 +3,7 @@
 mod change;
 mod groups;
 mod load;
+mod moves;
 pub(crate) mod queues;
 pub(crate) mod read;
 pub(crate) mod retry;

@@ -1,6 +1,7 @@
 //! Argument and result types of [`Admin`](crate::Admin).
 
 pub(crate) mod load;
+pub(crate) mod moves;
 pub(crate) mod queues;
 pub(crate) mod security;
 

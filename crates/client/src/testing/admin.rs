@@ -109,6 +109,9 @@ impl Admin for Broker {
         describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse;
         describe_load(DescribeLoadRequest) -> DescribeLoadResponse;
         describe_history(DescribeHistoryRequest) -> DescribeHistoryResponse;
+        move_partitions(MovePartitionsRequest) -> MovePartitionsResponse;
+        set_move_rate(SetMoveRateRequest) -> SetMoveRateResponse;
+        list_placements(ListPlacementsRequest) -> ListPlacementsResponse;
         update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
     }
 }

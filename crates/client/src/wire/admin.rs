@@ -201,7 +201,7 @@ fn config(proto: v1::TopicConfig) -> TopicConfig {
     }
 }
 
-fn standing(proto: v1::BrokerStanding) -> BrokerStanding {
+pub(super) fn standing(proto: v1::BrokerStanding) -> BrokerStanding {
     BrokerStanding {
         broker_id: proto.broker_id,
         since_contact: proto.contact_ms_ago.map(Duration::from_millis),

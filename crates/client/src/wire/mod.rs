@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod metadata;
+pub(crate) mod moves;
 pub(crate) mod produce;
 pub(crate) mod queue_messages;
 pub(crate) mod queues;

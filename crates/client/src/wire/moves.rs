@@ -1,0 +1,95 @@
+//! Admin.MovePartitions, Admin.SetMoveRate and Admin.ListPlacements.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidelog_proto::v1;
+
+use super::admin::{client, standing};
+use super::{RefusalWithHint, accepted, next_page, request, status_error};
+use crate::admin_types::moves::{BrokerPlacements, CopyState, PartitionMove, Placement};
+use crate::connection::Channel;
+use crate::error::{Error, Result};
+
+/// Returns the refusals by the index of their move, and the index of the change in the metadata
+/// log.
+pub(crate) async fn start(
+    channel: Channel,
+    moves: impl Iterator<Item = &PartitionMove>,
+    timeout: Duration,
+) -> Result<(BTreeMap<usize, Error>, u64)> {
+    let moves = moves.map(|one| v1::PartitionMove {
+        topic: one.topic.clone(),
+        partition: one.partition,
+        replicas: one.replicas.clone().unwrap_or_default(),
+        cancel: one.replicas.is_none(),
+    });
+    let message = v1::MovePartitionsRequest {
+        moves: moves.collect(),
+    };
+    let result = client(channel).move_partitions(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    let refused = response.refused.into_iter();
+    let refused = refused.map(|(at, error)| (at as usize, RefusalWithHint::from(error).error));
+    Ok((refused.collect(), response.metadata_index))
+}
+
+pub(crate) async fn set_rate(
+    channel: Channel,
+    bytes_per_second: Option<u64>,
+    timeout: Duration,
+) -> Result<()> {
+    let message = v1::SetMoveRateRequest { bytes_per_second };
+    let result = client(channel).set_move_rate(request(message, timeout)).await;
+    accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
+}
+
+/// Fetches all pages. Each has the timeout.
+pub(crate) async fn placements(
+    channel: Channel,
+    moving_only: bool,
+    timeout: Duration,
+) -> Result<BrokerPlacements> {
+    let (mut all, mut page) = (BrokerPlacements::default(), None);
+    loop {
+        let is_first = page.is_none();
+        let message = v1::ListPlacementsRequest { moving_only, page };
+        let result = client(channel.clone())
+            .list_placements(request(message, timeout))
+            .await;
+        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        accepted(response.error)?;
+        if is_first {
+            all.metadata_index = response.metadata_index;
+        }
+        all.answered_by = response.answered_by.map(standing);
+        all.bytes_per_second = response.bytes_per_second;
+        all.placements
+            .extend(response.placements.into_iter().map(placement));
+        page = next_page(response.next_token);
+        if page.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+fn placement(proto: v1::Placement) -> Placement {
+    Placement {
+        copy: match proto.copy() {
+            v1::CopyState::Unspecified => None,
+            v1::CopyState::Copying => Some(CopyState::Copying),
+            v1::CopyState::Queued => Some(CopyState::Queued),
+            v1::CopyState::DiskFull => Some(CopyState::DiskFull),
+        },
+        topic: proto.topic,
+        partition: proto.partition,
+        internal: proto.internal,
+        leader: (proto.leader != 0).then_some(proto.leader),
+        isr: proto.isr,
+        from: proto.from,
+        to: proto.to,
+        moving: proto.moving,
+        size_bytes: proto.size_bytes,
+    }
+}
