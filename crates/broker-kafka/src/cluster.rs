@@ -174,6 +174,7 @@ async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) -> HashSet<
         .collect();
     let made = names.into_iter().map(async |name| {
         let new = NewTopic {
+            replicas: Vec::new(),
             name: name.to_string(),
             wait: Some(AUTO_CREATE_WAIT),
             ..NewTopic::default()

@@ -1,4 +1,5 @@
-//! The configs of topics and share groups, and the read-only configs of brokers.
+//! The configs of topics and share groups, and the configs of brokers, which are read-only
+//! except for the throttle.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -23,11 +24,12 @@ use tidelog_kafka::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, GroupId, Refusal};
+use tidelog_types::{ErrorCode, GroupId, PartitionRegistration, Refusal};
 use tracing::{Level, enabled};
 
 use crate::call::Call;
 use crate::convert::text;
+use crate::moves::Throttle;
 
 /// Kafka's config resource types.
 pub(crate) const TOPIC: i8 = 2;
@@ -166,7 +168,7 @@ fn root_logger() -> EffectiveConfig {
 
 fn replication_factor(topic: &TopicImage) -> u32 {
     let first = topic.partitions.first();
-    first.map_or(1, |partition| partition.replicas.len() as u32)
+    first.map_or(1, PartitionRegistration::factor)
 }
 
 /// Returns this broker's configs: its identity and the defaults for new topics.
@@ -302,22 +304,15 @@ pub(crate) async fn alter(
     let altered = request.resources.into_iter().map(|resource| async move {
         let named = (resource.resource_type, &resource.resource_name);
         let changes = |topic: &TopicImage| altered(topic, &resource.configs);
-        let only_deletes = resource.configs.iter().all(|one| one.config_operation == DELETE);
-        // A broker has no dynamic configs, so deleting them succeeds as a no-op. Kafka's tools send
-        // such deletions to clear throttles.
-        let altered = if resource.resource_type == BROKER && only_deletes {
-            call.api
-                .cluster
-                .with_configs(&call.caller, Operation::AlterConfigs)
-                .map(drop)
-        } else if let Some((group, changes)) =
-            queue_changes(call, named, resource.configs.iter().map(set_or_deleted))
-        {
-            match resource
-                .configs
-                .iter()
-                .find(|one| !matches!(one.config_operation, SET | DELETE))
-            {
+        let settings = || resource.configs.iter().map(set_or_deleted);
+        let is_plain = |one: &AlterableConfig| matches!(one.config_operation, SET | DELETE);
+        let throttle = (resource.resource_type == BROKER && resource.configs.iter().all(is_plain))
+            .then(|| Throttle::of(settings()))
+            .flatten();
+        let altered = if let Some(throttle) = throttle {
+            throttle.apply(call, validate_only).await
+        } else if let Some((group, changes)) = queue_changes(call, named, settings()) {
+            match resource.configs.iter().find(|one| !is_plain(one)) {
                 Some(one) => Err(Refusal::new(
                     ErrorCode::InvalidConfig,
                     format!("config {} is not a list; use SET or DELETE", one.name),

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use tidelog_broker::service::moves::broker_ids;
 use tidelog_broker::service::{DecodeResult, TopicRef};
 use tidelog_kafka::{StrBytes, messages};
-use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicId};
+use tidelog_types::{BrokerId, ErrorCode, PartitionIndex, Refusal, TopicId};
 
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -25,6 +26,10 @@ pub(crate) fn partition_index(number: i32) -> DecodeResult<PartitionIndex> {
         let text = format!("invalid partition {number}; partitions are numbered from 0");
         Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
     })
+}
+
+pub(crate) fn brokers(nodes: &[messages::BrokerId]) -> DecodeResult<Vec<BrokerId>> {
+    broker_ids(nodes.iter().map(|node| node.0.into()))
 }
 
 /// Returns the timeout for an admin change, at least one second. Some clients send a timeout of 0

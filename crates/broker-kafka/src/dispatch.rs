@@ -12,7 +12,7 @@ use crate::frames::MemoryGuard;
 use crate::response::{PendingResponse, immediate, run_to_completion};
 use crate::{
     acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups, members,
-    offsets, partitions, produce, producers, quotas, share, tools, topics, unsupported,
+    moves, offsets, partitions, produce, producers, quotas, share, tools, topics, unsupported,
 };
 
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
@@ -70,9 +70,9 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::ListConfigResources => handle(call, request, tools::list_with_configs),
         ApiKey::DescribeQuorum => handle(call, request, tools::describe_quorum),
         ApiKey::ElectLeaders => handle(call, request, partitions::elect_leaders),
-        ApiKey::ListPartitionReassignments => handle(call, request, partitions::list_reassignments),
+        ApiKey::ListPartitionReassignments => handle(call, request, moves::list),
         ApiKey::DescribeTopicPartitions => handle(call, request, partitions::describe),
-        ApiKey::AlterPartitionReassignments => handle(call, request, unsupported::move_replicas),
+        ApiKey::AlterPartitionReassignments => handle(call, request, moves::alter),
         ApiKey::AlterClientQuotas => handle(call, request, quotas::alter),
         ApiKey::DescribeUserScramCredentials => handle(call, request, credentials::describe),
         ApiKey::AlterUserScramCredentials => handle(call, request, credentials::alter),

@@ -46,6 +46,7 @@ mod front_end;
 mod group_admin;
 mod groups;
 mod members;
+mod moves;
 mod offsets;
 mod overtaking;
 mod partitions;

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions, ElectLeaders and ListPartitionReassignments.
+//! DescribeTopicPartitions and ElectLeaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,8 +13,7 @@ use tidelog_kafka::messages::elect_leaders_request::TopicPartitions;
 use tidelog_kafka::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use tidelog_kafka::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, ElectLeadersRequest,
-    ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-    TopicName as KafkaName,
+    ElectLeadersResponse, TopicName as KafkaName,
 };
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicIdPartition, TopicName};
 
@@ -32,18 +31,6 @@ const PREFERRED: i8 = 0;
 const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
 const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
 const ELECTION_NOT_NEEDED: i16 = 84;
-
-/// Tidelog does not reassign replicas, so the list is always empty.
-pub(crate) async fn list_reassignments(
-    call: Call,
-    _: ListPartitionReassignmentsRequest,
-) -> ListPartitionReassignmentsResponse {
-    let mut answer = ListPartitionReassignmentsResponse::default().with_error_message(None);
-    if let Err(refused) = call.api.cluster.list_reassignments(&call.caller) {
-        (answer.error_code, answer.error_message) = call.code_and_message(&refused);
-    }
-    answer
-}
 
 /// Describes topics up to the client's partition limit, and returns a cursor for the next page.
 pub(crate) async fn describe(

@@ -18,11 +18,11 @@ use tidelog_kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{BrokerId, ErrorCode, Refusal};
 
 use crate::call::Call;
 use crate::configs::{source, trimmed};
-use crate::convert::{change_timeout, text, topic_ref};
+use crate::convert::{brokers, change_timeout, text, topic_ref};
 use crate::retry::retry_until_ready;
 
 /// Maximum number of concurrent changes per request.
@@ -66,17 +66,26 @@ pub(crate) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTo
     CreateTopicsResponse::default().with_topics(made)
 }
 
+/// Returns the replicas that a request places by hand, by partition.
+fn placed(topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    let mut assignments: Vec<_> = topic.assignments.iter().collect();
+    assignments.sort_by_key(|one| one.partition_index);
+    let lists = assignments.into_iter().zip(0..).map(|(one, index)| {
+        if one.partition_index != index {
+            let text = "the replica assignment has a gap or a duplicate; number its partitions from 0";
+            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
+        }
+        brokers(&one.broker_ids)
+    });
+    lists.collect()
+}
+
 async fn create_one(
     call: &Call,
     topic: CreatableTopic,
     validate_only: bool,
     within: Duration,
 ) -> Result<CreatedTopicInfo, Refusal> {
-    if !topic.assignments.is_empty() {
-        let text = "manual replica assignment is not supported; specify only the partition count and replication \
-             factor";
-        return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
-    }
     let configs = topic.configs.iter().filter_map(|config| {
         let value = trimmed(&config.name, config.value.as_ref()?);
         Some((config.name.to_string(), value))
@@ -84,6 +93,7 @@ async fn create_one(
     let configs: BTreeMap<_, _> = configs.collect();
     let replicas = i32::from(topic.replication_factor);
     let new = NewTopic {
+        replicas: placed(&topic)?,
         name: topic.name.to_string(),
         partitions: or_default(topic.num_partitions, ErrorCode::InvalidPartitions)?,
         replication_factor: or_default(replicas, ErrorCode::InvalidReplicationFactor)?,
@@ -217,10 +227,12 @@ async fn add_to_one(
     validate_only: bool,
     within: Duration,
 ) -> Result<(), Refusal> {
-    if topic.assignments.is_some() {
-        let text = "manual replica assignment is not supported; specify only the new partition count";
-        return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
-    }
+    let replicas = topic
+        .assignments
+        .iter()
+        .flatten()
+        .map(|one| brokers(&one.broker_ids));
+    let replicas = replicas.collect::<Result<_, _>>()?;
     let total = u32::try_from(topic.count).map_err(|_| {
         let text = format!(
             "invalid partition count {}; use a number above the topic's current partition count",
@@ -231,13 +243,17 @@ async fn add_to_one(
     // Force the change. Adding partitions moves keys to other partitions, which Tidelog normally
     // requires the caller to confirm. Kafka clients have no way to confirm it, and Kafka's broker
     // does not require it.
-    let new = NewPartitions { total, force: true };
+    let new = NewPartitions {
+        total,
+        force: true,
+        replicas,
+    };
     let topic = TopicRef::named(topic.name.as_str());
     let topics = &call.api.topics;
     if validate_only {
         topics.validate_partitions(&call.caller, &topic, new)?;
     } else {
-        let add = |left| topics.add_partitions(&call.caller, &topic, new, left);
+        let add = |left| topics.add_partitions(&call.caller, &topic, new.clone(), left);
         retry_until_ready(within, BROKERS_ARE_MISSING, add).await?;
     }
     Ok(())

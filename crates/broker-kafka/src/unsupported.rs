@@ -2,45 +2,13 @@
 //! and requests to change something are refused with a reason. Without these handlers, a tool would
 //! only print that the node does not support the API.
 
-use tidelog_kafka::messages::alter_partition_reassignments_response::{
-    ReassignablePartitionResponse, ReassignableTopicResponse,
-};
 use tidelog_kafka::messages::update_features_response::UpdatableFeatureResult;
 use tidelog_kafka::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListTransactionsRequest,
-    ListTransactionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    ListTransactionsRequest, ListTransactionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use tidelog_kafka::versions;
-use tidelog_types::ErrorCode;
 
 use crate::call::Call;
-
-/// Refuses each partition separately, because the Java client does not show a top-level error.
-pub(crate) async fn move_replicas(
-    call: Call,
-    request: AlterPartitionReassignmentsRequest,
-) -> AlterPartitionReassignmentsResponse {
-    let refusal = call.api.cluster.reassign(&call.caller);
-    let (code, message) = call.code_and_message(&refusal);
-    if refusal.code == ErrorCode::ClusterAuthorizationFailed {
-        return AlterPartitionReassignmentsResponse::default()
-            .with_error_code(code)
-            .with_error_message(message);
-    }
-    let refused = ReassignablePartitionResponse::default()
-        .with_error_code(code)
-        .with_error_message(message);
-    let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter();
-        let partitions = partitions.map(|one| refused.clone().with_partition_index(one.partition_index));
-        ReassignableTopicResponse::default()
-            .with_name(topic.name)
-            .with_partitions(partitions.collect())
-    });
-    AlterPartitionReassignmentsResponse::default()
-        .with_error_message(None)
-        .with_responses(topics.collect())
-}
 
 /// Handles UpdateFeatures. Features cannot change, but a request for the current level succeeds, as
 /// in Kafka. Scripts send such a request to enable KIP-848 or share groups.

@@ -1,26 +1,13 @@
 //! Features of Kafka that Tidelog lacks: a listing is empty, and a change is refused with a reason.
 
 use anyhow::{Result, bail, ensure};
-use kafka_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, ApiKey, ListTransactionsRequest, ProducerId, UpdateFeaturesRequest,
-};
+use kafka_protocol::messages::{ApiKey, ListTransactionsRequest, ProducerId, UpdateFeaturesRequest};
 use tidelog_tests::kafka::KafkaClient;
 
 /// Exercises one of these features' APIs in the given version.
 pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let (code, message, expected) = match key {
-        ApiKey::AlterPartitionReassignments => {
-            let topic = ReassignableTopic::default().with_partitions(vec![ReassignablePartition::default()]);
-            let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-            let answer = client.call(version, &request).await?.responses[0]
-                .partitions
-                .remove(0);
-            (answer.error_code, answer.error_message, (39, "reassignments"))
-        }
         ApiKey::UpdateFeatures => {
             let kept = client.call(version, &group_version(1)).await?;
             ensure!(

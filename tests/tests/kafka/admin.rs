@@ -38,12 +38,17 @@ async fn kafka_w21_w23_created_topic_reports_its_defaults() -> Result<()> {
     let config = CreatableTopicConfig::default()
         .with_name(text("retention.ms"))
         .with_value(Some(text("60000")));
-    let assigned = CreatableReplicaAssignment::default().with_broker_ids(vec![BrokerId(1)]);
+    let placed = |name, broker| {
+        let assigned = CreatableReplicaAssignment::default().with_broker_ids(vec![BrokerId(broker)]);
+        let topic = new(name).with_num_partitions(-1).with_replication_factor(-1);
+        topic.with_assignments(vec![assigned])
+    };
     let topics = vec![
         new("orders").with_configs(vec![config]),
         new("wide").with_replication_factor(3),
         new("none").with_num_partitions(0),
-        new("placed").with_assignments(vec![assigned]),
+        placed("placed", 1),
+        placed("misplaced", 9),
         new("twice"),
         new("twice"),
     ];
@@ -52,7 +57,7 @@ async fn kafka_w21_w23_created_topic_reports_its_defaults() -> Result<()> {
         .with_timeout_ms(10_000);
     let answer = client.call(7, &request).await?;
     let codes: Vec<_> = answer.topics.iter().map(|topic| topic.error_code).collect();
-    ensure!(codes == [0, 38, 37, 39, 42, 42], "{answer:?}");
+    ensure!(codes == [0, 38, 37, 0, 39, 42, 42], "{answer:?}");
     let made = &answer.topics[0];
     ensure!(made.num_partitions == 3 && made.replication_factor == 1 && !made.topic_id.is_nil());
     let configs = made.configs.as_ref().context("its configs")?;

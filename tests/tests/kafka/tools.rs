@@ -3,17 +3,20 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeClientQuotasRequest, DescribeClusterRequest, DescribeLogDirsRequest, DescribeProducersRequest,
-    DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest, InitProducerIdRequest,
-    ListConfigResourcesRequest, ListPartitionReassignmentsRequest, MetadataRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest, describe_producers_request,
+    AlterPartitionReassignmentsRequest, ApiKey, ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest,
+    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeClusterRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest,
+    InitProducerIdRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, TopicName, describe_producers_request,
 };
 use kafka_protocol::protocol::StrBytes;
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
@@ -64,6 +67,15 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
                 .await?;
             ensure!(answer.entries.as_ref().is_some_and(Vec::is_empty), "{answer:?}");
             (answer.error_code, 0)
+        }
+        ApiKey::AlterPartitionReassignments => {
+            let cancellation = ReassignablePartition::default().with_replicas(None);
+            let topic = ReassignableTopic::default()
+                .with_name(TopicName("no-such-topic".into()))
+                .with_partitions(vec![cancellation]);
+            let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+            let answer = client.call(version, &request).await?;
+            (answer.responses[0].partitions[0].error_code, 3)
         }
         ApiKey::ListPartitionReassignments => {
             let request = ListPartitionReassignmentsRequest::default().with_topics(None);
