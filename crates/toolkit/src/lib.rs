@@ -6,6 +6,7 @@
 //! - [`filter`]: selects records by regular expressions
 //! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
 //! - [`queue`]: a queue's options, and its JSON forms
+//! - [`moves`]: how far the moves of partitions have come
 //! - [`verdict`]: decides whether a cluster is well
 //! - [`units`]: durations, and sizes in configs
 //! - [`suggest`]: finds the name that was probably meant
@@ -13,6 +14,7 @@
 pub mod filter;
 pub mod lag;
 pub mod moment;
+pub mod moves;
 pub mod position;
 pub mod queue;
 pub mod record_input;

@@ -361,12 +361,12 @@ fn rounded(since: Duration) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use tidelog_client::BrokerDescription;
 
     use super::*;
 
-    fn cluster() -> ClusterDescription {
+    pub(crate) fn cluster() -> ClusterDescription {
         let broker = |broker_id| BrokerDescription {
             broker_id,
             alive: true,

@@ -51,6 +51,10 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog topic alter orders --delete-config max.message.bytes --dry-run",
     ),
     (
+        "topic move",
+        "  tidelog topic move orders --partition 3 --to 1,2,4",
+    ),
+    (
         "topic trim",
         "  tidelog topic trim orders --to @2026-11-30 --dry-run
   tidelog topic trim orders --to -7d
@@ -176,6 +180,12 @@ const EXAMPLES: &[(&str, &str)] = &[
         "cluster status",
         "  tidelog cluster status
   tidelog cluster status --bootstrap 10.0.0.1:7171,10.0.0.2:7171 -o json",
+    ),
+    (
+        "cluster moves",
+        "  tidelog cluster moves
+  tidelog cluster moves --rate 20MiB --wait
+  tidelog cluster moves --cancel orders",
     ),
     (
         "cluster finalize",

@@ -2,6 +2,7 @@
 
 mod finalize;
 mod health;
+mod moves;
 mod status;
 
 use anyhow::Result;
@@ -17,6 +18,9 @@ pub(crate) enum Command {
     Status(status::Flags),
     /// Check the health of the cluster, or of this host's broker; exit code 5 if unhealthy
     Health(health::Flags),
+    /// Show the partitions that move to other brokers; wait for them, cancel them, or set their
+    /// speed
+    Moves(moves::Flags),
     /// Finish an upgrade and enable its new features; brokers cannot be downgraded afterwards. This
     /// happens automatically one hour after the last broker is upgraded
     Finalize(finalize::Flags),
@@ -28,6 +32,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Status(flags) => run_interruptible(Effect::Reads, status::run(flags)),
         Command::Health(flags) if flags.local => health::local(flags),
         Command::Health(flags) => run_interruptible(Effect::Reads, health::run(flags)),
+        Command::Moves(flags) => run_interruptible(flags.effect(), moves::run(flags)),
         Command::Finalize(flags) => run_interruptible(Effect::Changes, finalize::run(flags)),
     }
 }

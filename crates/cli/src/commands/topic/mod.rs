@@ -7,6 +7,7 @@ mod create;
 mod delete;
 mod describe;
 mod list;
+mod move_to;
 mod restore;
 mod retention;
 mod trim;
@@ -34,6 +35,8 @@ pub(crate) enum Command {
     Alter(alter::Flags),
     /// Add partitions to a topic while it is in use
     AddPartitions(add_partitions::Flags),
+    /// Move a partition's replicas to other brokers while it is in use
+    Move(move_to::Flags),
     /// Delete the oldest records of a topic, up to an offset or a time; asks for confirmation on a
     /// terminal
     Trim(trim::Flags),
@@ -54,6 +57,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Create(_)
         | Command::Alter(_)
         | Command::AddPartitions(_)
+        | Command::Move(_)
         | Command::Trim(_)
         | Command::Delete(_)
         | Command::Restore(_) => Effect::Changes,
@@ -65,6 +69,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
             Command::Describe(flags) => describe::run(flags).await,
             Command::Alter(flags) => alter::run(flags).await,
             Command::AddPartitions(flags) => add_partitions::run(flags).await,
+            Command::Move(flags) => move_to::run(flags).await,
             Command::Trim(flags) => trim::run(flags).await,
             Command::Delete(flags) => delete::run(flags).await,
             Command::Restore(flags) => restore::run(flags).await,

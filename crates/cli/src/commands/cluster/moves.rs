@@ -1,0 +1,216 @@
+//! `tidelog cluster moves`
+
+use std::time::Duration;
+
+use anyhow::Result;
+use bytesize::ByteSize;
+use clap::Args;
+use indicatif::BinaryBytes;
+use serde::Serialize;
+use tidelog_client::{Admin, ErrorCode, PartitionMove};
+use tidelog_toolkit::moves::{Survey, Transfer, TransferState, time_to_copy};
+use tidelog_toolkit::units::rough_duration;
+use tidelog_types::plural;
+use tokio::time::{Instant, sleep};
+
+use crate::args::ConnectFlags;
+use crate::commands::Effect;
+use crate::output::{self, Columns, OutputFlag, OutputFormat, or_dash};
+use crate::staleness::refuse_stale;
+use crate::suggest;
+
+/// Time between two looks at the brokers.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two lines of progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Flags of `tidelog cluster moves`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Wait until no partition moves
+    #[arg(long)]
+    wait: bool,
+    /// Set the bytes per second that each broker may copy, such as 20MiB, or `default` for 64MiB
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    rate: Option<Rate>,
+    /// Return the moving partitions to where they were: those of one topic, or all
+    #[arg(long, value_name = "TOPIC", num_args = 0..=1, default_missing_value = "")]
+    cancel: Option<String>,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+/// Bytes per second. `None` is the default.
+#[derive(Debug, Clone, Copy)]
+struct Rate(Option<u64>);
+
+fn rate(text: &str) -> Result<Rate, String> {
+    match text.strip_suffix("/s").unwrap_or(text).parse::<ByteSize>() {
+        _ if text == "default" => Ok(Rate(None)),
+        Ok(size) if size.as_u64() > 0 => Ok(Rate(Some(size.as_u64()))),
+        _ => Err("give a size above 0 such as 20MiB, or `default`".to_owned()),
+    }
+}
+
+impl Flags {
+    pub(super) const fn effect(&self) -> Effect {
+        if self.rate.is_some() || self.cancel.is_some() {
+            Effect::Changes
+        } else {
+            Effect::Reads
+        }
+    }
+}
+
+/// The JSON output.
+#[derive(Debug, Serialize)]
+struct MovesOutput {
+    bytes_per_second: u64,
+    transfers: Vec<Transfer>,
+}
+
+impl MovesOutput {
+    fn of(survey: &Survey, earlier: Option<&Survey>) -> Self {
+        Self {
+            bytes_per_second: survey.newest.bytes_per_second,
+            transfers: survey.transfers(earlier),
+        }
+    }
+
+    fn summary(&self) -> String {
+        let rate = BinaryBytes(self.bytes_per_second);
+        if self.transfers.is_empty() {
+            return format!("no partition is moving; the rate is {rate}/s");
+        }
+        let copies = self
+            .transfers
+            .iter()
+            .filter_map(|one| Some((one.to?, one.left_bytes())));
+        let time = time_to_copy(copies.clone(), self.bytes_per_second).max(INTERVAL);
+        format!(
+            "{} to move: {} left, about {} at {rate}/s",
+            plural(self.transfers.len(), "replica"),
+            BinaryBytes(copies.map(|(_, bytes)| bytes).sum()),
+            rough_duration(time.as_millis().try_into().unwrap_or(i64::MAX))
+        )
+    }
+
+    fn columns(&self) -> Columns {
+        let mut columns = Columns::new(&["PARTITION", "FROM", "TO", "COPIED", "SIZE", "STATE"]);
+        for one in &self.transfers {
+            columns.row([
+                format!("{}-{}", one.topic, one.partition),
+                or_dash(one.from),
+                or_dash(one.to),
+                or_dash(one.copied_bytes.map(BinaryBytes)),
+                or_dash(one.size_bytes.map(BinaryBytes)),
+                one.description.clone(),
+            ]);
+        }
+        columns
+    }
+}
+
+/// Runs the command.
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let admin = flags.connect.admin().await?;
+    if let Some(Rate(bytes_per_second)) = flags.rate {
+        admin.set_move_rate(bytes_per_second).await?;
+    }
+    if let Some(topic) = &flags.cancel {
+        cancel(&admin, Some(topic.as_str()).filter(|topic| !topic.is_empty())).await?;
+    }
+    let first = survey(&admin).await?;
+    let mut shown = MovesOutput::of(&first, None);
+    if flags.wait {
+        shown = wait(&admin, first).await?;
+    } else if shown
+        .transfers
+        .iter()
+        .any(|one| one.state == TransferState::Copying)
+    {
+        sleep(INTERVAL).await;
+        shown = MovesOutput::of(&survey(&admin).await?, Some(&first));
+    }
+    if flags.output.output == OutputFormat::Json {
+        return output::json_line(&shown);
+    }
+    if !shown.transfers.is_empty() {
+        shown.columns().print()?;
+    }
+    crate::report!("{}", shown.summary());
+    Ok(())
+}
+
+async fn survey(admin: &Admin) -> Result<Survey> {
+    let survey = Survey::take(admin, true).await?;
+    refuse_stale(survey.newest.answered_by.as_ref())?;
+    Ok(survey)
+}
+
+async fn cancel(admin: &Admin, topic: Option<&str>) -> Result<()> {
+    if let Some(topic) = topic
+        && let Err(error) = admin.describe_topic(topic).await
+    {
+        return Err(suggest::topic_error(admin, topic, error).await);
+    }
+    let moving = survey(admin).await?.newest.placements.into_iter();
+    let chosen = moving.filter(|one| topic.is_none_or(|topic| one.topic == topic));
+    let moves: Vec<_> = chosen
+        .map(|one| PartitionMove::cancel(one.topic, one.partition))
+        .collect();
+    let mut cancelled = 0;
+    for result in admin.move_partitions(&moves).await? {
+        match result {
+            Ok(()) => cancelled += 1_usize,
+            Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    crate::report!("cancelled {}", plural(cancelled, "move"));
+    Ok(())
+}
+
+/// Returns once nothing moves. It outlasts elections and restarts of brokers.
+async fn wait(admin: &Admin, mut last: Survey) -> Result<MovesOutput> {
+    let (mut shown, mut report_at) = (MovesOutput::of(&last, None), Instant::now());
+    while !shown.transfers.is_empty() {
+        let progress = match survey(admin).await {
+            // The brokers with newer metadata may have just died.
+            Ok(now) if now.newest.metadata_index < last.newest.metadata_index => progress(&shown),
+            Ok(now) => {
+                (shown, last) = (MovesOutput::of(&now, Some(&last)), now);
+                progress(&shown)
+            }
+            Err(error) if error.downcast_ref().is_some_and(tidelog_client::Error::is_denied) => {
+                return Err(error);
+            }
+            Err(error) => format!("tidelog: warning: {error}"),
+        };
+        if !shown.transfers.is_empty() {
+            if report_at <= Instant::now() {
+                crate::report!("{progress}");
+                report_at = Instant::now() + REPORT_INTERVAL;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+    Ok(shown)
+}
+
+/// Returns the summary, with the first transfer that needs an operator.
+fn progress(shown: &MovesOutput) -> String {
+    let is_stuck = |one: &&Transfer| !matches!(one.state, TransferState::Copying | TransferState::Queued);
+    match shown.transfers.iter().find(is_stuck) {
+        Some(one) => format!(
+            "{}; {}-{} {}",
+            shown.summary(),
+            one.topic,
+            one.partition,
+            one.description
+        ),
+        None => shown.summary(),
+    }
+}

@@ -1,0 +1,263 @@
+//! Finds out how far moves have come. Each broker knows only its own replicas, so all are asked.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use serde::Serialize;
+use tidelog_client::{Admin, BrokerPlacements, ClusterDescription, CopyState, Error, ErrorKind, Placement};
+
+/// Time for which one broker's response is awaited.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_CONCURRENT_REQUESTS: usize = 16;
+
+/// The placements of the newest metadata, with what each broker holds of them.
+#[derive(Debug, Clone)]
+pub struct Survey {
+    pub cluster: ClusterDescription,
+    /// The view of the broker with the newest metadata.
+    pub newest: BrokerPlacements,
+    /// By topic, partition and broker.
+    replicas: BTreeMap<(String, u32, u32), (u64, Option<CopyState>)>,
+}
+
+/// A replica on its way, or a move that has nothing to copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Transfer {
+    pub topic: String,
+    pub partition: u32,
+    /// The broker that gives up its replica, if one does.
+    pub from: Option<u32>,
+    /// The broker that gets one, if one does.
+    pub to: Option<u32>,
+    /// `None` if the broker did not respond, as for the next.
+    pub copied_bytes: Option<u64>,
+    pub size_bytes: Option<u64>,
+    pub state: TransferState,
+    /// The state in words, with the next step for an operator.
+    pub description: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransferState {
+    Copying,
+    Queued,
+    /// The copy has come no closer since the earlier survey.
+    Behind,
+    DiskFull,
+    BrokerDown,
+    NoLeader,
+    /// The move has no copy left to make, and waits for other replicas to be in sync.
+    Waiting,
+}
+
+impl Survey {
+    /// Asks the brokers that are alive. Fails if none responds.
+    pub async fn take(admin: &Admin, moving_only: bool) -> Result<Self, Error> {
+        let (cluster, quick) = (admin.describe_cluster().await?, admin.clone().timeout(TIMEOUT));
+        let brokers = cluster
+            .brokers
+            .iter()
+            .filter(|broker| broker.alive && !broker.address.is_empty());
+        let calls: Vec<_> = brokers
+            .map(|broker| quick.list_placements(&broker.address, moving_only))
+            .collect();
+        let results: Vec<_> = futures::stream::iter(calls)
+            .buffered(MAX_CONCURRENT_REQUESTS)
+            .collect()
+            .await;
+        let error = results.iter().find_map(|result| result.as_ref().err()).cloned();
+        Self::of(cluster, results.into_iter().flatten()).ok_or_else(|| {
+            let text = "no broker is ready to list its partitions; retry, or see `tidelog cluster status`";
+            error.unwrap_or_else(|| Error::new(ErrorKind::Unreachable, text))
+        })
+    }
+
+    fn of(cluster: ClusterDescription, views: impl Iterator<Item = BrokerPlacements>) -> Option<Self> {
+        let mut replicas = BTreeMap::new();
+        let views = views.inspect(|view| {
+            let broker = view.answered_by.as_ref().map_or(0, |standing| standing.broker_id);
+            let own = view.placements.iter().filter_map(|one| {
+                Some((
+                    (one.topic.clone(), one.partition, broker),
+                    (one.size_bytes?, one.copy),
+                ))
+            });
+            replicas.extend(own);
+        });
+        let is_current = |view: &BrokerPlacements| view.answered_by.as_ref().is_some_and(|it| !it.stale);
+        let newest = views.max_by_key(|view| (view.metadata_index, is_current(view)))?;
+        Some(Self {
+            cluster,
+            newest,
+            replicas,
+        })
+    }
+
+    /// Returns the size of a broker's replica, if that broker has responded.
+    pub fn size_at(&self, placement: &Placement, broker: u32) -> Option<u64> {
+        self.replica(placement, broker).map(|(size_bytes, _)| size_bytes)
+    }
+
+    fn replica(&self, placement: &Placement, broker: u32) -> Option<(u64, Option<CopyState>)> {
+        let key = (placement.topic.clone(), placement.partition, broker);
+        self.replicas.get(&key).copied()
+    }
+
+    /// Lists what is on its way. An `earlier` survey shows which copies do not keep up.
+    pub fn transfers(&self, earlier: Option<&Self>) -> Vec<Transfer> {
+        let mut transfers = Vec::new();
+        for one in self.newest.placements.iter().filter(|one| one.moving) {
+            let mut leaving = one.from.iter().copied().filter(|broker| !one.to.contains(broker));
+            let added = one.to.iter().copied().filter(|broker| !one.from.contains(broker));
+            let pairs = added.map(|broker| (leaving.next(), Some(broker)));
+            let mut open: Vec<_> = pairs
+                .filter(|(_, to)| to.is_some_and(|to| !one.isr.contains(&to)))
+                .collect();
+            if open.is_empty() {
+                open.push((
+                    one.from.iter().copied().find(|broker| !one.to.contains(broker)),
+                    None,
+                ));
+            }
+            transfers.extend(open.into_iter().map(|(from, to)| {
+                let (state, description) = self.state(one, to, earlier);
+                Transfer {
+                    topic: one.topic.clone(),
+                    partition: one.partition,
+                    from,
+                    to,
+                    copied_bytes: to.and_then(|to| self.size_at(one, to)),
+                    size_bytes: one.leader.and_then(|leader| self.size_at(one, leader)),
+                    state,
+                    description,
+                }
+            }));
+        }
+        transfers
+    }
+
+    fn state(&self, one: &Placement, to: Option<u32>, earlier: Option<&Self>) -> (TransferState, String) {
+        let Some(leader) = one.leader else {
+            let text = "waits for a leader; start the brokers that hold the partition";
+            return (TransferState::NoLeader, text.to_owned());
+        };
+        let Some(to) = to else {
+            let behind = one.to.iter().filter(|broker| !one.isr.contains(broker));
+            let behind: Vec<_> = behind.map(|broker| format!("broker {broker}")).collect();
+            return (
+                TransferState::Waiting,
+                format!("waits for {} to be in sync", behind.join(" or ")),
+            );
+        };
+        if !self
+            .cluster
+            .brokers
+            .iter()
+            .any(|broker| broker.broker_id == to && broker.alive)
+        {
+            return (
+                TransferState::BrokerDown,
+                format!("waits for broker {to}, which is down"),
+            );
+        }
+        let sizes = |survey: &Self| survey.size_at(one, leader).zip(survey.size_at(one, to));
+        let is_behind = earlier
+            .and_then(sizes)
+            .zip(sizes(self))
+            .is_some_and(|(before, now)| {
+                // A copy that has not grown is waiting for the one before it.
+                now.1 > before.1 && now.0.saturating_sub(now.1) > before.0.saturating_sub(before.1)
+            });
+        match self.replica(one, to).and_then(|(_, copy)| copy) {
+            Some(CopyState::DiskFull) => (
+                TransferState::DiskFull,
+                format!(
+                    "has stopped, because broker {to} is low on disk space; make room, or cancel the move"
+                ),
+            ),
+            Some(CopyState::Queued) => (TransferState::Queued, "waits for its turn".to_owned()),
+            _ if is_behind => (
+                TransferState::Behind,
+                "does not keep up with its producers; raise the rate".to_owned(),
+            ),
+            _ => (TransferState::Copying, "copying".to_owned()),
+        }
+    }
+}
+
+impl Transfer {
+    /// Returns the bytes that are still to be copied, as far as they are known.
+    pub fn left_bytes(&self) -> u64 {
+        let size_bytes = self.size_bytes.filter(|_| self.to.is_some()).unwrap_or(0);
+        size_bytes.saturating_sub(self.copied_bytes.unwrap_or(0))
+    }
+}
+
+/// Returns the time that the busiest broker needs for its share of `(broker, bytes)`.
+pub fn time_to_copy(copies: impl IntoIterator<Item = (u32, u64)>, bytes_per_second: u64) -> Duration {
+    let mut by_broker = BTreeMap::<u32, u64>::new();
+    for (broker, bytes) in copies {
+        *by_broker.entry(broker).or_default() += bytes;
+    }
+    let most = by_broker.into_values().max().unwrap_or(0);
+    Duration::from_secs(most.div_ceil(bytes_per_second.max(1)))
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_client::BrokerStanding;
+
+    use super::*;
+    use crate::verdict::tests::cluster;
+
+    /// Partition 0 moves from broker 1 to broker 3, which has `copied` of its `size`.
+    fn survey(size: u64, copied: u64, copy: CopyState) -> Survey {
+        let view = |broker_id, size_bytes, copy| {
+            let mut one = Placement::default();
+            (one.leader, one.isr, one.from, one.to) = (Some(1), vec![1, 2], vec![1, 2], vec![3, 2]);
+            (one.moving, one.size_bytes, one.copy) = (true, Some(size_bytes), copy);
+            let mut view = BrokerPlacements::default();
+            (view.metadata_index, view.placements) = (9, vec![one]);
+            view.answered_by = Some(BrokerStanding {
+                broker_id,
+                since_contact: None,
+                stale: false,
+                unready_reasons: Vec::new(),
+            });
+            view
+        };
+        let before_the_move = BrokerPlacements::default();
+        let views = [view(1, size, None), view(3, copied, Some(copy)), before_the_move];
+        Survey::of(cluster(), views.into_iter()).unwrap()
+    }
+
+    #[test]
+    fn every_transfer_has_its_reason() {
+        let earlier = survey(100, 10, CopyState::Copying);
+        let state = |now: &Survey| now.transfers(Some(&earlier))[0].state;
+        let first = &earlier.transfers(None)[0];
+        assert_eq!((first.from, first.to, first.left_bytes()), (Some(1), Some(3), 90));
+        assert_eq!(
+            state(&survey(110, 30, CopyState::Copying)),
+            TransferState::Copying
+        );
+        assert_eq!(state(&survey(130, 30, CopyState::Copying)), TransferState::Behind);
+        assert_eq!(state(&survey(130, 10, CopyState::Queued)), TransferState::Queued);
+        assert_eq!(
+            state(&survey(130, 10, CopyState::DiskFull)),
+            TransferState::DiskFull
+        );
+        let mut now = earlier.clone();
+        now.cluster.brokers[2].alive = false;
+        assert_eq!(state(&now), TransferState::BrokerDown);
+        now.newest.placements[0].isr = vec![1, 3];
+        assert_eq!(
+            now.transfers(None)[0].description,
+            "waits for broker 2 to be in sync"
+        );
+        now.newest.placements[0].leader = None;
+        assert_eq!(state(&now), TransferState::NoLeader);
+    }
+}
