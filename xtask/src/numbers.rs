@@ -9,7 +9,7 @@ use crate::sizes::sources;
 
 /// The rules and invariants of docs/replication.md.
 fn numbers() -> impl Iterator<Item = String> {
-    let rules = (1..=12).map(|number| format!("R{number}"));
+    let rules = (1..=15).map(|number| format!("R{number}"));
     let kinds = [
         ('C', 1..=11),
         ('G', 12..=15),
@@ -19,9 +19,8 @@ fn numbers() -> impl Iterator<Item = String> {
         ('M', 32..=32),
         ('P', 33..=36),
         ('K', 37..=39),
-        ('Q', 1..=6),
-        ('Q', 8..=9),
-        ('Q', 11..=12),
+        ('P', 40..=41),
+        ('Q', 1..=13),
     ];
     let invariants = kinds
         .into_iter()

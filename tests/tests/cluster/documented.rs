@@ -30,6 +30,7 @@ const DOCUMENTS: &[&str] = &[
     "docs/topics.md",
     "docs/consumer-groups.md",
     "docs/operations.md",
+    "docs/moving-partitions.md",
     "docs/backup.md",
     "docs/security.md",
     "docs/users.md",

@@ -20,6 +20,7 @@ mod log_volume;
 mod logging;
 mod lost_disk;
 mod message_ids;
+mod moves;
 mod one_way;
 mod packages;
 mod produce_consume;

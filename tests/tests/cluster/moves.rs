@@ -1,0 +1,227 @@
+//! Partitions that move to other brokers while clients work and brokers die.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, OffsetAt, PartitionMove, Record};
+use tidelog_tests::cluster::{Cluster, Layout, READY};
+use tidelog_tests::program::Program;
+use tidelog_tests::scenario::in_sync;
+use tidelog_tests::wait;
+use tokio_util::sync::CancellationToken;
+
+const TOPIC: &str = "orders";
+/// Begins every value, so that the records can be found in a broker's files.
+const MARK: &str = "a-record-that-moves-";
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Starts four brokers, with one partition on the first three.
+async fn start() -> Result<(Cluster, Client, Program)> {
+    let mut cluster = Cluster::lay_out(&Layout {
+        voters: 3,
+        ..Layout::of(4)
+    })?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
+    client
+        .admin()
+        .create_topic(NewTopic::new(TOPIC).partitions(1))
+        .await?;
+    let tidelog = Program::of(&cluster);
+    move_to(&tidelog, "1,2,3")?;
+    tidelog.ok(&["cluster", "moves", "--wait"])?;
+    Ok((cluster, client, tidelog))
+}
+
+fn move_to(tidelog: &Program, brokers: &str) -> Result<String> {
+    tidelog.ok(&["topic", "move", TOPIC, "--partition", "0", "--to", brokers])
+}
+
+fn transfers(tidelog: &Program) -> Result<Value> {
+    Ok(tidelog.json(&["cluster", "moves"])?["transfers"].take())
+}
+
+async fn replicas(client: &Client) -> Result<Vec<u32>> {
+    Ok(client
+        .admin()
+        .describe_topic(TOPIC)
+        .await?
+        .partitions
+        .remove(0)
+        .replicas)
+}
+
+/// Stores 4 MiB, which is more than a copy gets before the rate holds it back.
+async fn fill(client: &Client) -> Result<()> {
+    let producer = client.producer().build().await?;
+    for _ in 0..16 {
+        let value: Vec<u8> = MARK.bytes().chain(rand::random_iter().take(256 * 1024)).collect();
+        producer.send(Record::to(TOPIC).value(value)).await?;
+    }
+    Ok(())
+}
+
+fn has_records(folder: &Path) -> bool {
+    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.any(|entry| match std::fs::read(entry.path()) {
+        Ok(bytes) => bytes.windows(MARK.len()).any(|window| window == MARK.as_bytes()),
+        Err(_) => has_records(&entry.path()),
+    })
+}
+
+/// Sends numbered records until `stop`, and returns their number. Each must be acknowledged.
+async fn produce(client: Client, stop: CancellationToken) -> Result<u64> {
+    let (producer, mut count) = (client.producer().build().await?, 0);
+    while !stop.is_cancelled() {
+        producer
+            .send(Record::to(TOPIC).key(count.to_string()).value(MARK))
+            .await?;
+        count += 1;
+    }
+    Ok(count)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partition_moves_under_load_while_each_broker_is_killed() -> Result<()> {
+    let (mut cluster, client, tidelog) = start().await?;
+    fill(&client).await?;
+    ensure!(has_records(cluster.broker(1).data_dir()));
+    let stop = CancellationToken::new();
+    let load = tokio::spawn(produce(client.clone(), stop.clone()));
+    tidelog.ok(&["cluster", "moves", "--rate", "1KiB"])?;
+    move_to(&tidelog, "4,2,3")?;
+    assert_eq!(tidelog.ok(&["cluster", "health"])?.trim(), "healthy");
+    for id in [4, 1, 2, 3] {
+        cluster.broker(id).kill()?;
+        if id == 4 {
+            wait::until("the reason", TIMEOUT, async || {
+                let found = transfers(&tidelog)?;
+                ensure!(found[0]["state"] == "broker_down", "{found}");
+                Ok(())
+            })
+            .await?;
+        }
+        cluster.broker(id).start()?;
+        cluster.wait_ready(READY).await?;
+        in_sync(&client, TOPIC, 3, TIMEOUT).await?;
+        // Each start of broker 4 lets one more response through.
+        let found = transfers(&tidelog)?;
+        assert_eq!(
+            (&found[0]["from"], &found[0]["to"]),
+            (&json!(1), &json!(4)),
+            "{found}"
+        );
+    }
+    tidelog.ok(&["cluster", "moves", "--rate", "default", "--wait"])?;
+    stop.cancel();
+    let sent = load.await??;
+    assert_eq!(replicas(&client).await?, [4, 2, 3]);
+
+    let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
+    let (ends, mut keys) = (consumer.end_offsets().await?, Vec::new());
+    while let Some(record) = tokio::time::timeout(TIMEOUT, consumer.recv_until(&ends)).await?? {
+        keys.push(record.key.map(|key| String::from_utf8_lossy(&key).into_owned()));
+    }
+    let expected = (0..16)
+        .map(|_| None)
+        .chain((0..sent).map(|number| Some(number.to_string())));
+    assert_eq!(keys, expected.collect::<Vec<_>>());
+    let old = cluster.broker(1).data_dir();
+    wait::until("the erasure at broker 1", TIMEOUT, async || {
+        ensure!(!has_records(old), "its files still have records");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn move_is_cancelled_repeated_or_refused() -> Result<()> {
+    let (_cluster, client, tidelog) = start().await?;
+    fill(&client).await?;
+    tidelog.ok(&["cluster", "moves", "--rate", "1KiB"])?;
+    move_to(&tidelog, "1,2,4")?;
+    let listed = client.admin().list_topics(false).await?.topics;
+    assert_eq!(listed[0].replication_factor, 3);
+    tidelog.ok(&["cluster", "moves", "--cancel", TOPIC, "--rate", "1KiB", "--wait"])?;
+    wait::until("the old replicas", TIMEOUT, async || {
+        ensure!(replicas(&client).await? == [1, 2, 3]);
+        Ok(())
+    })
+    .await?;
+    // The command waits until broker 4 has deleted its copy.
+    move_to(&tidelog, "1,2,4")?;
+    tidelog.ok(&["cluster", "moves", "--rate", "default", "--wait"])?;
+
+    let wrong = [
+        PartitionMove::to(TOPIC, 0, [1, 2, 9]),
+        PartitionMove::to(TOPIC, 0, [1, 2, 3]),
+        PartitionMove::to(TOPIC, 0, [0]),
+        PartitionMove::cancel("__consumer_offsets", 0),
+        PartitionMove::to(TOPIC, 1, [1]),
+    ];
+    let results = client.admin().move_partitions(&wrong[..4]).await?;
+    let codes: Vec<_> = results.into_iter().map(|result| result.err()?.code()).collect();
+    let expected = [
+        ErrorCode::InvalidReplicaAssignment,
+        ErrorCode::InvalidRequest,
+        ErrorCode::InvalidReplicaAssignment,
+        ErrorCode::NoReassignmentInProgress,
+    ];
+    assert_eq!(codes, expected.map(Some));
+    let error = client
+        .admin()
+        .move_partitions(&wrong[4..])
+        .await?
+        .remove(0)
+        .unwrap_err();
+    assert!(error.to_string().contains("has no partition 1"), "{error}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offsets_and_queues_follow_their_topics_to_one_broker() -> Result<()> {
+    let (cluster, client, tidelog) = start().await?;
+    let admin = client.admin();
+    admin.create_queue(NewQueue::new("payment", [TOPIC])).await?;
+    fill(&client).await?;
+    let worker = client.queue("payment").build().await?;
+    worker.recv().await?.accept().await?;
+    let held = worker.recv().await?;
+    tidelog.ok(&[
+        "group",
+        "reset-offsets",
+        "billing",
+        "--topic",
+        TOPIC,
+        "--to-offset",
+        "7",
+        "--execute",
+    ])?;
+
+    let address = cluster.brokers()[0].client_address();
+    let all = wait::until("the state topic", TIMEOUT, async || {
+        let all = admin.list_placements(&address, false).await?.placements;
+        ensure!(all.iter().map(|one| &one.topic).collect::<BTreeSet<_>>().len() == 3);
+        Ok(all)
+    });
+    let moves: Vec<_> = all
+        .await?
+        .into_iter()
+        .map(|one| PartitionMove::to(one.topic, one.partition, [4]))
+        .collect();
+    admin
+        .move_partitions(&moves)
+        .await?
+        .into_iter()
+        .collect::<Result<(), _>>()?;
+    tidelog.ok(&["cluster", "moves", "--wait"])?;
+
+    held.accept().await?;
+    assert_eq!(worker.recv().await?.offset, 2);
+    assert_eq!(admin.group_offsets("billing").await?[0].offset, 7);
+    Ok(())
+}
