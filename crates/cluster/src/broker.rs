@@ -19,6 +19,10 @@ pub struct BrokerImage {
     pub draining: bool,
     /// Whether the broker's disk is marked as slow or damaged.
     pub disk: DiskPace,
+    /// True if the broker is to leave the cluster for good ([`crate::retirement`]).
+    pub retiring: bool,
+    /// The rack or zone. A broker without one counts as a rack of its own.
+    pub rack: Option<String>,
     /// Address for other brokers, as "host:port".
     pub peer_address: String,
     /// Addresses advertised to clients.
@@ -53,9 +57,14 @@ impl BrokerImage {
         !self.fenced && !self.draining
     }
 
-    /// True if the broker is active and its disk is neither slow nor damaged.
+    /// True if the broker may get new replicas.
+    pub const fn takes_replicas(&self) -> bool {
+        self.is_active() && !self.retiring
+    }
+
+    /// True if the broker takes replicas, and its disk is neither slow nor damaged.
     pub const fn should_lead(&self) -> bool {
-        self.is_active() && matches!(self.disk, DiskPace::Healthy)
+        self.takes_replicas() && matches!(self.disk, DiskPace::Healthy)
     }
 
     /// Returns the advertised address of the client listener `name`.

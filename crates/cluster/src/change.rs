@@ -1,10 +1,12 @@
 //! Changes to the image: the records that [`crate::decide()`] produces and
 //! [`crate::ClusterImage::replay`] applies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidelog_types::{
-    ClusterId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition, TopicName,
+    BrokerId, ClusterId, DirectoryId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition,
+    TopicName,
 };
 
 use crate::broker::BrokerImage;
@@ -66,4 +68,12 @@ pub enum Change {
     QueueDeleted(QueueId),
     /// The move rate was set, or reset to its default.
     MoveRate(Option<u64>),
+    /// A broker left for good, and this directory is refused. A later `Broker` change with its id
+    /// is a new broker, so stored images have the removals first.
+    BrokerRemoved {
+        broker: BrokerId,
+        directory: DirectoryId,
+    },
+    /// These brokers shall vote on the metadata.
+    Voters(BTreeSet<BrokerId>),
 }

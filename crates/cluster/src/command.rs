@@ -74,6 +74,17 @@ pub enum Command {
         /// The broker has acted on the metadata up to this index.
         through: MetadataIndex,
     },
+    /// Marks a broker as retiring, or takes that back ([`crate::retirement`]).
+    RetireBroker(RetireBroker),
+    /// Removes a retiring broker that holds nothing.
+    RemoveBroker(BrokerId),
+    /// Chooses the brokers that shall vote on the metadata ([`crate::voters`]).
+    SetVoters(BTreeSet<BrokerId>),
+    /// Sets the rack of a broker that registered below feature level 4.
+    SetRack {
+        broker: BrokerIncarnation,
+        rack: String,
+    },
 }
 
 /// The brokers that shall hold each partition, the preferred leader first. `None` cancels a move.
@@ -101,6 +112,15 @@ pub struct RegisterBroker {
     pub listeners: Vec<Listener>,
     /// Newest feature level that the broker supports.
     pub supported_level: FeatureLevel,
+    /// Has no effect below feature level 4, because older brokers would not see it.
+    pub rack: Option<String>,
+}
+
+/// See [`Command::RetireBroker`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetireBroker {
+    pub broker: BrokerId,
+    pub retiring: bool,
 }
 
 /// See [`Command::MarkBroker`].

@@ -58,3 +58,14 @@ impl BrokerLoad {
         loads
     }
 }
+
+/// Returns the number of a broker's replicas that can catch up, and have not. The copies of moves
+/// do not count.
+pub fn unsynced_replicas(image: &ClusterImage, broker: BrokerId) -> usize {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    partitions
+        .filter(|known| {
+            known.leader.is_some() && known.origin().contains(&broker) && !known.isr.contains(&broker)
+        })
+        .count()
+}

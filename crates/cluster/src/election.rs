@@ -7,8 +7,8 @@
 //! 2. The leader stays if it is in the ISR and active. Otherwise the first active ISR member in
 //!    replica order leads, or else a draining member. If the ISR is empty, the first ELR member
 //!    leads, or else any live replica if the topic allows unclean election. If there is no
-//!    candidate, the partition has no leader and the last leader is remembered. A broker with a
-//!    slow disk leads only if no other active ISR member can.
+//!    candidate, the partition has no leader and the last leader is remembered. A broker that is
+//!    retiring or has a slow disk leads only if no other active ISR member can.
 //! 3. A leader change, including a change to no leader, bumps the leader epoch. Any change bumps
 //!    the partition epoch (M28).
 //!

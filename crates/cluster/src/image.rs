@@ -5,8 +5,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use tidelog_types::{
-    BrokerId, ClusterId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId, TopicId,
-    TopicIdPartition, TopicName,
+    BrokerId, ClusterId, DirectoryId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId,
+    TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::broker::{BrokerImage, DiskPace};
@@ -27,8 +27,12 @@ pub struct ClusterImage {
     pub feature_level: FeatureLevel,
     /// The last log index that was applied.
     pub index: MetadataIndex,
-    /// Every broker that was ever registered.
+    /// Every broker that has registered and was not removed.
     pub brokers: BTreeMap<BrokerId, Arc<BrokerImage>>,
+    /// The last directory of each removed broker. Its id may be in use again.
+    pub removed_brokers: Arc<BTreeMap<BrokerId, DirectoryId>>,
+    /// The brokers that shall vote. `None` while the voters are those that formed the cluster.
+    pub voters: Option<BTreeSet<BrokerId>>,
     /// The first unallocated producer id.
     pub next_producer_id: ProducerIdMark,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
@@ -200,7 +204,7 @@ impl ClusterImage {
         topics.flat_map(|topic| topic.iter())
     }
 
-    /// A broker, if it was ever registered.
+    /// Returns a broker, dead or alive.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerImage>> {
         self.brokers.get(&id)
     }
@@ -224,6 +228,11 @@ impl ClusterImage {
         })
     }
 
+    /// Returns the number of brokers that are not retiring, dead or alive.
+    pub fn staying_brokers(&self) -> u32 {
+        self.brokers.values().filter(|broker| !broker.retiring).count() as u32
+    }
+
     /// Returns the number of unfenced brokers.
     pub fn unfenced(&self) -> usize {
         self.brokers.values().filter(|broker| !broker.fenced).count()
@@ -234,7 +243,7 @@ impl ClusterImage {
         self.brokers.get(&id).is_some_and(|broker| broker.is_active())
     }
 
-    /// True if the broker is active and its disk is not slow.
+    /// See [`BrokerImage::should_lead`].
     pub fn should_lead(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.should_lead())
     }
@@ -338,6 +347,11 @@ impl ClusterImage {
                 }
             }
             Change::MoveRate(rate) => self.move_rate = *rate,
+            Change::BrokerRemoved { broker, directory } => {
+                self.brokers.remove(broker);
+                Arc::make_mut(&mut self.removed_brokers).insert(*broker, *directory);
+            }
+            Change::Voters(voters) => self.voters = Some(voters.clone()),
             Change::QueueDeleted(id) => {
                 if let Some(queue) = Arc::make_mut(&mut self.queues).remove(id) {
                     Arc::make_mut(&mut self.queue_ids).remove(&queue.name);
@@ -402,6 +416,9 @@ impl ClusterImage {
         changes.extend(self.cluster_id.map(Change::ClusterNamed));
         let is_raised = self.feature_level > FeatureLevel::FIRST;
         changes.extend(is_raised.then_some(Change::FeatureLevel(self.feature_level)));
+        let removed = self.removed_brokers.iter();
+        changes.extend(removed.map(|(&broker, &directory)| Change::BrokerRemoved { broker, directory }));
+        changes.extend(self.voters.clone().map(Change::Voters));
         changes.extend(self.brokers.values().cloned().map(Change::Broker));
         changes.push(Change::NextProducerId(self.next_producer_id.0));
         for (at, topic_id) in self.purged.iter() {
@@ -444,6 +461,12 @@ impl ClusterImage {
                 .brokers
                 .iter()
                 .filter(|(id, broker)| earlier.brokers.get(id).is_none_or(|old| old != *broker))
+                .chain(
+                    earlier
+                        .brokers
+                        .iter()
+                        .filter(|(id, _)| !self.brokers.contains_key(id)),
+                )
                 .map(|(id, _)| *id)
                 .collect(),
             topics: changed(&self.topics, &earlier.topics),
@@ -474,7 +497,7 @@ impl ClusterImage {
 /// Ids of the items that differ between two images. Look up the details in the newer image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ImageDelta {
-    /// Brokers that were registered or changed.
+    /// Brokers that were registered, changed or removed.
     pub brokers: Vec<BrokerId>,
     /// Topics that were created, restored or changed, including changes to any of their partitions.
     pub topics: Vec<TopicId>,

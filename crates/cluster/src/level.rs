@@ -36,7 +36,7 @@ const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 /// Adds networks in rules, elections of single partitions, the mark of a damaged broker, and a
 /// `retention.ms` that is known to be the user's choice. Adds queues, and reserves the name of
-/// their state topic. Adds moves of partitions.
+/// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, and racks.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
 
 /// Names of the topic configs that exist at feature level 1.
@@ -181,6 +181,11 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::MovePartitions(_) | Command::SetMoveRate(_) | Command::ForgetRemoved { .. } => {
             return Some((FOURTH, "moving partitions".to_owned()));
         }
+        Command::RetireBroker(_) | Command::RemoveBroker(_) => {
+            return Some((FOURTH, "removing a broker".to_owned()));
+        }
+        Command::SetVoters(_) => return Some((FOURTH, "changing the voters".to_owned())),
+        Command::SetRack { .. } => return Some((FOURTH, "a rack".to_owned())),
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
         }
@@ -262,8 +267,8 @@ fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLev
     for (broker, known) in &image.brokers {
         if known.fenced {
             return refused(format!(
-                "broker {broker} is down and may still have an older version; start or replace it, then \
-                 retry"
+                "broker {broker} is down and may still have an older version; start it, or an empty broker with \
+                 its id, then retry"
             ));
         }
         match supported.get(broker) {

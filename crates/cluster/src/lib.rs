@@ -20,6 +20,8 @@
 //! - [`mod@decide`]: one file for each family of commands
 //! - [`election`]: leader, ISR and ELR of one partition (R8, KIP-966)
 //! - [`placement`]: replica placement for new topics; [`moves`]: moving replicas afterwards
+//! - [`retirement`]: removing a broker for good; [`voters`]: changing who votes on the metadata
+//! - [`balance`]: plans the moves that even out, empty or fill brokers
 //! - [`plan`]: the replica changes that an image requires on a broker, and when the broker serves
 //!   (R3)
 //! - [`configs`]: topic configs by Kafka's names
@@ -38,6 +40,7 @@
 //!   whether the leader still receives calls; [`reachability`]: whether a broker can be reached,
 //!   which its session depends on
 
+pub mod balance;
 pub mod broker;
 pub mod change;
 pub mod clocks;
@@ -60,6 +63,7 @@ pub mod proposal;
 pub mod proposer;
 pub mod queue;
 pub mod reachability;
+pub mod retirement;
 pub mod security;
 pub mod session;
 pub mod sessions;
@@ -68,6 +72,7 @@ pub mod stall;
 #[cfg(test)]
 mod testing;
 pub mod upkeep;
+pub mod voters;
 pub mod voting;
 
 pub use broker::{BrokerImage, DiskPace};

@@ -96,4 +96,6 @@ pub enum CommandOutput {
     MoveRateSet,
     /// A broker's deleted replicas are no longer listed.
     RemovedForgotten,
+    /// The broker's retirement, removal or rack, or the voters, are as requested.
+    BrokersChanged,
 }

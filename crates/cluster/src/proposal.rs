@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::{
-    BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, QueueId, Refusal, TopicId, TopicIdPartition,
-    TopicName,
+    BrokerEpoch, BrokerId, ClusterId, PartitionRegistration, ProducerId, QueueId, Refusal, TopicId,
+    TopicIdPartition, TopicName,
 };
 
 use crate::command::{
     AddPartitions, AlterPartition, AlterQueue, AlterSecurity, AlterTopicConfigs, Command, CreateQueue,
-    CreateTopic, DeleteTopic, InitCluster, PartitionMoves, RegisterBroker, RestoreTopic,
+    CreateTopic, DeleteTopic, InitCluster, PartitionMoves, RegisterBroker, RestoreTopic, RetireBroker,
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{CommandOutput, Outcome};
@@ -117,6 +117,10 @@ proposals! {
         CommandOutput::PartitionsMoved { refused } => refused;
     /// Proposes [`Command::SetMoveRate`].
     set_move_rate(Option<u64>) -> () = SetMoveRate, CommandOutput::MoveRateSet => ();
+    /// Proposes [`Command::RetireBroker`].
+    retire_broker(RetireBroker) -> () = RetireBroker, CommandOutput::BrokersChanged => ();
+    /// Proposes [`Command::SetVoters`].
+    set_voters(BTreeSet<BrokerId>) -> () = SetVoters, CommandOutput::BrokersChanged => ();
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
         CommandOutput::PartitionAltered { registration } => registration;

@@ -31,6 +31,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         Command::FenceBroker(broker)
         | Command::UnfenceBroker(broker)
         | Command::DrainBroker(broker)
+        | Command::SetRack { broker, .. }
         | Command::AllocateProducerIds(broker) => AllowedProposer::Broker(broker.broker),
         Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
         Command::MarkBroker(mark) if !mark.disk.is_slow() => AllowedProposer::Broker(mark.broker.broker),
@@ -47,11 +48,14 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::DeleteQueue(_)
         | Command::MovePartitions(_)
         | Command::SetMoveRate(_)
+        | Command::RetireBroker(_)
+        | Command::SetVoters(_)
         | Command::AlterTopicConfigs(_) => return Ok(()),
         Command::CreateTopic(_)
         | Command::PurgeTopics(_)
         | Command::ForgetPurged { .. }
         | Command::ForgetRemoved { .. }
+        | Command::RemoveBroker(_)
         | Command::InitCluster(_)
         | Command::MarkBroker(_) => AllowedProposer::MetadataLeader,
     };

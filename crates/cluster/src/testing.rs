@@ -29,6 +29,8 @@ pub(crate) fn image(index: u64, brokers: &[(BrokerIncarnation, bool)]) -> Cluste
             disk: crate::broker::DiskPace::Healthy,
             peer_address: String::new(),
             listeners: Vec::new(),
+            retiring: false,
+            rack: None,
         }))
     };
     let level = Change::FeatureLevel(FeatureLevel::NEWEST);

@@ -10,8 +10,9 @@
 //!    stays listed until its broker has reported the same.
 //! 3. The cluster is raised to the newest feature level when all brokers support it
 //!    ([`crate::level`]).
-//! 4. Leaderships periodically move back to their preferred leaders.
-//! 5. Only one command is in flight at a time. After a failure there is a short pause.
+//! 4. A retiring broker is removed once nothing needs it ([`crate::retirement`]).
+//! 5. Leaderships periodically move back to their preferred leaders.
+//! 6. Only one command is in flight at a time. After a failure there is a short pause.
 //!
 //! The caller passes in two times: the duration since an arbitrary fixed instant, and the wall
 //! clock, which is compared with restore deadlines. The caller also supplies the ids for new
@@ -29,6 +30,7 @@ use crate::configs::CLEANUP_POLICY;
 use crate::decide::MAX_PURGED_AT_ONCE;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::level::{LevelUpgrade, SupportedLevels};
+use crate::retirement;
 
 /// Delay before the next proposal after a command failed.
 const RETRY: Duration = Duration::from_secs(1);
@@ -43,8 +45,8 @@ pub type PurgeProgress = BTreeMap<BrokerId, MetadataIndex>;
 #[derive(Debug, Clone, Copy)]
 pub struct UpkeepInput<'a> {
     pub image: &'a ClusterImage,
-    /// Number of metadata voters.
-    pub voters: u32,
+    /// The brokers that vote on the metadata now.
+    pub voters: &'a [BrokerId],
     /// Purge progress that brokers reported to this metadata leader.
     pub purge_progress: &'a PurgeProgress,
     /// Feature level that each broker supports.
@@ -99,6 +101,9 @@ pub struct Upkeep {
     purge_at: Option<Duration>,
     /// Time of the next check of the removed replicas, while there are some.
     forget_at: Option<Duration>,
+    /// Time of the next check of the retiring brokers, while there are some. The voters can change
+    /// without a new image.
+    remove_at: Option<Duration>,
     /// `None` if an operator decides when the feature level is raised.
     rise: Option<LevelUpgrade>,
     /// Earliest time of the next proposal. `None` while a command is in flight.
@@ -115,6 +120,7 @@ impl Upkeep {
             balance_at: now + balance_interval,
             purge_at: None,
             forget_at: None,
+            remove_at: None,
             rise: Some(LevelUpgrade::default()),
             propose_at: Some(now),
         }
@@ -137,11 +143,12 @@ impl Upkeep {
             return None;
         }
         let image = input.image;
-        let command = match self.missing_topic(image, input.voters) {
+        let command = match self.missing_topic(image, input.voters.len() as u32) {
             Some((topic, replicas)) => topic.creation(fresh_id(), replicas),
             None => self
                 .purge(input)
                 .or_else(|| self.forget_removed(input))
+                .or_else(|| self.remove_broker(input))
                 .or_else(|| self.raise(input))
                 .or_else(|| self.balance(image, input.now))?,
         };
@@ -162,13 +169,23 @@ impl Upkeep {
             return Some(at);
         }
         let rise_at = self.rise.as_ref().and_then(LevelUpgrade::next_wake);
-        let checks = [Some(self.balance_at), self.purge_at, self.forget_at, rise_at];
+        let checks = [
+            Some(self.balance_at),
+            self.purge_at,
+            self.forget_at,
+            self.remove_at,
+            rise_at,
+        ];
         checks.into_iter().flatten().min()
     }
 
     /// Returns the first missing topic that can be created, and its replication factor.
     fn missing_topic(&self, image: &ClusterImage, voters: u32) -> Option<(&InternalTopic, u32)> {
-        let active = image.brokers.values().filter(|broker| broker.is_active()).count() as u32;
+        let active = image
+            .brokers
+            .values()
+            .filter(|broker| broker.takes_replicas())
+            .count() as u32;
         let topic = self.topics.iter().find(|topic| {
             let enough = topic.replication_factor.min(voters.max(1));
             let is_needed = !topic.is_for_queues || !image.queues.is_empty();
@@ -222,6 +239,19 @@ impl Upkeep {
             };
             (through.0 > held_until).then_some(Command::ForgetRemoved { broker, through })
         })
+    }
+
+    fn remove_broker(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
+        let mut retiring = input
+            .image
+            .brokers
+            .values()
+            .filter(|broker| broker.retiring)
+            .peekable();
+        self.remove_at = retiring.peek().map(|_| input.now + PURGE_CHECK_INTERVAL);
+        let free =
+            retiring.find(|broker| retirement::obstacle(input.image, broker, input.voters).is_none())?;
+        Some(Command::RemoveBroker(free.id))
     }
 
     fn raise(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {

@@ -179,6 +179,8 @@ error_codes! {
     InvalidUpdateVersion = 95, "INVALID_UPDATE_VERSION", false;
     /// No topic with this id.
     UnknownTopicId = 100, "UNKNOWN_TOPIC_ID", true;
+    /// The cluster has no such broker, or has removed it.
+    BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED", false;
     /// The replica may not join the ISR: its broker is fenced, unregistered, or has a different
     /// broker epoch.
     IneligibleReplica = 107, "INELIGIBLE_REPLICA", false;

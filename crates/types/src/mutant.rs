@@ -221,6 +221,8 @@ pub enum Mutant {
     ForgetRemovedEarly,
     /// R15: the move rate also limits replicas that are in the ISR.
     HoldMembers,
+    /// R16, P40: the directory of a removed broker registers again.
+    TakeBackRetired,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -267,7 +269,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 97] = [
+        pub const ALL: [Self; 98] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -365,6 +367,7 @@ mod switched {
             Self::KeepRemovedReplica,
             Self::ForgetRemovedEarly,
             Self::HoldMembers,
+            Self::TakeBackRetired,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -468,6 +471,7 @@ mod switched {
                 Self::KeepRemovedReplica => "mutant:keep-removed-replica",
                 Self::ForgetRemovedEarly => "mutant:forget-removed-early",
                 Self::HoldMembers => "mutant:hold-members",
+                Self::TakeBackRetired => "mutant:take-back-retired",
             }
         }
 

@@ -12,7 +12,10 @@ use crate::change::Change;
 use crate::command::{MarkBroker, RegisterBroker};
 use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
+use crate::level::FOURTH;
 use crate::outcome::CommandOutput;
+use crate::placement::{Spot, check_rack};
+use crate::retirement;
 
 /// Maximum number of registered brokers.
 pub(crate) const MAX_BROKERS: usize = 1000;
@@ -36,6 +39,8 @@ pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &Re
         fenced: true,
         draining: false,
         disk: DiskPace::Healthy,
+        retiring: image.broker(register.broker).is_some_and(|known| known.retiring),
+        rack: register.rack.clone().filter(|_| image.feature_level >= FOURTH),
         peer_address: register.peer_address.clone(),
         listeners: register.listeners.clone(),
     };
@@ -52,6 +57,13 @@ pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &Re
 fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result<(), Refusal> {
     let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let id = register.broker;
+    if image.removed_brokers.get(&id) == Some(&register.directory) && !mutant::is_on(Mutant::TakeBackRetired)
+    {
+        return Err(retirement::refusal(id));
+    }
+    if let Some(rack) = register.rack.as_ref().filter(|_| image.feature_level >= FOURTH) {
+        valid_rack(id, rack)?;
+    }
     if image.broker(id).is_none() && image.brokers.len() >= MAX_BROKERS {
         return invalid(format!(
             "broker {id} cannot register, because the cluster has reached its limit of {MAX_BROKERS} \
@@ -192,17 +204,42 @@ pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decision {
     if broker.disk == mark.disk {
         return Ok((Vec::new(), CommandOutput::BrokerMarked));
     }
+    let broker = BrokerImage {
+        disk: mark.disk,
+        ..broker.clone()
+    };
+    Ok((with_elections(image, broker), CommandOutput::BrokerMarked))
+}
+
+/// Returns the changes that store `broker`, and hand over what it should no longer lead.
+pub(super) fn with_elections(image: &ClusterImage, broker: BrokerImage) -> Vec<Change> {
     let id = broker.id;
-    let (mut changes, next) = with_broker(
-        image,
-        BrokerImage {
-            disk: mark.disk,
-            ..broker.clone()
-        },
-    );
+    let (mut changes, next) = with_broker(image, broker);
     let held = replicas_of(image, id).filter(|(_, _, election)| election.registration.isr.contains(&id));
     changes.extend(held.filter_map(|(_, partition, election)| partition_change(partition, election, &next)));
-    Ok((changes, CommandOutput::BrokerMarked))
+    changes
+}
+
+pub(super) fn set_rack(image: &ClusterImage, incarnation: BrokerIncarnation, rack: &str) -> Decision {
+    let broker = registered(image, incarnation)?;
+    valid_rack(broker.id, rack)?;
+    let broker = BrokerImage {
+        rack: Some(rack.to_owned()),
+        ..broker.clone()
+    };
+    Ok((
+        vec![Change::Broker(Arc::new(broker))],
+        CommandOutput::BrokersChanged,
+    ))
+}
+
+fn valid_rack(broker: BrokerId, rack: &str) -> Result<(), Refusal> {
+    check_rack(rack).map_err(|why| {
+        Refusal::new(
+            ErrorCode::InvalidRequest,
+            format!("the rack of broker {broker} {why}"),
+        )
+    })
 }
 
 /// Returns the change that stores `broker`, and an image to run elections against. That image
@@ -219,24 +256,26 @@ pub(super) fn active(image: &ClusterImage) -> Vec<BrokerId> {
     image
         .brokers
         .values()
-        .filter(|broker| broker.is_active())
+        .filter(|broker| broker.takes_replicas())
         .map(|broker| broker.id)
         .collect()
 }
 
 /// The active brokers that may get new replicas. Brokers with slow disks are left out, unless fewer
 /// than `replicas` would remain.
-pub(super) fn for_new_replicas(image: &ClusterImage, active: Vec<BrokerId>, replicas: u32) -> Vec<BrokerId> {
-    let well: Vec<BrokerId> = active
-        .iter()
-        .copied()
-        .filter(|id| image.should_lead(*id))
-        .collect();
-    if well.len() >= replicas as usize {
-        well
-    } else {
-        active
-    }
+pub(super) fn for_new_replicas<'a>(
+    image: &'a ClusterImage,
+    active: &[BrokerId],
+    replicas: u32,
+) -> Vec<Spot<'a>> {
+    let all = active.iter().filter_map(|id| image.broker(*id));
+    let is_choosy = all.clone().filter(|broker| broker.should_lead()).count() >= replicas as usize;
+    all.filter(|broker| !is_choosy || broker.should_lead())
+        .map(|broker| Spot {
+            id: broker.id,
+            rack: broker.rack.as_deref(),
+        })
+        .collect()
 }
 
 /// Returns the reason and advice if a partition cannot have these replicas. Brokers that hold it
@@ -257,6 +296,9 @@ pub(super) fn misplacement(
         )),
         Some(broker) if !broker.is_active() && !holders.contains(&id) => {
             Some(format!("broker {id} is down; start it, or name another"))
+        }
+        Some(broker) if broker.retiring && !holders.contains(&id) => {
+            Some(format!("broker {id} is retiring; name another"))
         }
         Some(_) => None,
     })

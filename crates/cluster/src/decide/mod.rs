@@ -6,6 +6,7 @@ mod deletion;
 mod moves;
 mod partitions;
 mod queues;
+mod retirement;
 mod security;
 mod topics;
 
@@ -82,6 +83,10 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::MovePartitions(targets) => moves::start(image, targets),
         Command::SetMoveRate(rate) => moves::set_rate(image, *rate),
         Command::ForgetRemoved { broker, through } => Ok(moves::forget(image, *broker, *through)),
+        Command::RetireBroker(retire) => retirement::retire(image, retire.broker, retire.retiring),
+        Command::RemoveBroker(broker) => retirement::remove(image, *broker),
+        Command::SetVoters(voters) => retirement::set_voters(image, voters),
+        Command::SetRack { broker, rack } => brokers::set_rack(image, *broker, rack),
         Command::AlterPartition(alter) => partitions::alter(image, alter),
         Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image, |_| true)),
         Command::ElectLeadersOf(named) => Ok(partitions::elect_preferred(image, |id| named.contains(id))),

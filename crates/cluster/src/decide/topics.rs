@@ -16,7 +16,7 @@ use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, TopicImage};
 use crate::level;
 use crate::outcome::CommandOutput;
-use crate::placement::place;
+use crate::placement::{place, start_of};
 
 /// Default number of partitions of a topic.
 pub const DEFAULT_PARTITIONS: u32 = 3;
@@ -110,7 +110,7 @@ fn place_new_topic(image: &ClusterImage, create: &CreateTopic) -> Result<Vec<Vec
         let partitions = check_partitions(image, create, create.partitions.unwrap_or(DEFAULT_PARTITIONS))?;
         let active = brokers::active(image);
         let factor = check_replication_factor(image, create, active.len() as u32)?;
-        let brokers = brokers::for_new_replicas(image, active, factor);
+        let brokers = brokers::for_new_replicas(image, &active, factor);
         return Ok(place(&brokers, partitions, factor, create.placement_start));
     };
     if create.partitions.or(create.replication_factor).is_some() {
@@ -219,7 +219,7 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
 }
 
 fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: u32) -> Result<u32, Refusal> {
-    let registered = image.brokers.len() as u32;
+    let registered = image.staying_brokers();
     let factor = create
         .replication_factor
         .unwrap_or(DEFAULT_REPLICATION_FACTOR.min(registered.max(1)));
@@ -242,7 +242,7 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
 /// is retriable if enough brokers are registered, because the missing brokers may still be
 /// starting.
 fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
-    if (1..=image.brokers.len() as u32).contains(&factor) {
+    if (1..=image.staying_brokers()).contains(&factor) {
         ErrorCode::LeaderNotAvailable
     } else {
         ErrorCode::InvalidReplicationFactor
@@ -338,11 +338,11 @@ fn place_added(
             ),
         );
     }
-    let brokers = brokers::for_new_replicas(image, active, replication_factor);
+    let brokers = brokers::for_new_replicas(image, &active, replication_factor);
     // Derive the original placement start from the first replica of partition 0. The result is
     // exact if the set of brokers has not changed since the topic was created.
-    let start = brokers.partition_point(|broker| Some(broker) < first.replicas.first());
-    Ok(place(&brokers, add.total, replication_factor, start as u64).split_off(topic.partitions.len()))
+    let start = start_of(&brokers, first.replicas[0]);
+    Ok(place(&brokers, add.total, replication_factor, start).split_off(topic.partitions.len()))
 }
 
 /// Changes a topic's configs. A new `min.insync.replicas` also updates the ELR and the partition

@@ -35,12 +35,15 @@ fn serving(brokers: &[u32]) -> ClusterImage {
 }
 
 /// Returns inputs in which no broker has reported anything.
+/// Only their number matters here.
+const VOTER_IDS: [BrokerId; 9] = [BrokerId::new(1).unwrap(); 9];
+
 fn input(image: &ClusterImage, voters: u32, now: Duration) -> UpkeepInput<'_> {
     const NOTHING: &PurgeProgress = &PurgeProgress::new();
     const SILENCE: &SupportedLevels = &SupportedLevels::new();
     UpkeepInput {
         image,
-        voters,
+        voters: &VOTER_IDS[..voters as usize],
         purge_progress: NOTHING,
         supported: SILENCE,
         now,

@@ -35,7 +35,7 @@ fn added_partitions_are_placed_as_at_creation() {
     assert_eq!(log.apply(add(3, 10)).unwrap(), added, "sent again");
     let after = log.image.topic(topic_id(1)).unwrap();
     assert_eq!(after.partitions[..3], before.partitions);
-    let placed = place(&ids(&[1, 2, 3, 4]), 10, 3, 2);
+    let placed = place(&[1, 2, 3, 4].map(|broker| id(broker).into()), 10, 3, 2);
     let replicas = after.partitions.iter().map(|partition| &partition.replicas);
     assert!(replicas.eq(&placed));
     let created: Vec<_> = after.partitions.iter().map(|one| one.created_ms).collect();

@@ -7,6 +7,7 @@ mod level_4;
 mod moves;
 mod queues;
 mod random;
+mod retirement;
 mod security;
 
 use tidelog_types::{
@@ -139,6 +140,7 @@ fn registration(broker: u32, disk: u32) -> RegisterBroker {
             address: format!("broker-{broker}:7171"),
         }],
         supported_level: FeatureLevel::NEWEST,
+        rack: None,
     }
 }
 

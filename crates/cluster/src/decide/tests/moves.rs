@@ -6,7 +6,7 @@ use crate::counts::PartitionCounts;
 use crate::moves::copies;
 
 impl Log {
-    fn with_topic(factor: u32, configs: &[(&str, &str)]) -> Self {
+    pub(super) fn with_topic(factor: u32, configs: &[(&str, &str)]) -> Self {
         let mut log = Self::with_brokers(5);
         log.apply(Command::CreateTopic(topic("t", 1, factor, configs)))
             .unwrap();
@@ -14,7 +14,7 @@ impl Log {
     }
 
     /// Returns the refusal, if there is one. An empty list cancels the move.
-    fn move_to(&mut self, brokers: &[u32]) -> Option<Refusal> {
+    pub(super) fn move_to(&mut self, brokers: &[u32]) -> Option<Refusal> {
         let target = (!brokers.is_empty()).then(|| ids(brokers));
         match self.apply(Command::MovePartitions([(partition(), target)].into())) {
             Ok(CommandOutput::PartitionsMoved { mut refused }) => refused.remove(&partition()),
@@ -22,7 +22,7 @@ impl Log {
         }
     }
 
-    fn set_isr(&mut self, isr: &[u32]) {
+    pub(super) fn set_isr(&mut self, isr: &[u32]) {
         let leader = self.partition().leader.unwrap().get();
         self.apply(Command::AlterPartition(self.alter(leader, isr)))
             .unwrap();
