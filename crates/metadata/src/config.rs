@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tidelog_cluster::ClusterImage;
 use tidelog_types::{BrokerId, ClusterId, DirectoryId};
 
 use crate::node_id::RaftNodeId;
@@ -21,8 +22,9 @@ pub struct MetadataConfig {
     pub cluster: Option<ClusterId>,
     /// Folder for the metadata, inside the data directory. Created if absent.
     pub path: PathBuf,
-    /// The voting brokers and their peer addresses ("host:port"). Must be the same on every broker.
-    /// A broker that is not listed joins as a learner.
+    /// The brokers that form the cluster and vote at first, with their peer addresses
+    /// ("host:port"). Later the list only says where to look for the cluster. A broker that is not
+    /// listed joins as a learner.
     pub voters: BTreeMap<BrokerId, String>,
     /// This broker's peer address, as "host:port".
     pub peer_address: String,
@@ -34,6 +36,12 @@ impl MetadataConfig {
     /// Returns this broker's Raft node id.
     pub fn node_id(&self) -> RaftNodeId {
         RaftNodeId::new(self.broker, self.directory)
+    }
+
+    /// True if a broker's configured address takes precedence over the one that it reports. After a
+    /// removal, its id may belong to another machine.
+    pub(crate) fn has_address(&self, broker: BrokerId, image: &ClusterImage) -> bool {
+        self.voters.contains_key(&broker) && !image.removed_brokers.contains_key(&broker)
     }
 
     /// Returns the expected owner of the metadata folder.

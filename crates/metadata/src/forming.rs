@@ -1,8 +1,9 @@
 //! How a node finds its cluster or forms a new one.
 //!
-//! Every node sends a hello request to the configured voters. A node that was already a member
-//! proceeds once one voter of the same cluster responds, since it could do nothing alone anyway.
-//! Such a node refuses to start in two cases:
+//! Every node sends a hello request to the configured voters, and to those that it knows from its
+//! log or from the responses. A node that was already a member proceeds once one voter of the same
+//! cluster responds, since it could do nothing alone anyway. Such a node refuses to start in two
+//! cases:
 //!
 //! - Most voters belong to another cluster. The node's data directory or its configuration is then
 //!   from elsewhere.
@@ -60,7 +61,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use crate::config::MetadataConfig;
-use crate::membership::other_nodes;
+use crate::membership::{self, other_nodes};
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool, is_of_other_cluster, status_text};
 use crate::raft_types::Raft;
@@ -208,9 +209,17 @@ impl Bootstrap {
         if *self.progress.borrow() == Formation::Formed {
             return self.is_alone().await;
         }
-        let answers = query_voters(&self.config, &self.peers).await;
-        let step = if initialized {
-            decide_for_member(&self.config, self.membership_index(), &answers)
+        let answers = query_voters(&self.config, &self.raft, &self.peers).await;
+        let voters = membership::voters(&self.raft, &self.peers);
+        let step = if initialized && voters.keys().eq([&self.config.broker]) && self.membership_index() > 0 {
+            // The vote was handed to this broker alone. The configured voters may all be gone.
+            Step::Proceed
+        } else if initialized {
+            let mut config = self.config.clone();
+            if !voters.is_empty() {
+                config.voters = voters;
+            }
+            decide_for_member(&config, self.membership_index(), &answers)
         } else {
             decide(&self.config, &answers)
         };
@@ -333,11 +342,33 @@ impl Bootstrap {
     }
 }
 
-/// Sends a hello to every other configured voter.
-async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults {
-    let others = config.voters.keys().filter(|id| **id != config.broker);
+/// Sends a hello to the other voters: first the configured and the known ones, then those that the
+/// responses name.
+async fn query_voters(config: &MetadataConfig, raft: &Raft, peers: &PeerPool) -> HelloResults {
+    let known = config
+        .voters
+        .clone()
+        .into_iter()
+        .chain(membership::voters(raft, peers));
+    let mut answers = say_hello(config, peers, known.collect()).await;
+    let newest = members(&answers).max_by_key(|answer| answer.membership_index);
+    let named = newest.into_iter().flat_map(|answer| &answer.voter_addresses);
+    let named = named.filter_map(|(id, address)| Some((BrokerId::new(*id)?, address.clone())));
+    let others = named.filter(|(id, _)| !answers.contains_key(id)).collect();
+    answers.extend(say_hello(config, peers, others).await);
+    answers
+}
+
+async fn say_hello(
+    config: &MetadataConfig,
+    peers: &PeerPool,
+    to: BTreeMap<BrokerId, String>,
+) -> HelloResults {
     let mut requests = tokio::task::JoinSet::new();
-    for id in others.copied() {
+    for (id, address) in to.into_iter().filter(|(id, _)| *id != config.broker) {
+        if peers.address(id).is_none() {
+            peers.set_address(id, &address);
+        }
         let (peers, node, directory) = (peers.clone(), config.node_id(), config.directory);
         requests.spawn(async move {
             let Ok(channel) = peers.channel(id, Lane::Control) else {
@@ -371,8 +402,12 @@ async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults
 }
 
 /// Asks the voters for the current leader, ignoring this broker.
-pub(crate) async fn find_leader(config: &MetadataConfig, peers: &PeerPool) -> Option<MetadataLeader> {
-    let answers = query_voters(config, peers).await;
+pub(crate) async fn find_leader(
+    config: &MetadataConfig,
+    raft: &Raft,
+    peers: &PeerPool,
+) -> Option<MetadataLeader> {
+    let answers = query_voters(config, raft, peers).await;
     let leaders = answers
         .values()
         .filter_map(HelloResult::hello)

@@ -107,6 +107,7 @@ mod tests {
                 peer_address: "b1:7172".to_owned(),
                 listeners: Vec::new(),
                 supported_level: tidelog_cluster::FeatureLevel::NEWEST,
+                rack: None,
             }),
             Command::UnfenceBroker(BrokerIncarnation {
                 broker,

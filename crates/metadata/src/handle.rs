@@ -24,6 +24,7 @@ use crate::config::{MetadataConfig, RaftConfig};
 use crate::contact::LastContact;
 use crate::forming::{Bootstrap, FormError, Formation};
 use crate::leader::LeaderTracker;
+use crate::membership;
 use crate::network::Network;
 use crate::node_id::RaftNodeId;
 use crate::peer::PeerPool;
@@ -35,6 +36,7 @@ use crate::raft_types::{Raft, TypeConfig};
 use crate::step_down::{self, Leadership};
 use crate::store::agreement::Agreement;
 use crate::store::{self, DbError};
+use crate::voters::VoterChanges;
 
 /// Number of threads in Raft's own runtime.
 const RAFT_THREADS: usize = 2;
@@ -83,6 +85,8 @@ struct Inner {
     quorum_ack: QuorumAck,
     inbound: Arc<InboundCalls>,
     leadership: Arc<Leadership>,
+    /// See [`VoterChanges::changing`].
+    changing: Arc<tokio::sync::Mutex<()>>,
     agreement: Agreement,
     /// Set if the leader's log contradicts an entry that this node has applied. Describes the
     /// conflict.
@@ -268,15 +272,14 @@ impl Metadata {
         self.inner.formation.borrow().clone()
     }
 
-    /// The brokers that vote on the metadata.
+    /// Returns the brokers that vote on the metadata, by id: the old and the new ones during a
+    /// change, and the configured ones until this node has joined.
     pub fn voters(&self) -> Vec<BrokerId> {
-        let metrics = self.inner.raft.metrics();
-        metrics
-            .borrow()
-            .membership_config
-            .voter_ids()
-            .filter_map(|node| RaftNodeId(node).broker())
-            .collect()
+        let voters = membership::voters(&self.inner.raft, &self.inner.peers);
+        if voters.is_empty() {
+            return self.inner.config.voters.keys().copied().collect();
+        }
+        voters.into_keys().collect()
     }
 
     /// The broker that this node belongs to.
@@ -373,10 +376,9 @@ impl Metadata {
         }
     }
 
-    /// Records the peer address that a broker reports. Ignored for voters, whose configured address
-    /// takes precedence.
+    /// Records the peer address that a broker reports. Ignored if it has a configured one.
     pub(crate) fn note_address(&self, broker: BrokerId, address: &str) {
-        if !self.inner.config.voters.contains_key(&broker) {
+        if !self.inner.config.has_address(broker, &self.image()) {
             self.peers().set_address(broker, address);
         }
     }
@@ -388,6 +390,11 @@ impl Metadata {
 
     pub(crate) fn raft(&self) -> &Raft {
         &self.inner.raft
+    }
+
+    /// Waits until no other change of the membership is running.
+    pub(crate) async fn lock_membership(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.inner.changing.lock().await
     }
 
     pub(crate) fn contact(&self) -> Arc<LastContact> {
@@ -441,6 +448,7 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
         quorum_ack: QuorumAck::new(raft.metrics()),
         inbound: Arc::clone(&inbound),
         leadership: Arc::clone(&leadership),
+        changing: Arc::default(),
         agreement: stores.agreement,
         contradiction: OnceLock::new(),
         supported_levels: Mutex::default(),
@@ -476,6 +484,15 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
         published.images.subscribe(),
         stop.clone(),
     ));
+    let changes = VoterChanges {
+        raft: raft.clone(),
+        peers: peers.clone(),
+        images: published.images.subscribe(),
+        leadership: Arc::clone(&leadership),
+        changing: Arc::clone(&inner.changing),
+        lease: config.raft.election_max,
+    };
+    tokio::spawn(changes.run(stop.clone()));
     let pre_voter = PreVoter {
         raft: raft.clone(),
         peers: peers.clone(),
@@ -565,11 +582,13 @@ async fn follow_image(
             peers.set_cluster_id(id);
         }
         for broker in image.brokers.values().filter(|broker| broker.id != config.broker) {
-            if !config.voters.contains_key(&broker.id) {
+            if !config.has_address(broker.id, &image) {
                 peers.set_address(broker.id, &broker.peer_address);
             }
             peers.registered(broker.id, broker.epoch);
         }
+        let removed = image.removed_brokers.keys().copied();
+        peers.set_absent(removed.filter(|broker| image.broker(*broker).is_none()).collect());
         tokio::select! {
             () = stop.cancelled() => return,
             changed = images.changed() => if changed.is_err() { return },

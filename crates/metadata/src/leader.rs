@@ -82,7 +82,7 @@ impl LeaderTracker {
                 let quiet = self.config.raft.election_max.saturating_sub(self.contact.age());
                 tokio::time::sleep(quiet.max(POLL_INTERVAL)).await;
                 let answer = if self.is_isolated() {
-                    find_leader(&self.config, &self.peers).await
+                    find_leader(&self.config, &self.raft, &self.peers).await
                 } else {
                     None
                 };

@@ -27,6 +27,7 @@
 //! - [`peer`]: channels between brokers, with an identity on every request
 //! - [`forming`]: a cluster's first start, wiped disks and learners
 //! - `membership_change`: how the leader admits a joining node
+//! - `voters`: how the leader changes the voters, and drops removed brokers
 //! - [`service`]: the services of the peer listener
 //! - `store`: log, vote, state and snapshots on disk
 //! - `codec`: protobuf, on disk and between brokers
@@ -63,6 +64,7 @@ pub mod service;
 mod sleep;
 mod step_down;
 mod store;
+mod voters;
 
 #[cfg(test)]
 mod tests;

@@ -44,6 +44,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
     let broker = node
         .broker()
         .ok_or_else(|| Status::invalid_argument("broker id 0 is invalid; set broker.id to 1 or higher"))?;
+    let _changing = metadata.lock_membership().await;
     let before = membership(metadata);
     let others = other_nodes(&before, node);
     if others.is_empty() {
@@ -56,6 +57,10 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
             add_learner(metadata, node, address).await?;
         }
         return Ok(());
+    }
+    if !before.voter_ids().any(|voter| others.contains(&voter)) && metadata.image().broker(broker).is_none() {
+        // The old node is that of a removed broker, so its address is out of date.
+        metadata.note_address(broker, address);
     }
     others_are_gone(metadata, broker, node, &others).await?;
     // If a membership change is unfinished, start from the voter set that it is moving to.

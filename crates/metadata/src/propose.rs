@@ -9,7 +9,7 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, RaftError};
 use thiserror::Error;
-use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level};
+use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level, retirement};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::metadata_client::MetadataClient;
 use tidelog_proto::internal::v1::propose_response::Result as Proposed;
@@ -246,21 +246,24 @@ impl Metadata {
     }
 
     /// Returns a refusal if this broker is the metadata leader, and `command` registers a broker
-    /// with a data directory that has been replaced.
+    /// with a data directory that has been replaced or removed.
     fn refuse_replaced(&self, command: &Command) -> Option<Outcome> {
         let Command::RegisterBroker(register) = command else {
             return None;
         };
         let node = RaftNodeId::new(register.broker, register.directory);
-        let replaced = {
+        let (is_stranger, has_successor) = {
             let metrics = self.raft().metrics();
             let metrics = metrics.borrow();
             let membership = metrics.membership_config.membership();
-            metrics.state == ServerState::Leader
-                && membership.get_node(&node.0).is_none()
-                && !other_nodes(membership, node).is_empty()
+            let is_stranger = metrics.state == ServerState::Leader && membership.get_node(&node.0).is_none();
+            (is_stranger, !other_nodes(membership, node).is_empty())
         };
-        replaced.then(|| Outcome {
+        // The image has only the last directory of a removed broker.
+        if is_stranger && self.image().removed_brokers.contains_key(&register.broker) {
+            return Some(self.refused(retirement::refusal(register.broker)));
+        }
+        (is_stranger && has_successor).then(|| Outcome {
             index: self.applied_index(),
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,

@@ -26,6 +26,7 @@ use crate::codec::{DecodeError, command, outcome, raft, rpc};
 use crate::config::openraft_lease;
 use crate::contact::LastContact;
 use crate::handle::Metadata;
+use crate::membership;
 use crate::membership_change::admit;
 use crate::node_id::RaftNodeId;
 use crate::peer::{CertifiedBroker, IdentityCheck, PeerRequest};
@@ -261,6 +262,10 @@ impl raft_server::Raft for RaftCalls {
             membership_index: self.membership_index(),
             term: self.raft.metrics().borrow().current_term,
             unreached,
+            voter_addresses: membership::voters(&self.raft, self.metadata.peers())
+                .into_iter()
+                .map(|(broker, address)| (broker.get(), address))
+                .collect(),
         }))
     }
 

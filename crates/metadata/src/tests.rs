@@ -20,6 +20,7 @@ mod failover;
 mod leadership;
 mod replacement;
 mod rollback;
+mod voters;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 const PROPOSE: Duration = Duration::from_secs(10);
@@ -211,6 +212,7 @@ impl Group {
             peer_address: format!("127.0.0.1:{}", 40_000 + broker),
             listeners: Vec::new(),
             supported_level: FeatureLevel::NEWEST,
+            rack: None,
         };
         self.node(via)
             .propose(Command::RegisterBroker(register), PROPOSE)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 use tidelog_cluster::command::{
     AddPartitions, AlterPartition, AlterTopicConfigs, DeleteTopic, InitCluster, MarkBroker, PurgeTopics,
-    RegisterBroker, RestoreTopic,
+    RegisterBroker, RestoreTopic, RetireBroker,
 };
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::ids::Listener;
@@ -43,6 +43,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
             listeners: listeners_to(&register.listeners),
             feature_level: FeatureLevel::FIRST.0,
             speaks: register.supported_level.0,
+            rack: register.rack.clone(),
         }),
         Command::FenceBroker(broker) => Kind::FenceBroker(incarnation_to(*broker)),
         Command::UnfenceBroker(broker) => Kind::UnfenceBroker(incarnation_to(*broker)),
@@ -101,6 +102,16 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
             broker_id: broker.get(),
             through: through.0,
         }),
+        Command::RetireBroker(retire) => Kind::RetireBroker(pb::RetireBrokerCommand {
+            broker_id: retire.broker.get(),
+            retiring: retire.retiring,
+        }),
+        Command::RemoveBroker(broker) => Kind::RemoveBroker(broker.get()),
+        Command::SetVoters(voters) => Kind::SetVoters(moves::voters_to(voters)),
+        Command::SetRack { broker, rack } => Kind::SetRack(pb::SetRackCommand {
+            broker: Some(incarnation_to(*broker)),
+            rack: rack.clone(),
+        }),
     };
     pb::ClusterCommand { command: Some(kind) }
 }
@@ -122,6 +133,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
             peer_address: register.peer_address,
             listeners: listeners_from(register.listeners),
             supported_level: level_from(register.speaks),
+            rack: register.rack,
         }),
         Kind::FenceBroker(broker) => Command::FenceBroker(incarnation_from(broker)?),
         Kind::UnfenceBroker(broker) => Command::UnfenceBroker(incarnation_from(broker)?),
@@ -178,6 +190,16 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::ForgetRemoved(forget) => Command::ForgetRemoved {
             broker: broker_id(forget.broker_id)?,
             through: MetadataIndex(forget.through),
+        },
+        Kind::RetireBroker(retire) => Command::RetireBroker(RetireBroker {
+            broker: broker_id(retire.broker_id)?,
+            retiring: retire.retiring,
+        }),
+        Kind::RemoveBroker(broker) => Command::RemoveBroker(broker_id(broker)?),
+        Kind::SetVoters(voters) => Command::SetVoters(moves::voters_from(voters)?),
+        Kind::SetRack(set) => Command::SetRack {
+            broker: incarnation_from(set.broker.ok_or(DecodeError::Field("broker"))?)?,
+            rack: set.rack,
         },
     })
 }

@@ -1,13 +1,13 @@
-//! Encoding of the commands, results and records of moves.
+//! Encoding of the commands, results and records of moves and of voters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_cluster::command::PartitionMoves;
 use tidelog_proto::internal::v1::command_outcome::{RefusedMoves, refused_moves};
 use tidelog_proto::storage::v1::{
-    MovePartitionsCommand, cluster_partition_record as record, move_partitions_command,
+    MovePartitionsCommand, ReplicaList, cluster_partition_record as record, move_partitions_command,
 };
-use tidelog_types::{PartitionIndex, Reassignment, Refusal, RemovedReplica, TopicIdPartition};
+use tidelog_types::{BrokerId, PartitionIndex, Reassignment, Refusal, RemovedReplica, TopicIdPartition};
 
 use super::{DecodeError, broker_id, broker_ids, broker_numbers, uuid};
 
@@ -91,4 +91,14 @@ pub(super) fn removed_from(stored: &[record::RemovedReplica]) -> Result<Vec<Remo
         })
     });
     removed.collect()
+}
+
+pub(super) fn voters_to(voters: &BTreeSet<BrokerId>) -> ReplicaList {
+    ReplicaList {
+        broker_ids: voters.iter().map(|voter| voter.get()).collect(),
+    }
+}
+
+pub(super) fn voters_from(list: ReplicaList) -> Result<BTreeSet<BrokerId>, DecodeError> {
+    list.broker_ids.into_iter().map(broker_id).collect()
 }

@@ -69,6 +69,7 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(CommandOutput::PartitionsMoved { refused }) => Kind::PartitionsMoved(moves::refusals_to(refused)),
         Ok(CommandOutput::MoveRateSet) => Kind::MoveRateSet(Done {}),
         Ok(CommandOutput::RemovedForgotten) => Kind::RemovedForgotten(Done {}),
+        Ok(CommandOutput::BrokersChanged) => Kind::BrokersChanged(Done {}),
     };
     pb::CommandOutcome {
         index: outcome.index.0,
@@ -120,6 +121,7 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         }),
         Kind::MoveRateSet(Done {}) => Ok(CommandOutput::MoveRateSet),
         Kind::RemovedForgotten(Done {}) => Ok(CommandOutput::RemovedForgotten),
+        Kind::BrokersChanged(Done {}) => Ok(CommandOutput::BrokersChanged),
     };
     Ok(Outcome {
         index: MetadataIndex(message.index),

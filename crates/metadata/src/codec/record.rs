@@ -75,6 +75,11 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         Change::NextProducerId(id) => Record::NextProducerId(id.0),
         Change::SecuritySet(entry) => Record::Security(security::entry_to(entry)),
         &Change::MoveRate(bytes_per_second) => Record::MoveRate(pb::MoveRate { bytes_per_second }),
+        Change::BrokerRemoved { broker, directory } => Record::RemovedBroker(pb::RemovedBrokerRecord {
+            broker_id: broker.get(),
+            directory_id: bytes(directory.as_bytes()),
+        }),
+        Change::Voters(voters) => Record::Voters(moves::voters_to(voters)),
         Change::Queue(image) => Record::Queue(queue::image_to(image)),
     };
     pb::ClusterRecord { record: Some(record) }
@@ -129,6 +134,8 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::NextProducerId(_)
             | Change::SecuritySet(_)
             | Change::MoveRate(_)
+            | Change::BrokerRemoved { .. }
+            | Change::Voters(_)
             | Change::Queue(_) => {}
         }
     }
@@ -166,6 +173,11 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
             Record::Queue(record) => Change::Queue(Arc::new(queue::image_from(record)?)),
             Record::MoveRate(rate) => Change::MoveRate(rate.bytes_per_second),
+            Record::RemovedBroker(removed) => Change::BrokerRemoved {
+                broker: broker_id(removed.broker_id)?,
+                directory: uuid!(DirectoryId, removed.directory_id, "directory id")?,
+            },
+            Record::Voters(voters) => Change::Voters(moves::voters_from(voters)?),
             Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),
         },
     ))
@@ -182,6 +194,8 @@ fn broker_to(broker: &BrokerImage) -> pb::BrokerRecord {
         peer_address: broker.peer_address.clone(),
         listeners: listeners_to(&broker.listeners),
         feature_level: FeatureLevel::FIRST.0,
+        retiring: broker.retiring,
+        rack: broker.rack.clone(),
     }
 }
 
@@ -195,6 +209,8 @@ fn broker_from(broker: pb::BrokerRecord) -> Result<BrokerImage, DecodeError> {
         disk: disk_from(broker.disk)?,
         peer_address: broker.peer_address,
         listeners: listeners_from(broker.listeners),
+        retiring: broker.retiring,
+        rack: broker.rack,
     })
 }
 

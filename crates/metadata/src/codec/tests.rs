@@ -47,6 +47,7 @@ fn commands() -> Vec<Command> {
                 address: "broker-3:7171".to_owned(),
             }],
             supported_level: FeatureLevel::FIRST,
+            rack: None,
         }),
         Command::FenceBroker(incarnation(1)),
         Command::UnfenceBroker(incarnation(2)),
@@ -113,6 +114,16 @@ fn later_commands() -> Vec<Command> {
             feature_level: FeatureLevel::NEWEST,
         }),
         Command::RaiseFeatureLevel(FeatureLevel(2)),
+        Command::RetireBroker(tidelog_cluster::command::RetireBroker {
+            broker: broker(2),
+            retiring: true,
+        }),
+        Command::RemoveBroker(broker(2)),
+        Command::SetVoters([broker(1), broker(3), broker(4)].into()),
+        Command::SetRack {
+            broker: incarnation(1),
+            rack: "eu-1a".to_owned(),
+        },
         Command::DeleteTopic(DeleteTopic {
             topic_id: topic_id(),
             now_ms: 9,

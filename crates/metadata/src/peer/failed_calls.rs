@@ -2,6 +2,7 @@
 //! broker is dialled until it responds. While the dials fail, this broker's heartbeats report it as
 //! unreachable.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use tidelog_cluster::reachability::{DIAL_TIMEOUT, PROBE_INTERVAL};
@@ -15,11 +16,22 @@ use super::PeerPool;
 impl PeerPool {
     /// Records that a call to `broker` failed or ended unexpectedly.
     pub fn missed(&self, broker: BrokerId) {
+        if self.inner.absent.lock().contains(&broker) {
+            return;
+        }
         if let Some(peer) = self.inner.peers.lock().get_mut(&broker) {
             peer.missed.get_or_insert_with(Instant::now);
         }
         self.inner.failed_calls.lock().missed(broker);
         self.inner.call_failed.notify_one();
+    }
+
+    /// Sets the brokers that were removed from the cluster, and stops dialling them.
+    pub(crate) fn set_absent(&self, brokers: BTreeSet<BrokerId>) {
+        for broker in &brokers {
+            self.inner.failed_calls.lock().reached(*broker);
+        }
+        *self.inner.absent.lock() = brokers;
     }
 
     /// Returns the brokers whose calls began to fail less than `limit` ago, each with the time of

@@ -13,7 +13,7 @@ mod connection;
 mod failed_calls;
 mod identity;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -93,6 +93,8 @@ struct Inner {
     cluster_id: Arc<OnceLock<ClusterId>>,
     peers: Mutex<BTreeMap<BrokerId, Peer>>,
     failed_calls: Mutex<FailedCalls>,
+    /// Removed brokers. Failed calls to them are expected, and start no probes.
+    absent: Mutex<BTreeSet<BrokerId>>,
     /// Notified when a call fails.
     call_failed: Notify,
     /// Notified when a broker registers again, because a broker with failed calls may then be
@@ -154,6 +156,7 @@ impl PeerPool {
                 cluster_id: Arc::new(OnceLock::new()),
                 peers: Mutex::new(peers.collect()),
                 failed_calls: Mutex::default(),
+                absent: Mutex::default(),
                 call_failed: Notify::new(),
                 returned: Notify::new(),
             }),

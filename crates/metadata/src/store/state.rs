@@ -211,6 +211,9 @@ fn put_change(db: &Db, batch: &mut WriteBatch, change: &Change) {
             batch.delete_range_cf(&family, first, end);
         }
         Change::SecurityRemoved(key) => batch.delete_cf(&family, StateKey::Security(key.clone()).bytes()),
+        Change::BrokerRemoved { broker, .. } => {
+            batch.delete_cf(&family, StateKey::Broker(broker.get()).bytes());
+        }
         Change::QueueDeleted(id) => batch.delete_cf(&family, StateKey::Queue(*id).bytes()),
         _ => {}
     }

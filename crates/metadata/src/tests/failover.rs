@@ -21,6 +21,7 @@ async fn wait_ends_on_response_fencing_or_timeout() {
         peer_address: group.addresses[&broker].clone(),
         listeners: Vec::new(),
         supported_level: FeatureLevel::NEWEST,
+        rack: None,
     });
     let epoch = node.propose(register, PROPOSE).await.unwrap().result.unwrap();
     let incarnation = BrokerIncarnation { broker, epoch };

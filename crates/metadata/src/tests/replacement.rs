@@ -113,6 +113,7 @@ async fn replace(mut group: Group, victim: u32) {
                 peer_address: String::new(),
                 listeners: Vec::new(),
                 supported_level: FeatureLevel::NEWEST,
+                rack: None,
             }),
             PROPOSE,
         )
@@ -260,6 +261,7 @@ async fn m30_directory_with_session_is_not_replaced() {
         peer_address: group.addresses[&id(victim)].clone(),
         listeners: Vec::new(),
         supported_level: FeatureLevel::NEWEST,
+        rack: None,
     };
     let via = group.node(leader);
     let registered = via

@@ -42,6 +42,7 @@ pub(super) fn entry_of(leader: (u64, u64), index: u64) -> Entry {
             peer_address: "nowhere:1".to_owned(),
             listeners: Vec::new(),
             supported_level: FeatureLevel::NEWEST,
+            rack: None,
         };
         EntryPayload::Normal(EncodedCommand(command::to_bytes(&Command::RegisterBroker(
             register,
