@@ -20,8 +20,8 @@ use tidelog_history::Invariant;
 use tidelog_types::{BrokerId, TopicIdPartition};
 
 use crate::broker::Process;
+use crate::config::Config;
 use crate::config::queues::state_topic;
-use crate::config::{Config, VOTERS};
 use crate::context::SimEvent;
 use crate::message::Site;
 use crate::network::NetworkCut;
@@ -63,10 +63,12 @@ enum Kind {
     AlterQueue,
     DeleteDeadLetterTopic,
     Move,
+    Retire,
+    ChangeVoters,
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 32] = [
+const KINDS: [(Kind, u64); 34] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -99,6 +101,8 @@ const KINDS: [(Kind, u64); 32] = [
     (Kind::AlterQueue, 12),
     (Kind::DeleteDeadLetterTopic, 2),
     (Kind::Move, 80),
+    (Kind::Retire, 20),
+    (Kind::ChangeVoters, 15),
 ];
 
 /// Time allowed for operations in progress to finish once all faults are repaired. It is much
@@ -127,6 +131,8 @@ pub(crate) enum FaultStep {
     Pause(BrokerId, Duration),
     /// Moves leaderships back to the preferred leaders.
     Balance,
+    /// Works towards the removal of the retiring broker. This step reschedules itself.
+    Decommission,
 }
 
 impl FaultStep {
@@ -147,6 +153,11 @@ pub(crate) struct Nemesis {
     is_healed: bool,
     /// The broker whose disk was lost, until the new disk has caught up.
     lost: Option<BrokerId>,
+    /// The broker that the operator is removing.
+    retiring: Option<BrokerId>,
+    /// True once the operator has proposed a change of the voters or a retirement. A proposal may
+    /// be committed at any later time.
+    has_changed_voters: bool,
     /// Until this time, the metadata leader may still remember the wrong time of a wall clock that
     /// has since been corrected.
     clock_in_doubt_until: Duration,
@@ -162,7 +173,7 @@ impl Nemesis {
             | Kind::PauseQueueCoordinator
             | Kind::AlterQueue
             | Kind::DeleteDeadLetterTopic => config.queues.is_some(),
-            Kind::Move => config.has_moves,
+            Kind::Move | Kind::Retire | Kind::ChangeVoters => config.has_moves,
             _ => true,
         };
         let mut kinds = Vec::new();
@@ -180,6 +191,8 @@ impl Nemesis {
             is_stopped: false,
             is_healed: false,
             lost: None,
+            retiring: None,
+            has_changed_voters: false,
             clock_in_doubt_until: Duration::ZERO,
         }
     }
@@ -276,6 +289,7 @@ impl World {
                 }
             }
             FaultStep::Unmark(broker) => self.unmark(broker),
+            FaultStep::Decommission => self.decommission(),
             FaultStep::Heal(cuts) => {
                 for cut in cuts {
                     self.context.heal(Some(cut));
@@ -309,7 +323,11 @@ impl World {
             self.start(index);
         }
         self.clients.calm(&self.context);
-        let until = self.context.now + HEAL_TIMEOUT;
+        let copying = self
+            .nemesis
+            .retiring
+            .map_or(Duration::ZERO, |_| retirement::TIMEOUT);
+        let until = self.context.now + HEAL_TIMEOUT + copying;
         while !self.is_healthy() && self.context.now < until {
             let next = self.context.now + CHECK_INTERVAL;
             if !self.run_until(next) {
@@ -320,17 +338,19 @@ impl World {
         if self.is_healthy() {
             self.nemesis.is_healed = true;
         } else {
-            let why = "a broker that was stopped, or paused, does not come back";
+            let why =
+                "a broker that was stopped or paused does not come back, or one that retires is not removed";
             self.context.history.fail(Invariant::L31, why);
         }
     }
 
-    /// True if every broker is running and none is paused or stopping.
+    /// True if every broker is running, and none is paused, stopping or retiring.
     fn is_healthy(&self) -> bool {
-        self.hosts.iter().all(|host| {
-            let stays = |process: &Process| !process.is_stopping();
-            !host.is_paused && host.process.as_ref().is_some_and(stays)
-        })
+        self.nemesis.retiring.is_none()
+            && self.hosts.iter().all(|host| {
+                let stays = |process: &Process| !process.is_stopping();
+                !host.is_paused && host.process.as_ref().is_some_and(stays)
+            })
     }
 
     fn inflict(&mut self, kind: Kind) -> bool {
@@ -376,6 +396,8 @@ impl World {
             Kind::AlterQueue => self.alter_queue(),
             Kind::DeleteDeadLetterTopic => self.delete_dead_letter_topic(),
             Kind::Move => self.move_partitions(),
+            Kind::Retire => self.retire_some(),
+            Kind::ChangeVoters => self.change_voters(),
         }
     }
 
@@ -501,11 +523,10 @@ impl World {
         let Some(process) = &self.hosts[Self::index_of(broker)].process else {
             return;
         };
-        let votes = broker.get() as usize > VOTERS
-            || self.hosts[Self::index_of(leader)]
-                .process
-                .as_ref()
-                .is_some_and(|leader| leader.has_settled_voter(process.node()));
+        let leader = self.hosts[Self::index_of(leader)].process.as_ref();
+        let votes = leader.is_some_and(|leader| {
+            !leader.voters().contains(&broker) || leader.has_settled_voter(process.node())
+        });
         let known = image.broker(broker).map(|known| known.directory);
         if is_in_sync && votes && known == Some(process.directory()) {
             self.nemesis.lost = None;
@@ -710,6 +731,7 @@ mod forgetting;
 mod moves;
 mod network;
 mod queues;
+mod retirement;
 #[cfg(test)]
 mod tests;
 mod topics;

@@ -96,7 +96,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 70] = [
 /// - Bugs with purged topics, with the clean-up and the rate of moves, or with a disk that loses
 ///   entries which only one other voter has, are caught by scripted scenarios.
 /// - Bugs in logins and rights are caught by the tests beside those rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 27] = [
+pub const ELSEWHERE: [(Mutant, &str, &str); 28] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -111,6 +111,11 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 27] = [
     ),
     (
         Mutant::ForgetRemovedEarly,
+        "directed scenario",
+        Invariant::P40.name(),
+    ),
+    (
+        Mutant::TakeBackRetired,
         "directed scenario",
         Invariant::P40.name(),
     ),

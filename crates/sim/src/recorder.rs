@@ -56,6 +56,10 @@ pub struct RunStats {
     pub unreachable_runs: u64,
     /// Number of voters that lost their disk and rejoined the quorum with a new data directory.
     pub voters_replaced: u64,
+    /// Number of changes to voters that an operator chose.
+    pub voter_changes: u64,
+    /// Number of removed brokers whose ids were given to empty machines.
+    pub brokers_removed: u64,
     /// Coordinators that began to serve.
     pub coordinators: u64,
     /// Members that were removed after a timeout.
@@ -181,6 +185,8 @@ impl RunStats {
                 &mut self.unreachable_runs,
             ),
             ("voters replaced", &mut self.voters_replaced),
+            ("voter changes", &mut self.voter_changes),
+            ("brokers removed", &mut self.brokers_removed),
             ("coordinators loaded", &mut self.coordinators),
             ("members removed", &mut self.members_removed),
             ("commits", &mut self.commits),

@@ -74,6 +74,9 @@ impl AppliedMetadata {
         if let Some(rate) = image.move_rate {
             digest = digest_onto(digest, &rate);
         }
+        if image.voters.is_some() || !image.removed_brokers.is_empty() {
+            digest = digest_onto(digest, &(&image.voters, &image.removed_brokers));
+        }
         if !image.queues.is_empty() {
             digest = digest_onto(digest, &image.queues);
         }
@@ -125,6 +128,8 @@ mod tests {
             disk: tidelog_cluster::DiskPace::Healthy,
             peer_address: String::new(),
             listeners: Vec::new(),
+            retiring: false,
+            rack: None,
         }))
     }
 

@@ -57,6 +57,12 @@ impl Process {
         if self.controller.is_none() {
             return;
         }
+        if let Some(chosen) = &self.applied.image.voters {
+            self.raft.follow_voters(chosen, context);
+        }
+        if self.raft.leads().is_none() {
+            return;
+        }
         self.follow_sessions(context);
         self.run_detector(context);
         self.run_upkeep(context);
@@ -223,9 +229,14 @@ impl Process {
             None => offsets_topic,
             Some(_) => state_topic(),
         };
+        // Finding them in the log is slow, and only a removal depends on which they are.
+        let voters = match self.applied.image.voters {
+            Some(_) => self.raft.voting_brokers(),
+            None => context.config.broker_ids().take(VOTERS).collect(),
+        };
         let moment = UpkeepInput {
             image: &self.applied.image,
-            voters: VOTERS as u32,
+            voters: &voters,
             purge_progress: &controller.purge_progress,
             supported: &self.supported_levels,
             now,
@@ -317,8 +328,8 @@ fn topic_to_restore(image: &ClusterImage, context: &Context) -> Option<TopicId> 
 /// data independently. The first partition's leader is not the metadata leader, and as few of its
 /// replicas as possible are on voters.
 fn apart_from_metadata(topic: &TopicSpec, metadata_leader: BrokerId, config: &Config) -> u64 {
-    let brokers: Vec<_> = config.broker_ids().collect();
-    let voters = &brokers[..VOTERS.min(brokers.len())];
+    let brokers: Vec<_> = config.broker_ids().map(Into::into).collect();
+    let voters: Vec<_> = config.broker_ids().take(VOTERS).collect();
     let starts = 0..u64::from(config.brokers);
     let start = starts.min_by_key(|start| {
         let replicas = &place(&brokers, 1, topic.replication_factor, *start)[0];

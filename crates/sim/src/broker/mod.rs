@@ -324,6 +324,11 @@ impl Process {
         self.disk.directory
     }
 
+    /// Returns the brokers that vote, as far as this one knows.
+    pub(crate) fn voters(&self) -> Vec<BrokerId> {
+        self.raft.voting_brokers()
+    }
+
     /// True if the node is a voter and no membership change is in progress.
     pub(crate) fn has_settled_voter(&self, node: NodeId) -> bool {
         self.raft.has_settled_voter(node)

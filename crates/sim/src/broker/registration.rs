@@ -116,6 +116,7 @@ impl Process {
                     peer_address: String::new(),
                     listeners: Vec::new(),
                     supported_level: self.supported_level,
+                    rack: None,
                 });
                 self.propose(command, Purpose::Register, timeout, context);
             }

@@ -61,6 +61,7 @@ impl World {
             peer_address: String::new(),
             listeners: Vec::new(),
             supported_level: FeatureLevel::NEWEST,
+            rack: None,
         }))
     }
 }

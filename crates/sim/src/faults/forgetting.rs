@@ -31,7 +31,7 @@ impl World {
         // Another voter's log contains the leader's whole log if it is at least as long and ends in
         // the same term.
         let has_all = |(_, (term, index)): &(BrokerId, (u64, u64))| *term == own.0 && *index >= own.1;
-        if ends.len() == VOTERS && ends.iter().all(has_all) {
+        if !self.nemesis.has_changed_voters && ends.len() == VOTERS && ends.iter().all(has_all) {
             let count = self.context.random.between(1, MAX_FORGOTTEN);
             self.roll_back(leader, own.1.saturating_sub(count));
         }

@@ -37,7 +37,7 @@ impl World {
         !moves.is_empty() && self.submit_command(Command::MovePartitions(moves))
     }
 
-    fn draw_brokers(&mut self, count: usize) -> Vec<BrokerId> {
+    pub(super) fn draw_brokers(&mut self, count: usize) -> Vec<BrokerId> {
         let mut all: Vec<_> = self.context.config.broker_ids().collect();
         let mut draw = || all.remove(self.context.random.below(all.len() as u64) as usize);
         (0..count).map(|_| draw()).collect()

@@ -1,16 +1,17 @@
-//! The leader's part of the simulated Raft: it replicates and commits entries, and replaces voters
-//! that lost their data directory.
+//! The leader's part of the simulated Raft: it replicates and commits entries, replaces voters
+//! that lost their data directory, and changes to the chosen voters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::Command;
+use tidelog_cluster::voters::{self, Members};
 use tidelog_cluster::voting::is_majority;
 use tidelog_types::BrokerId;
 
-use super::node::{Peer, Raft, Role};
-use super::{NodeId, Payload, RaftMessage, broker_of};
+use super::node::{ELECTION_MAX, Peer, Raft, Role};
+use super::{LogEntry, NodeId, Payload, RaftMessage, broker_of};
 use crate::context::Context;
 use crate::recorder::digest_of;
 
@@ -200,19 +201,41 @@ impl Raft {
         }
     }
 
+    /// True if the newest membership and an entry of this term are committed.
+    fn may_change_voters(&self) -> bool {
+        let is_membership = |entry: &Arc<LogEntry>| matches!(entry.payload, Payload::Membership(_));
+        let newest = self.log.iter().rposition(is_membership);
+        newest.is_none_or(|at| (at as u64) < self.commit)
+            && self.commit > 0
+            && self.log[self.commit as usize - 1].term == self.term
+    }
+
+    /// Begins a change to the chosen voters if one is due, and steps down once this node has no vote.
+    pub(crate) fn follow_voters(&mut self, chosen: &BTreeSet<BrokerId>, context: &mut Context) {
+        let sets = self
+            .leads()
+            .filter(|_| self.may_change_voters())
+            .map(|_| self.voters());
+        let Some([old]) = sets.as_deref() else {
+            return;
+        };
+        if !old.contains(&self.node) {
+            return self.step_down(context);
+        }
+        if let Some(new) = voters::next(&View(self, context.now), chosen) {
+            context.history.stats.voter_changes += 1;
+            self.push(Payload::Membership(vec![old.clone(), new]), context);
+            self.replicate(context);
+        }
+    }
+
     /// If a voter has come back with a new data directory, and so as a new node, makes the new node
     /// a voter in place of the old one. The change goes through a joint configuration.
     fn replace_lost(&mut self, context: &mut Context) {
-        let is_settled = self
-            .log
-            .iter()
-            .rposition(|entry| matches!(entry.payload, Payload::Membership(_)))
-            .is_none_or(|at| (at as u64) < self.commit);
-        let sets = self.voters();
-        let blank_committed = self.commit > 0 && self.log[self.commit as usize - 1].term == self.term;
-        if !is_settled || !blank_committed {
+        if !self.may_change_voters() {
             return;
         }
+        let sets = self.voters();
         if let [_, new] = sets.as_slice() {
             self.push(Payload::Membership(vec![new.clone()]), context);
             self.replicate(context);
@@ -236,5 +259,30 @@ impl Raft {
             self.push(Payload::Membership(vec![old.clone(), new]), context);
             self.replicate(context);
         }
+    }
+}
+
+/// What a leader knows of the nodes at a time.
+struct View<'a>(&'a Raft, Duration);
+
+impl Members for View<'_> {
+    fn voters(&self) -> Vec<Vec<NodeId>> {
+        self.0.voters()
+    }
+
+    fn broker_of(&self, node: NodeId) -> Option<BrokerId> {
+        broker_of(node)
+    }
+
+    fn ready_node(&self, broker: BrokerId) -> Option<NodeId> {
+        let Self(raft, now) = self;
+        let Role::Leader(peers) = &raft.role else {
+            return None;
+        };
+        let Some(peer) = peers.get(&broker) else {
+            return Some(raft.node);
+        };
+        let is_alive = now.saturating_sub(peer.acked?) <= ELECTION_MAX;
+        peer.node.filter(|_| is_alive && peer.matched >= raft.commit)
     }
 }

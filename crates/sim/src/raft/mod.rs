@@ -7,8 +7,8 @@
 //! and membership changes through a joint configuration. The rules for when a node campaigns or
 //! steps down come from the production code (see `pre_vote`).
 //!
-//! Every broker has a node, and the first three are voters. A node is identified by the broker's
-//! data directory. A broker whose directory was wiped returns as a new node, which replaces the old
+//! Every broker has a node, and the first three vote at first. A node is identified by the
+//! broker's data directory. A broker whose directory was wiped returns as a new node, which replaces the old
 //! node through a membership change.
 
 mod disk;

@@ -134,6 +134,17 @@ impl Raft {
         membership.unwrap_or_default()
     }
 
+    /// Returns the brokers that vote, by id.
+    pub(crate) fn voting_brokers(&self) -> Vec<BrokerId> {
+        let brokers: BTreeSet<_> = self
+            .voters()
+            .into_iter()
+            .flatten()
+            .filter_map(broker_of)
+            .collect();
+        brokers.into_iter().collect()
+    }
+
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }

@@ -282,7 +282,7 @@ impl Raft {
         self.step_down(context);
     }
 
-    fn step_down(&mut self, context: &mut Context) {
+    pub(super) fn step_down(&mut self, context: &mut Context) {
         self.see_term(self.term + 1, context);
         context.history.stats.resignations += 1;
     }

@@ -1,6 +1,7 @@
-//! Scenario actions of an operator who moves the scenario's partition.
+//! Scenario actions of an operator who moves the scenario's partition and removes brokers.
 
 use tidelog_cluster::Command;
+use tidelog_cluster::command::RetireBroker;
 use tidelog_types::BrokerId;
 
 use super::Cluster;
@@ -23,6 +24,33 @@ impl Cluster {
     pub fn set_move_rate(&mut self, bytes_per_second: Option<u64>) {
         self.submit_command(Command::SetMoveRate(bytes_per_second));
         self.until(|now| now.is_known_by_all(|image| image.move_rate == bytes_per_second));
+    }
+
+    /// Marks a broker as retiring, without waiting for the outcome.
+    #[track_caller]
+    pub fn retire(&mut self, broker: BrokerId) {
+        let retiring = true;
+        self.submit_command(Command::RetireBroker(RetireBroker { broker, retiring }));
+    }
+
+    /// Moves the internal topics and the vote to these brokers, without waiting for the outcome.
+    #[track_caller]
+    pub fn hand_over_to(&mut self, brokers: &[BrokerId]) {
+        let image = self.world.newest_image().expect("a broker runs");
+        let internal = image
+            .topics()
+            .filter(|topic| topic.is_internal)
+            .flat_map(|topic| topic.iter());
+        let moves = internal.map(|(id, _)| (id, Some(brokers.to_vec())));
+        self.submit_command(Command::MovePartitions(moves.collect()));
+        self.submit_command(Command::SetVoters(brokers.iter().copied().collect()));
+    }
+
+    /// True if the newest metadata has this broker, dead or alive.
+    pub fn has_broker(&self, broker: BrokerId) -> bool {
+        self.world
+            .newest_image()
+            .is_some_and(|image| image.broker(broker).is_some())
     }
 
     pub fn is_moving(&self) -> bool {

@@ -98,3 +98,40 @@ pub(crate) fn move_of_deleted_topic_goes_on_after_restore() {
     assert_eq!(cluster.log_of(new[2]), ["a", "b"]);
     cluster.ends_well();
 }
+
+#[test]
+pub(crate) fn removed_broker_returns_only_empty() {
+    let mut cluster = Scenario::of_brokers(4).topic(1, 3).build();
+    cluster.produce("a").is_acknowledged();
+    let ([leader, second, dead], new) = (cluster.replicas(), cluster.spare_broker());
+    cluster.kill(dead);
+    cluster.until(|now| now.is_fenced(dead));
+    cluster.retire(dead);
+    cluster.move_to(&[leader, second, new]);
+    cluster.hand_over_to(&[leader, second, new]);
+    cluster.until(|now| !now.has_broker(dead));
+    cluster.start(dead);
+    cluster.throughout(seconds(10), |now| !now.has_broker(dead));
+    cluster.lose_disk(dead);
+    cluster.until(|now| now.has_broker(dead) && !now.is_fenced(dead));
+    cluster.move_to(&[dead, leader, second]);
+    cluster.until(|now| now.is_at(&[dead, leader, second]));
+    assert_eq!(cluster.log_of(dead), ["a"]);
+    cluster.ends_well();
+}
+
+#[test]
+pub(crate) fn metadata_leader_hands_over_its_vote() {
+    let mut cluster = Scenario::of_brokers(4).topic(1, 3).build();
+    let old = cluster.metadata_leader();
+    let others: Vec<_> = cluster
+        .brokers()
+        .into_iter()
+        .filter(|broker| *broker != old)
+        .collect();
+    cluster.hand_over_to(&others);
+    cluster.until(|now| !now.has_no_metadata_leader() && now.metadata_leader() != old);
+    assert!(others.iter().all(|broker| cluster.votes(*broker)) && !cluster.votes(old));
+    cluster.produce("a").is_acknowledged();
+    cluster.ends_well();
+}

@@ -9,7 +9,7 @@ use crate::{compaction, elections, groups, metadata, moves, producers, replicati
 
 /// Each mutant, with a scenario that must fail under it.
 #[rustfmt::skip]
-const NOTICED: [(Mutant, fn()); 45] = [
+const NOTICED: [(Mutant, fn()); 46] = [
     (Mutant::AcknowledgeBeforeSync, replication::a_leader_waits_for_its_own_disk_too),
     (Mutant::CountUnsyncedLeader, replication::a_leader_waits_for_its_own_disk_too),
     (Mutant::ResumeOldEpoch, elections::quickly_restarted_leader_gets_new_epoch),
@@ -54,6 +54,7 @@ const NOTICED: [(Mutant, fn()); 45] = [
     (Mutant::EndMoveEarly, moves::move_waits_for_its_new_replica),
     (Mutant::KeepRemovedReplica, moves::broker_that_was_down_gets_partition_back_empty),
     (Mutant::ForgetRemovedEarly, moves::broker_that_was_down_gets_partition_back_empty),
+    (Mutant::TakeBackRetired, moves::removed_broker_returns_only_empty),
     (Mutant::HoldMembers, moves::lowest_rate_delays_no_producer),
 ];
 
