@@ -409,13 +409,37 @@ impl Admin for AdminApi {
         })))
     }
 
+    async fn retire_broker(
+        &self,
+        request: Request<v1::RetireBrokerRequest>,
+    ) -> Result<Response<v1::RetireBrokerResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        Ok(respond(
+            moves::retire(&self.moves, &caller, request.into_inner(), within).await,
+        ))
+    }
+
+    async fn set_voters(
+        &self,
+        request: Request<v1::SetVotersRequest>,
+    ) -> Result<Response<v1::SetVotersResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+        Ok(respond(
+            moves::set_voters(&self.moves, &caller, request.into_inner(), within).await,
+        ))
+    }
+
     async fn list_placements(
         &self,
         request: Request<v1::ListPlacementsRequest>,
     ) -> Result<Response<v1::ListPlacementsResponse>, Status> {
         let caller = self.callers.of(&request);
         let page = moves::list(&self.moves, &caller, request.into_inner());
+        let about = self.cluster.describe_broker(&caller);
         Ok(respond(page.map(|page| v1::ListPlacementsResponse {
+            room_bytes: about.map_or(0, |about| (about.disk)().room_bytes()),
             answered_by: Some(self.broker_health(&caller)),
             ..page
         })))

@@ -50,7 +50,7 @@ refusable! {
     MetadataResponse DescribeTopicResponse UpdateFeaturesResponse
     CreateTopicResponse AlterTopicConfigsResponse AddPartitionsResponse
     DeleteTopicResponse RestoreTopicResponse
-    MovePartitionsResponse SetMoveRateResponse ListPlacementsResponse
+    MovePartitionsResponse SetMoveRateResponse RetireBrokerResponse SetVotersResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse
     ReceiveResponse AcknowledgeResponse CreateQueueResponse AlterQueueResponse DescribeQueueResponse

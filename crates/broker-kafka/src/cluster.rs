@@ -51,6 +51,7 @@ pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) host: StrBytes,
     pub(crate) port: i32,
+    pub(crate) rack: Option<StrBytes>,
 }
 
 /// Returns the brokers that serve clients, with their addresses for the caller's listener.
@@ -67,6 +68,7 @@ fn node(call: &Call, image: &ClusterImage, id: BrokerId) -> Option<Node> {
         id: node_id(id),
         host: text(address.host()),
         port: address.port().into(),
+        rack: image.broker(id)?.rack.as_deref().map(text),
     })
 }
 
@@ -148,6 +150,7 @@ pub(crate) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
             .with_node_id(node.id)
             .with_host(node.host)
             .with_port(node.port)
+            .with_rack(node.rack)
     });
     MetadataResponse::default()
         .with_brokers(brokers.collect())
@@ -321,6 +324,7 @@ pub(crate) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
             .with_broker_id(node.id)
             .with_host(node.host)
             .with_port(node.port)
+            .with_rack(node.rack)
     });
     DescribeClusterResponse::default()
         .with_cluster_id(
@@ -438,6 +442,8 @@ mod tests {
                     disk: DiskPace::default(),
                     peer_address: String::new(),
                     listeners: Vec::new(),
+                    retiring: false,
+                    rack: None,
                 };
                 (broker.id, Arc::new(broker))
             });

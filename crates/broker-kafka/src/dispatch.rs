@@ -73,6 +73,7 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::ListPartitionReassignments => handle(call, request, moves::list),
         ApiKey::DescribeTopicPartitions => handle(call, request, partitions::describe),
         ApiKey::AlterPartitionReassignments => handle(call, request, moves::alter),
+        ApiKey::UnregisterBroker => handle(call, request, moves::unregister),
         ApiKey::AlterClientQuotas => handle(call, request, quotas::alter),
         ApiKey::DescribeUserScramCredentials => handle(call, request, credentials::describe),
         ApiKey::AlterUserScramCredentials => handle(call, request, credentials::alter),

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments, ListPartitionReassignments, and the broker configs with which
-//! Kafka's tools throttle a reassignment.
+//! AlterPartitionReassignments, ListPartitionReassignments, UnregisterBroker, and the broker
+//! configs with which Kafka's tools throttle a reassignment.
 
 use std::collections::HashSet;
 
@@ -16,6 +16,7 @@ use tidelog_kafka::messages::list_partition_reassignments_response::{
 use tidelog_kafka::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
+    UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 use tidelog_types::{ErrorCode, Refusal};
 
@@ -79,6 +80,20 @@ pub(crate) async fn alter(
             .with_name(topic.name)
     });
     answer.with_responses(topics.collect())
+}
+
+pub(crate) async fn unregister(call: Call, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+    let mut answer = UnregisterBrokerResponse::default().with_error_message(None);
+    let broker = brokers(&[request.broker_id]).map(|ids| ids[0]);
+    if let Err(refusal) = call
+        .api
+        .moves
+        .unregister(&call.caller, broker, MAX_CHANGE_WAIT)
+        .await
+    {
+        (answer.error_code, answer.error_message) = call.code_and_message(&refusal);
+    }
+    answer
 }
 
 pub(crate) async fn list(

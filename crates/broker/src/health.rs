@@ -13,6 +13,12 @@ pub trait Health: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the number of ISRs that this broker has yet to join after its start. It stays 0 once
+    /// it has been 0. Call this only while the broker is ready.
+    fn unsynced_replicas(&self) -> usize {
+        0
+    }
+
     /// Returns the time since the last contact with the metadata leader, or `None` if there was
     /// none. On the leader itself, this is the last contact with a quorum of voters.
     fn since_contact(&self) -> Option<Duration>;

@@ -105,7 +105,7 @@ pub use acks::Acks;
 pub use admin::Admin;
 pub use admin::read::{Excerpt, ExcerptBatch, OpenBatch, StoredBatch};
 pub use admin_types::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
-pub use admin_types::moves::{BrokerPlacements, CopyState, PartitionMove, Placement};
+pub use admin_types::moves::{BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement};
 pub use admin_types::queues::{
     DeadLetterPage, NewQueue, QueueChange, QueueConfig, QueueCounts, QueueDescription, QueuePartition,
     QueueSummary, QueueTotals, RecordState, RecordStatus, Redrive, RedriveCounts, RedriveStep,

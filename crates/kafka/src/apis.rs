@@ -120,6 +120,7 @@ apis! {
         DescribeClusterRequest => DescribeClusterResponse, cluster::DESCRIBE_CLUSTER;
     DescribeProducers 0 to 0,
         DescribeProducersRequest => DescribeProducersResponse, tools::DESCRIBE_PRODUCERS;
+    UnregisterBroker 0 to 0, UnregisterBrokerRequest => UnregisterBrokerResponse, tools::UNREGISTER_BROKER;
     ListTransactions 0 to 2,
         ListTransactionsRequest => ListTransactionsResponse, tools::LIST_TRANSACTIONS;
     ConsumerGroupHeartbeat 0 to 1,

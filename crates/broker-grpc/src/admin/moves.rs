@@ -1,9 +1,11 @@
-//! Admin.MovePartitions and Admin.ListPlacements.
+//! Admin.MovePartitions, Admin.RetireBroker, Admin.SetVoters and Admin.ListPlacements.
 
 use std::time::Duration;
 
 use prost::Message as _;
-use tidelog_broker::service::moves::{CopyState, MoveRequest, MoveService, Placements, broker_ids};
+use tidelog_broker::service::moves::{
+    BrokerRole, CopyState, MoveRequest, MoveService, Placements, broker_ids,
+};
 use tidelog_broker::service::{Caller, DecodeResult};
 use tidelog_cluster::image::TopicImage;
 use tidelog_proto::v1;
@@ -49,6 +51,48 @@ fn decode(one: v1::PartitionMove) -> DecodeResult<MoveRequest> {
     })
 }
 
+pub(super) async fn retire(
+    service: &MoveService,
+    caller: &Caller,
+    request: v1::RetireBrokerRequest,
+    within: Duration,
+) -> Result<v1::RetireBrokerResponse, Refusal> {
+    let broker = broker_ids([request.broker_id.into()]).map(|ids| ids[0]);
+    let index = service.retire(caller, (broker, !request.undo), within).await?;
+    Ok(v1::RetireBrokerResponse {
+        error: None,
+        metadata_index: index.0,
+    })
+}
+
+pub(super) async fn set_voters(
+    service: &MoveService,
+    caller: &Caller,
+    request: v1::SetVotersRequest,
+    within: Duration,
+) -> Result<v1::SetVotersResponse, Refusal> {
+    let voters = broker_ids(request.broker_ids.into_iter().map(i64::from));
+    let index = service.set_voters(caller, voters, within).await?;
+    Ok(v1::SetVotersResponse {
+        error: None,
+        metadata_index: index.0,
+    })
+}
+
+fn role(role: BrokerRole<'_>) -> v1::BrokerRole {
+    v1::BrokerRole {
+        broker_id: role.broker.id.get(),
+        alive: role.broker.is_active(),
+        rack: role.broker.rack.clone(),
+        votes: role.votes,
+        shall_vote: role.shall_vote,
+        retirement: role.retirement.map(|retirement| v1::Retirement {
+            reason: retirement.reason,
+            needs_operator: retirement.needs_operator,
+        }),
+    }
+}
+
 /// Returns one page. A token is the last entry's partition, a slash, and its topic.
 pub(super) fn list(
     service: &MoveService,
@@ -84,6 +128,11 @@ pub(super) fn list(
         bytes_per_second: all.rate(),
         next_token: last.map_or_else(String::new, |last| format!("{}/{}", last.partition, last.topic)),
         placements,
+        brokers: if after.is_none() {
+            all.brokers().map(role).collect()
+        } else {
+            Vec::new()
+        },
         ..Default::default()
     })
 }

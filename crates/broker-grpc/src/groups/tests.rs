@@ -63,6 +63,8 @@ fn image(leader: u32) -> Arc<ClusterImage> {
                     name: "main".to_owned(),
                     address: format!("broker-{id}:7171"),
                 }],
+                retiring: false,
+                rack: None,
             }))
         })
         .collect();

@@ -63,6 +63,8 @@ pub struct Sources {
 pub struct Config {
     /// This broker's id.
     pub broker_id: BrokerId,
+    /// The rack or zone, across which replicas are spread.
+    pub rack: Option<String>,
     /// Path of the data directory.
     pub data_dir: PathBuf,
     /// Memory limit for caches, memtables and unwritten data together, in bytes.

@@ -46,6 +46,9 @@ pub struct Broker {
     /// Disk space to keep free. Defaults to the smaller of 2 GiB and 5 % of the disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reserve: Option<ByteSize>,
+    /// The rack or zone; empty for none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub rack: String,
 }
 
 impl Default for Broker {
@@ -55,6 +58,7 @@ impl Default for Broker {
             data_dir: String::new(),
             memory_budget: ByteSize::mib(512),
             reserve: None,
+            rack: String::new(),
         }
     }
 }

@@ -4,6 +4,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use tidelog_cluster::DiskPace;
+use tidelog_cluster::placement::check_rack;
+use tidelog_cluster::voters::MAX_VOTERS;
 use tidelog_types::{BrokerId, limits};
 
 use super::addresses::{check_advertised, check_bind, check_host, is_loopback, is_unspecified, parse_voters};
@@ -22,8 +24,6 @@ const MIN_STALL_LIMIT: Duration = Duration::from_secs(1);
 const MAX_CLIENT_LISTENERS: usize = 16;
 /// Lowest allowed connection limit. A client has one connection to each broker.
 const MIN_CONNECTIONS: u32 = 16;
-/// Maximum number of voters. More would slow down elections without adding safety.
-const MAX_VOTERS: usize = 9;
 
 fn invalid(key: &'static str, problem: impl ToString) -> ConfigError {
     ConfigError::Invalid {
@@ -44,6 +44,10 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
     let memory_budget_bytes = raw.broker.memory_budget.as_u64();
     if memory_budget_bytes < MIN_MEMORY_BUDGET_BYTES {
         return Err(invalid("broker.memory_budget", "must be at least 32MiB"));
+    }
+    let rack = Some(raw.broker.rack.clone()).filter(|rack| !rack.is_empty());
+    if let Some(rack) = &rack {
+        check_rack(rack).map_err(|problem| invalid("broker.rack", problem))?;
     }
     let voters = voters(raw, broker_id)?;
     let peer_port =
@@ -84,6 +88,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
     Ok(Config {
         console: console(raw, &client_listeners, security.mode)?,
         broker_id,
+        rack,
         data_dir: raw.broker.data_dir.clone().into(),
         memory_budget_bytes,
         reserve_bytes: raw.broker.reserve.map(|size| size.as_u64()),

@@ -76,6 +76,12 @@ impl StartProgress {
         }
     }
 
+    /// Returns the reason why a ready broker is not in sync yet.
+    fn unsynced(&self) -> Option<String> {
+        let count = self.running.get()?.health.unsynced_replicas();
+        (count > 0).then(|| format!("catching up with {}", tidelog_types::plural(count, "partition")))
+    }
+
     fn troubles(&self) -> Vec<String> {
         self.running
             .get()
@@ -152,7 +158,11 @@ async fn livez() -> Json<Report> {
 }
 
 async fn readyz(State(progress): State<Arc<StartProgress>>, request: Parts) -> Response {
-    let reasons = progress.unready_reasons();
+    let mut reasons = progress.unready_reasons();
+    let mut names = request.uri.query().unwrap_or_default().split('&');
+    if reasons.is_empty() && names.any(|name| name.split('=').next() == Some("synced")) {
+        reasons.extend(progress.unsynced());
+    }
     let (code, status) = if reasons.is_empty() {
         (StatusCode::OK, "ok")
     } else {

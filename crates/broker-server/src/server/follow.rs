@@ -6,16 +6,17 @@ use tidelog_broker::controller::{BrokerStatus, Registration, RegistrationConfig}
 use tidelog_broker::coordinator::Coordinators;
 use tidelog_broker::partition::ReplicaManager;
 use tidelog_cluster::image::ClusterImage;
-use tidelog_cluster::level;
+use tidelog_cluster::{level, retirement};
 use tidelog_metadata::Metadata;
 use tidelog_storage::{OpenError, RocksStore};
-use tidelog_types::BrokerEpoch;
+use tidelog_types::{BrokerEpoch, BrokerId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::disk::{DiskWatch, damage};
 use super::hooks::Fatal;
+use super::shape;
 
 /// The components needed to join the cluster.
 pub(super) struct BringUp {
@@ -24,6 +25,8 @@ pub(super) struct BringUp {
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) registration: Arc<OnceLock<Registration>>,
     pub(super) registration_config: RegistrationConfig,
+    /// The brokers in `cluster.voters`.
+    pub(super) configured_voters: Vec<BrokerId>,
     pub(super) coordinators: Coordinators,
     pub(super) fatal: Fatal,
     /// Cancelled when the broker starts to shut down. Losing the registration and the metadata log
@@ -47,6 +50,12 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
     tasks.spawn(disk.run(stop.clone()));
     let marking = damage::keep_mark(bring_up.metadata.clone(), Arc::clone(&bring_up.replicas));
     tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(marking));
+    let (rack, voters) = (
+        bring_up.registration_config.rack.clone(),
+        bring_up.configured_voters.clone(),
+    );
+    let comparing = shape::follow(bring_up.metadata.clone(), rack, voters);
+    tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(comparing));
     let (replicas, token) = (Arc::clone(&bring_up.replicas), stop.clone());
     tasks.spawn(async move { replicas.run(token).await });
     tasks.spawn(Arc::clone(&bring_up.replicas).retain(stop.clone()));
@@ -69,9 +78,13 @@ impl BringUp {
         let registration = self
             .registration
             .get_or_init(|| Registration::start(self.metadata.clone(), self.registration_config.clone()));
-        let status = registration.status();
-        if let Err(reason) = self.follow(status).await {
-            self.fatal.fail(reason);
+        let following = self.follow(registration.status());
+        match registration.removed().run_until_cancelled(following).await {
+            Some(Ok(())) => {}
+            Some(Err(reason)) => self.fatal.fail(reason),
+            None => self
+                .fatal
+                .fail(retirement::refusal(self.metadata.broker()).message),
         }
     }
 

@@ -1,11 +1,13 @@
 //! The broker's readiness check.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tidelog_broker::controller::Registration;
 use tidelog_broker::health::Health;
 use tidelog_broker::partition::ReplicaManager;
+use tidelog_cluster::counts;
 use tidelog_metadata::Metadata;
 use tidelog_metadata::forming::Formation;
 
@@ -19,6 +21,7 @@ pub(super) struct HealthChecker {
     registration: Arc<OnceLock<Registration>>,
     hanging: StallReceiver,
     disk: DiskHandle,
+    has_synced: AtomicBool,
 }
 
 impl HealthChecker {
@@ -35,6 +38,7 @@ impl HealthChecker {
             registration,
             hanging,
             disk,
+            has_synced: AtomicBool::new(false),
         }
     }
 }
@@ -79,6 +83,15 @@ impl Health for HealthChecker {
             .chain(self.replicas.damage())
             .chain(self.replicas.id_shortage())
             .collect()
+    }
+
+    fn unsynced_replicas(&self) -> usize {
+        if self.has_synced.load(Ordering::Relaxed) {
+            return 0;
+        }
+        let count = counts::unsynced_replicas(&self.metadata.image(), self.metadata.broker());
+        self.has_synced.fetch_or(count == 0, Ordering::Relaxed);
+        count
     }
 
     fn since_contact(&self) -> Option<Duration> {

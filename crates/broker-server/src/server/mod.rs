@@ -20,6 +20,7 @@
 //! - `hooks`: callbacks from the replicas to the broker
 //! - `follow`: the background tasks
 //! - `health`, `metrics_collector`: the data behind the HTTP listener
+//! - `shape`: this broker's rack, and outdated lists of voters
 //! - `stall`: handles a stalled disk
 //! - `readiness`: logs readiness, and limits waiting during a graceful shutdown
 
@@ -36,6 +37,7 @@ mod listeners;
 mod metrics_collector;
 mod readiness;
 mod services;
+mod shape;
 mod stall;
 
 use std::path::PathBuf;
@@ -269,6 +271,7 @@ impl Server {
             replicas: Arc::clone(&replicas),
             registration: Arc::clone(&registration),
             registration_config: registration_config(&config, &bound, &store, &replicas),
+            configured_voters: config.voters.iter().map(|voter| voter.id).collect(),
             coordinators,
             fatal,
             stopping: stop_clients.clone(),
@@ -345,6 +348,14 @@ impl Server {
             .ok()
             .and_then(|reason| reason.clone())
             .unwrap_or_else(|| "the broker's background tasks ended".to_owned())
+    }
+
+    /// True if the broker has [`failed`](Self::failed) because the cluster has removed it. A restart
+    /// cannot help.
+    pub fn is_removed(&self) -> bool {
+        self.registration
+            .get()
+            .is_some_and(|registration| registration.removed().is_cancelled())
     }
 
     /// If this broker's disk is stalled, returns a description of the stalled operation. In that
@@ -585,6 +596,7 @@ fn registration_config(
     RegistrationConfig {
         peer_address: config.peer_advertise.clone(),
         listeners: bound.advertised(),
+        rack: config.rack.clone(),
         timings: controller_config(config),
         disk: store.waits(),
         purged: replicas.purged_index(),

@@ -86,7 +86,6 @@ impl Components<'_> {
         let authorizer = Authorizer::new(config.security.clone(), metadata.subscribe(), Arc::clone(metrics));
         let settings = TopicSettings {
             defaults: config.topic_defaults,
-            voters: config.voters.iter().map(|voter| voter.id).collect(),
             clock: clock.clone(),
         };
         let is_caught_up = self.watch_catching_up();
@@ -150,6 +149,7 @@ impl Components<'_> {
                 total_bytes: disk.total_bytes(),
                 free_bytes: disk.free_bytes(),
                 used_bytes: disk.used_bytes(),
+                reserve_bytes: disk.reserve_bytes(),
             }),
         }
     }

@@ -15,7 +15,7 @@ use tidelog_cluster::{FeatureLevel, Outcome, proposal};
 use tidelog_metadata::{Metadata, ProposeError, since_boot};
 use tidelog_storage::rocks::DiskWaits;
 use tidelog_types::advice::without_advice;
-use tidelog_types::{BrokerEpoch, Refusal};
+use tidelog_types::{BrokerEpoch, ErrorCode, Refusal};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +34,7 @@ pub struct RegistrationConfig {
     pub peer_address: String,
     /// The advertised client listeners.
     pub listeners: Vec<Listener>,
+    pub rack: Option<String>,
     pub timings: ControllerConfig,
     /// Latency statistics of the record database's disk. Heartbeats report its sync latency.
     pub disk: Arc<DiskWaits>,
@@ -70,6 +71,8 @@ pub struct Registration {
     fence: SelfFence,
     /// True while the disk is stalled. The session task pauses until the disk recovers.
     suspended: Arc<watch::Sender<bool>>,
+    /// Cancelled when the cluster refuses this broker, because it was removed.
+    removed: CancellationToken,
     tasks: TaskTracker,
     /// Ends the session task.
     pub(super) stop: CancellationToken,
@@ -84,6 +87,7 @@ impl Registration {
             unreached: Arc::default(),
             fence: SelfFence::default(),
             suspended: Arc::default(),
+            removed: CancellationToken::new(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             metadata,
@@ -101,6 +105,11 @@ impl Registration {
     /// and whether it reports itself as ready.
     pub fn status(&self) -> watch::Receiver<BrokerStatus> {
         self.status.subscribe()
+    }
+
+    /// Returns a token that is cancelled once the cluster has removed this broker.
+    pub fn removed(&self) -> CancellationToken {
+        self.removed.child_token()
     }
 
     /// Returns the reason why other brokers cannot reach this broker, if the metadata leader
@@ -176,6 +185,7 @@ struct SessionTask {
     unreached: Arc<UnreachableReason>,
     fence: SelfFence,
     suspended: watch::Receiver<bool>,
+    removed: CancellationToken,
     config: RegistrationConfig,
     /// Start time of the task, as time since boot. That clock keeps running while the machine is
     /// suspended, so a suspension counts towards the session timeout.
@@ -202,6 +212,7 @@ impl SessionTask {
             unreached: Arc::clone(&registration.unreached),
             fence: registration.fence.clone(),
             suspended: registration.suspended.subscribe(),
+            removed: registration.removed.clone(),
             started: since_boot(),
             session: BrokerSession::new(metadata.broker(), config.timings.session_timeout),
             proposed: None,
@@ -308,6 +319,7 @@ impl SessionTask {
             peer_address: self.config.peer_address.clone(),
             listeners: self.config.listeners.clone(),
             supported_level: FeatureLevel::NEWEST,
+            rack: self.config.rack.clone(),
         });
         self.proposed = Some(Box::pin(async move {
             ProposalOutcome::Registration(metadata.propose(register, timeout).await)
@@ -331,6 +343,8 @@ impl SessionTask {
                     tracing::info!(%epoch, "this broker registered with the metadata leader");
                     self.session.registered(epoch, index, now);
                 }
+                // The session stays unregistered, with no further attempt.
+                Err(refusal) if refusal.code == ErrorCode::BrokerIdNotRegistered => self.removed.cancel(),
                 Err(refusal) => {
                     tracing::error!(
                         refusal = refusal.to_string(),

@@ -121,6 +121,7 @@ impl Cluster {
         let registration = Registration::start(
             metadata.clone(),
             RegistrationConfig {
+                rack: None,
                 peer_address: self.voters[&id(broker)].clone(),
                 listeners: Vec::new(),
                 timings: self.timings,

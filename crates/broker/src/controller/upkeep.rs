@@ -32,11 +32,11 @@ pub(super) async fn run(
     }
     loop {
         let image = Arc::clone(&images.borrow_and_update());
-        let (voters, now) = (metadata.voters().len() as u32, started.elapsed());
+        let (voters, now) = (metadata.voters(), started.elapsed());
         let (purged, supported) = (purge_reports.snapshot(), metadata.supported_levels());
         let moment = UpkeepInput {
             image: &image,
-            voters,
+            voters: &voters,
             purge_progress: &purged,
             supported: &supported,
             now,
@@ -59,8 +59,15 @@ pub(super) async fn run(
 /// Returns true if the command was accepted and has been applied locally. Logs a refusal.
 async fn propose(metadata: &Metadata, command: Command) -> bool {
     let act = describe(&command);
+    let removed = match command {
+        Command::RemoveBroker(broker) => Some(broker),
+        _ => None,
+    };
     match metadata.propose(command, PROPOSE_TIMEOUT).await {
         Ok(outcome) => {
+            if let Some(broker) = removed.filter(|_| outcome.result.is_ok()) {
+                tracing::info!(%broker, "removed broker {broker} from the cluster for good");
+            }
             if let Err(refusal) = &outcome.result {
                 tracing::warn!(
                     refusal = without_advice(&refusal.to_string()),
@@ -86,6 +93,7 @@ const fn describe(command: &Command) -> &'static str {
         Command::CreateTopic(_) => "create an internal topic",
         Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "finish removing deleted topics",
         Command::ForgetRemoved { .. } => "finish moving partitions",
+        Command::RemoveBroker(_) => "remove a retired broker",
         Command::RaiseFeatureLevel(_) => "raise the cluster's feature level",
         Command::ElectPreferredLeaders => "move leaderships back to the preferred leaders",
         _ => "update the cluster metadata",

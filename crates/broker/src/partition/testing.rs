@@ -161,6 +161,7 @@ impl Rig {
                 peer_address: "h:1".to_owned(),
                 listeners: Vec::new(),
                 supported_level: FeatureLevel::NEWEST,
+                rack: None,
             }));
             let epoch = rig.image.broker(broker(id)).unwrap().epoch;
             rig.decide(Command::UnfenceBroker(BrokerIncarnation {

@@ -273,7 +273,7 @@ impl LoadService {
         let is_alive =
             |image: &ClusterImage, id: &BrokerId| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
         let down = &mut self.past.lock().down_since_ms;
-        down.retain(|id, _| !is_alive(now, id));
+        down.retain(|id, _| now.broker(*id).is_some_and(|broker| broker.fenced));
         // A broker that is catching up sees old deaths.
         if is_alive(before, &self.metadata.broker()) {
             let died = now

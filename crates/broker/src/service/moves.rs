@@ -1,5 +1,7 @@
 //! Moves partitions to other brokers, and describes where they are.
 
+mod brokers;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,13 +9,14 @@ use std::time::Duration;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::level::FOURTH;
 use tidelog_cluster::moves::{self, MAX_MOVES_AT_ONCE};
-use tidelog_cluster::proposal;
+use tidelog_cluster::proposal::{self, Proposal};
 use tidelog_metadata::Metadata;
 use tidelog_types::{
     BrokerId, ErrorCode, PartitionIndex, PartitionRegistration, Refusal, TopicIdPartition, TopicName,
 };
 use tokio::time::{Instant, timeout_at};
 
+pub use self::brokers::{BrokerRole, Retirement};
 use super::access::Operation;
 use super::change::change;
 use super::{Caller, DecodeResult, TopicRef};
@@ -43,6 +46,7 @@ pub struct MoveRequest {
 /// The partitions that a caller may see, as of one image.
 pub struct Placements {
     image: Arc<ClusterImage>,
+    voters: Vec<BrokerId>,
     caller: Caller,
     replicas: Arc<ReplicaManager>,
 }
@@ -58,7 +62,7 @@ pub struct LocalReplica {
 pub fn broker_ids(numbers: impl IntoIterator<Item = i64>) -> DecodeResult<Vec<BrokerId>> {
     let ids = numbers.into_iter().enumerate().map(|(at, number)| {
         if at == MAX_NAMED_BROKERS {
-            let text = format!("the list of replicas is too long; name at most {MAX_NAMED_BROKERS} brokers");
+            let text = format!("the list of brokers is too long; name at most {MAX_NAMED_BROKERS}");
             return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
         }
         u32::try_from(number).ok().and_then(BrokerId::new).ok_or_else(|| {
@@ -159,12 +163,31 @@ impl MoveService {
         bytes_per_second: Option<u64>,
         within: Duration,
     ) -> Result<MetadataIndex, Refusal> {
-        authorize()?;
-        let (proposal, deadline) = (proposal::set_move_rate(bytes_per_second), Instant::now() + within);
-        let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
-        outcome.result?;
+        let index = self
+            .apply(
+                caller,
+                authorize,
+                proposal::set_move_rate(bytes_per_second),
+                within,
+            )
+            .await?;
         let bytes_per_second = bytes_per_second.unwrap_or(moves::DEFAULT_RATE);
         tracing::info!(%caller, bytes_per_second, "set the rate at which partitions move");
+        Ok(index)
+    }
+
+    /// Makes a change, and waits until this broker's metadata shows it.
+    async fn apply(
+        &self,
+        caller: &Caller,
+        authorize: impl Fn() -> Result<(), Refusal> + Sync,
+        proposal: Proposal<()>,
+        within: Duration,
+    ) -> Result<MetadataIndex, Refusal> {
+        authorize()?;
+        let deadline = Instant::now() + within;
+        let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
+        outcome.result?;
         let _ = timeout_at(deadline, self.metadata.wait_for_index(outcome.index)).await;
         Ok(outcome.index)
     }
@@ -183,6 +206,7 @@ impl MoveService {
         caller.authorize_cluster(Operation::Describe)?;
         Ok(Placements {
             image: self.metadata.image(),
+            voters: self.metadata.voters(),
             caller: caller.by_cluster_right(Operation::Describe),
             replicas: Arc::clone(&self.replicas),
         })

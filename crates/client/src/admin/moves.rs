@@ -1,4 +1,4 @@
-//! Admin calls that move partitions to other brokers.
+//! Admin calls that move partitions, retire brokers and choose the voters.
 
 use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 
@@ -55,6 +55,20 @@ impl Admin {
     /// 64 MiB. Replicas that are in sync are never limited.
     pub async fn set_move_rate(&self, bytes_per_second: Option<u64>) -> Result<()> {
         let call = |channel, timeout| wire::set_rate(channel, bytes_per_second, timeout);
+        self.call_any_broker(self.timeout, call).await
+    }
+
+    /// Marks a broker as retiring, or takes that back. A retiring broker gets no new replica. Once
+    /// you have moved its replicas and its vote away, the cluster removes it for good.
+    pub async fn set_retiring(&self, broker: u32, retiring: bool) -> Result<()> {
+        let call = |channel, timeout| wire::retire(channel, broker, retiring, timeout);
+        self.call_any_broker(self.timeout, call).await
+    }
+
+    /// Chooses the 1, 3, 5, 7 or 9 brokers that vote on the metadata. It returns before they have
+    /// taken over; [`Admin::list_placements`] shows when they have.
+    pub async fn set_voters(&self, brokers: &[u32]) -> Result<()> {
+        let call = |channel, timeout| wire::set_voters(channel, brokers.to_vec(), timeout);
         self.call_any_broker(self.timeout, call).await
     }
 

@@ -42,6 +42,38 @@ pub struct BrokerPlacements {
     pub bytes_per_second: u64,
     /// The partitions, by topic name and index.
     pub placements: Vec<Placement>,
+    /// All brokers, by id.
+    pub brokers: Vec<BrokerRole>,
+    /// The bytes that a plan may give this broker: its free disk space less twice its reserve.
+    pub room_bytes: u64,
+}
+
+/// A broker's place in the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct BrokerRole {
+    /// The id of the broker.
+    pub broker_id: u32,
+    /// True if the broker serves, and is not shutting down.
+    pub alive: bool,
+    /// Its `broker.rack`.
+    pub rack: Option<String>,
+    /// True if it votes on the metadata.
+    pub votes: bool,
+    /// Differs from `votes` while the voters change.
+    pub shall_vote: bool,
+    /// Set while the broker is retiring.
+    pub retirement: Option<Retirement>,
+}
+
+/// What keeps a retiring broker in the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Retirement {
+    /// Completes a sentence whose subject is the broker, such as "waits for 3 replicas to move".
+    pub reason: String,
+    /// True if that stays until an operator acts.
+    pub needs_operator: bool,
 }
 
 /// Where a partition is, and where it moves. Brokers are identified by their ids.

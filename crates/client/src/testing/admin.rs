@@ -111,6 +111,8 @@ impl Admin for Broker {
         describe_history(DescribeHistoryRequest) -> DescribeHistoryResponse;
         move_partitions(MovePartitionsRequest) -> MovePartitionsResponse;
         set_move_rate(SetMoveRateRequest) -> SetMoveRateResponse;
+        retire_broker(RetireBrokerRequest) -> RetireBrokerResponse;
+        set_voters(SetVotersRequest) -> SetVotersResponse;
         list_placements(ListPlacementsRequest) -> ListPlacementsResponse;
         update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
     }

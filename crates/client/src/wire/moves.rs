@@ -1,4 +1,4 @@
-//! Admin.MovePartitions, Admin.SetMoveRate and Admin.ListPlacements.
+//! The calls that change a cluster's shape, and Admin.ListPlacements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,9 @@ use tidelog_proto::v1;
 
 use super::admin::{client, standing};
 use super::{RefusalWithHint, accepted, next_page, request, status_error};
-use crate::admin_types::moves::{BrokerPlacements, CopyState, PartitionMove, Placement};
+use crate::admin_types::moves::{
+    BrokerPlacements, BrokerRole, CopyState, PartitionMove, Placement, Retirement,
+};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
 
@@ -45,6 +47,26 @@ pub(crate) async fn set_rate(
     accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
 }
 
+pub(crate) async fn retire(
+    channel: Channel,
+    broker_id: u32,
+    retiring: bool,
+    timeout: Duration,
+) -> Result<()> {
+    let message = v1::RetireBrokerRequest {
+        broker_id,
+        undo: !retiring,
+    };
+    let result = client(channel).retire_broker(request(message, timeout)).await;
+    accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
+}
+
+pub(crate) async fn set_voters(channel: Channel, broker_ids: Vec<u32>, timeout: Duration) -> Result<()> {
+    let message = v1::SetVotersRequest { broker_ids };
+    let result = client(channel).set_voters(request(message, timeout)).await;
+    accepted(result.map_err(|status| status_error(&status))?.into_inner().error)
+}
+
 /// Fetches all pages. Each has the timeout.
 pub(crate) async fn placements(
     channel: Channel,
@@ -62,6 +84,8 @@ pub(crate) async fn placements(
         accepted(response.error)?;
         if is_first {
             all.metadata_index = response.metadata_index;
+            all.brokers = response.brokers.into_iter().map(role).collect();
+            all.room_bytes = response.room_bytes;
         }
         all.answered_by = response.answered_by.map(standing);
         all.bytes_per_second = response.bytes_per_second;
@@ -91,5 +115,19 @@ fn placement(proto: v1::Placement) -> Placement {
         to: proto.to,
         moving: proto.moving,
         size_bytes: proto.size_bytes,
+    }
+}
+
+fn role(proto: v1::BrokerRole) -> BrokerRole {
+    BrokerRole {
+        broker_id: proto.broker_id,
+        alive: proto.alive,
+        rack: proto.rack,
+        votes: proto.votes,
+        shall_vote: proto.shall_vote,
+        retirement: proto.retirement.map(|retirement| Retirement {
+            reason: retirement.reason,
+            needs_operator: retirement.needs_operator,
+        }),
     }
 }

@@ -61,6 +61,11 @@ pub(crate) const LIST_PARTITION_REASSIGNMENTS: Shape = Shape {
     ],
 };
 
+pub(crate) const UNREGISTER_BROKER: Shape = Shape {
+    compact_from: 0,
+    fields: &[int32("broker_id")],
+};
+
 pub(crate) const DESCRIBE_ACLS: Shape = Shape {
     compact_from: 2,
     fields: &[

@@ -18,6 +18,16 @@ pub struct DiskSpace {
     pub free_bytes: u64,
     /// Space used by files.
     pub used_bytes: u64,
+    /// Free space below which produces are refused.
+    pub reserve_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Returns the bytes that a plan of moves may add. Producers need the rest.
+    pub const fn room_bytes(&self) -> u64 {
+        self.free_bytes
+            .saturating_sub(self.reserve_bytes.saturating_mul(2))
+    }
 }
 
 /// The data that a broker reports about itself. Cheap to clone.
@@ -106,6 +116,7 @@ mod tests {
                 total_bytes: 10,
                 free_bytes: 4,
                 used_bytes: 5,
+                reserve_bytes: 1,
             }),
         };
         about.current_health()

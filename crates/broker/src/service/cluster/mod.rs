@@ -37,8 +37,8 @@ pub struct ClusterService {
 pub struct ClusterDescription {
     pub image: Arc<ClusterImage>,
     pub metadata_leader: Option<MetadataLeader>,
-    /// The configured voters of the metadata quorum.
-    pub voters: Arc<[BrokerId]>,
+    /// The voters of the metadata quorum.
+    pub voters: Vec<BrokerId>,
 }
 
 impl ClusterDescription {
@@ -159,7 +159,7 @@ impl ClusterService {
         ClusterDescription {
             image: self.metadata.image(),
             metadata_leader: self.metadata.leader(),
-            voters: Arc::clone(&self.settings.voters),
+            voters: self.metadata.voters(),
         }
     }
 }

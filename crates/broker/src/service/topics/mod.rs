@@ -52,8 +52,6 @@ pub struct TopicService {
 pub struct TopicSettings {
     /// Defaults for new topics.
     pub defaults: TopicDefaults,
-    /// The voters of the metadata quorum.
-    pub voters: Arc<[BrokerId]>,
     /// The clock that timestamps deletions, which determines how long a topic stays restorable.
     pub clock: WallClock,
 }
@@ -269,11 +267,18 @@ impl TopicService {
         command.partitions.get_or_insert(defaults.partitions);
         command.replication_factor = Some(replication_factor(
             topic.replication_factor,
-            self.metadata.image().brokers.len() as u32,
-            self.settings.voters.len() as u32,
+            self.metadata.image().staying_brokers(),
+            self.expected_brokers(),
             defaults,
         )?);
         Ok(command)
+    }
+
+    /// Returns the number of brokers that a starting cluster is known to get.
+    fn expected_brokers(&self) -> u32 {
+        let (image, voters) = (self.metadata.image(), self.metadata.voters());
+        let is_staying = |id: &&BrokerId| image.broker(**id).is_none_or(|broker| !broker.retiring);
+        voters.iter().filter(is_staying).count() as u32
     }
 
     /// Finds the topic that a request wants to change. An invalid name gets INVALID_TOPIC_EXCEPTION

@@ -244,6 +244,15 @@ fn admin_rows() -> Vec<Row> {
         unary!("Admin.SetMoveRate", [Cluster(Alter)], admin.set_move_rate, |t| {
             v1::SetMoveRateRequest::default()
         }),
+        unary!("Admin.RetireBroker", [Cluster(Alter)], admin.retire_broker, |t| {
+            v1::RetireBrokerRequest {
+                broker_id: 1,
+                undo: true,
+            }
+        }),
+        unary!("Admin.SetVoters", [Cluster(Alter)], admin.set_voters, |t| {
+            v1::SetVotersRequest { broker_ids: vec![1] }
+        }),
         unary!(
             "Admin.ListPlacements",
             [Cluster(Describe)],

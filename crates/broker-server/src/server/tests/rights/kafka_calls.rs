@@ -390,6 +390,9 @@ fn cluster_rows() -> Vec<Row> {
             m::AlterPartitionReassignmentsRequest::default()
         }),
         row(&[Cluster(Alter)], |_| m::UpdateFeaturesRequest::default()),
+        row(&[Cluster(Alter)], |_| {
+            m::UnregisterBrokerRequest::default().with_broker_id(9.into())
+        }),
         row(&[Cluster(Alter)], |t| {
             let topic = message!(elect_leaders_request::TopicPartitions {
                 topic: named(t.topic),
