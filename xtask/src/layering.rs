@@ -183,6 +183,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "types",
             "record",
             "group",
+            "cluster",
             "log",
             "storage",
             "broker-server",

@@ -19,6 +19,8 @@ pub struct Survey {
     pub newest: BrokerPlacements,
     /// By topic, partition and broker.
     replicas: BTreeMap<(String, u32, u32), (u64, Option<CopyState>)>,
+    /// The room of each broker that has responded.
+    rooms: BTreeMap<u32, u64>,
 }
 
 /// A replica on its way, or a move that has nothing to copy.
@@ -75,7 +77,7 @@ impl Survey {
     }
 
     fn of(cluster: ClusterDescription, views: impl Iterator<Item = BrokerPlacements>) -> Option<Self> {
-        let mut replicas = BTreeMap::new();
+        let (mut replicas, mut rooms) = (BTreeMap::new(), BTreeMap::new());
         let views = views.inspect(|view| {
             let broker = view.answered_by.as_ref().map_or(0, |standing| standing.broker_id);
             let own = view.placements.iter().filter_map(|one| {
@@ -85,6 +87,7 @@ impl Survey {
                 ))
             });
             replicas.extend(own);
+            rooms.insert(broker, view.room_bytes);
         });
         let is_current = |view: &BrokerPlacements| view.answered_by.as_ref().is_some_and(|it| !it.stale);
         let newest = views.max_by_key(|view| (view.metadata_index, is_current(view)))?;
@@ -92,7 +95,40 @@ impl Survey {
             cluster,
             newest,
             replicas,
+            rooms,
         })
+    }
+
+    /// Returns the brokers that vote now: the old and the new ones during a change.
+    pub fn voters(&self) -> Vec<u32> {
+        let voting = self.newest.brokers.iter().filter(|broker| broker.votes);
+        voting.map(|broker| broker.broker_id).collect()
+    }
+
+    /// Returns the brokers that vote once no change is running.
+    pub fn chosen_voters(&self) -> Vec<u32> {
+        let chosen = self.newest.brokers.iter().filter(|broker| broker.shall_vote);
+        chosen.map(|broker| broker.broker_id).collect()
+    }
+
+    /// Returns the bytes that a broker may be given beyond its running moves, if it has responded.
+    pub fn room_bytes(&self, broker: u32) -> Option<u64> {
+        let coming = self
+            .newest
+            .placements
+            .iter()
+            .filter(|one| one.moving && one.to.contains(&broker));
+        let left = coming.map(|one| self.size_bytes(one) - self.size_at(one, broker).unwrap_or(0));
+        Some(self.rooms.get(&broker)?.saturating_sub(left.sum()))
+    }
+
+    /// Returns the size of the largest replica that is known.
+    pub fn size_bytes(&self, placement: &Placement) -> u64 {
+        let brokers = placement.from.iter().chain(&placement.to);
+        brokers
+            .filter_map(|broker| self.size_at(placement, *broker))
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns the size of a broker's replica, if that broker has responded.

@@ -88,8 +88,7 @@ impl HealthFinding {
 
 const DAMAGED_DATA: &str = "DamagedData";
 const LISTENER_MISSING: &str = "ListenerMissing";
-const MAJORITY: &str =
-    "Check that a majority of the brokers in cluster.voters are running and can reach each other.";
+const MAJORITY: &str = "Check that a majority of the metadata voters are running and can reach each other.";
 
 /// Returns all that needs attention, errors first.
 pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
@@ -178,7 +177,7 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
                 _ => "Some of its partitions may be offline, because no other replica can become leader.",
             };
             let action = "Restart the broker. If it exits immediately, check the last line of its log. If it is \
-                 running, check its network.";
+                 running, check its network. If it is gone for good, run `tidelog cluster decommission`.";
             HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action)
                 .error(format!("broker {id} is down"))
                 .of_broker(id)

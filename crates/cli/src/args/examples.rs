@@ -48,11 +48,13 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "topic alter",
         "  tidelog topic alter orders --config min.insync.replicas=2
+  tidelog topic alter orders --replication-factor 3
   tidelog topic alter orders --delete-config max.message.bytes --dry-run",
     ),
     (
         "topic move",
-        "  tidelog topic move orders --partition 3 --to 1,2,4",
+        "  tidelog topic move orders --partition 3 --to 1,2,4
+  tidelog topic move orders -p 0 --to 4,2,3 -o json",
     ),
     (
         "topic trim",
@@ -180,6 +182,22 @@ const EXAMPLES: &[(&str, &str)] = &[
         "cluster status",
         "  tidelog cluster status
   tidelog cluster status --bootstrap 10.0.0.1:7171,10.0.0.2:7171 -o json",
+    ),
+    (
+        "cluster balance",
+        "  tidelog cluster balance --dry-run
+  tidelog cluster balance --yes",
+    ),
+    (
+        "cluster decommission",
+        "  tidelog cluster decommission 2
+  tidelog cluster decommission 1,2,3 --dry-run
+  tidelog cluster decommission 2 --undo",
+    ),
+    (
+        "cluster voters",
+        "  tidelog cluster voters
+  tidelog cluster voters 1,2,4",
     ),
     (
         "cluster moves",

@@ -35,6 +35,9 @@ pub(crate) struct Flags {
     /// Data directory (broker.data_dir)
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
+    /// The rack or zone; each partition's replicas are spread over racks (broker.rack)
+    #[arg(long, value_name = "NAME")]
+    rack: Option<String>,
     /// Metadata voters and their peer addresses: 1=HOST:PORT,2=HOST:PORT… (cluster.voters)
     #[arg(long, value_name = "VOTERS")]
     cluster: Option<String>,
@@ -99,6 +102,7 @@ impl Flags {
         }
         let texts = [
             ("broker.data_dir", &self.data_dir),
+            ("broker.rack", &self.rack),
             ("cluster.voters", &self.cluster),
             ("listeners.http.bind", &self.http_listen),
             ("listeners.sqs", &self.sqs_listen),
@@ -169,6 +173,7 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
             Ok(())
         }
         Some(reason) => {
+            let is_removed = server.is_removed();
             // A hanging disk must not keep the process from exiting.
             if tokio::time::timeout(ABANDON, server.abandon()).await.is_err() {
                 tracing::warn!(
@@ -176,7 +181,14 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
                      a crash; exiting anyway"
                 );
             }
-            anyhow::bail!("broker {id} stopped: {reason}")
+            if !is_removed {
+                anyhow::bail!("broker {id} stopped: {reason}");
+            }
+            let error = Failure::new(Exit::UnusableDirectory, reason).into();
+            if stay_when_unusable {
+                stay_if_unusable(&error, &signalled).await;
+            }
+            Err(error)
         }
     }
 }

@@ -6,12 +6,14 @@ use anyhow::Result;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use tidelog_client::{Admin, ClusterDescription, ErrorKind};
+use tidelog_toolkit::units::duration;
 use tidelog_toolkit::verdict::{Severity, findings};
 use tidelog_toolkit::verdict::{listeners, queues};
+use tokio::time::Instant;
 
 use super::status::{Figures, figures};
 use crate::args::ConnectFlags;
-use crate::exit::{Exit, Failure};
+use crate::exit::{self, Exit, Failure};
 use crate::output::{self, OutputFlag, OutputFormat};
 use crate::probe;
 
@@ -19,12 +21,19 @@ use crate::probe;
 /// in total.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
+/// Time between two checks of `--wait`, and between two of its lines.
+const INTERVAL: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Flags of `tidelog cluster health`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
     /// Check only this host's broker, through its HTTP listener
     #[arg(long)]
     pub(super) local: bool,
+    /// Ask until the cluster is healthy and every broker responds, for at most this long, e.g. 10m
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "local")]
+    wait: Option<Duration>,
     /// HTTP address of this host's broker
     #[arg(
         long,
@@ -57,21 +66,85 @@ struct Readiness {
     troubles: Vec<String>,
 }
 
-/// Checks the health of the cluster.
-pub(super) async fn run(flags: &Flags) -> Result<()> {
+/// The result of one look at the cluster.
+#[derive(Default)]
+struct Check {
+    troubles: Vec<String>,
+    warnings: Vec<String>,
+    /// Set if the cluster can have queues.
+    with_queues: Option<Admin>,
+}
+
+async fn check(flags: &Flags) -> Result<Check> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
     let figures = figures(&admin, &cluster).await?;
-    let mut troubles = troubles(&cluster, &figures);
+    let (mut troubles, mut warnings) = (troubles(&cluster, &figures), Vec::new());
     for finding in listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await) {
         match finding.severity {
             Severity::Error => troubles.push(finding.brief),
-            Severity::Warning => crate::report!("tidelog: warning: {}", finding.brief),
+            Severity::Warning => warnings.push(finding.brief),
         }
+    }
+    if flags.wait.is_some() && troubles.is_empty() {
+        // The metadata shows a broker that has just restarted as it was before.
+        let is_ready = |id: &u32| {
+            let standing = figures.get(id).and_then(|own| own.standing.as_ref());
+            standing.is_some_and(|standing| standing.unready_reasons.is_empty())
+        };
+        let reachable = cluster.brokers.iter().filter(|broker| !broker.address.is_empty());
+        let late = reachable
+            .map(|broker| broker.broker_id)
+            .filter(|id| !is_ready(id));
+        troubles.extend(late.map(|id| format!("broker {id} is not ready")));
+    }
+    Ok(Check {
+        troubles,
+        warnings,
+        with_queues: (cluster.feature_level >= queues::FEATURE_LEVEL).then_some(admin),
+    })
+}
+
+/// Checks until the cluster is healthy or `limit` has passed. A cluster that does not respond is
+/// unhealthy.
+async fn wait(flags: &Flags, limit: Duration) -> Result<Check> {
+    let (began, mut report_at) = (Instant::now(), Instant::now());
+    loop {
+        let checked = match check(flags).await {
+            Err(error) if exit::describe(&error).0 == Exit::Unreachable => Check {
+                troubles: vec![exit::describe(&error).1],
+                ..Check::default()
+            },
+            checked => checked?,
+        };
+        crate::waiting::answered();
+        if checked.troubles.is_empty() || began.elapsed() >= limit {
+            return Ok(checked);
+        }
+        if report_at <= Instant::now() {
+            crate::report!("tidelog: waiting: {}", checked.troubles.join(", "));
+            report_at = Instant::now() + REPORT_INTERVAL;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Checks the health of the cluster.
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let Check {
+        troubles,
+        warnings,
+        with_queues,
+    } = match flags.wait {
+        Some(limit) => wait(flags, limit).await?,
+        None => check(flags).await?,
+    };
+    for warning in warnings {
+        crate::report!("tidelog: warning: {warning}");
     }
     let healthy = troubles.is_empty();
     // In an unhealthy cluster, queues are held up as a consequence, and slow to answer.
-    if healthy && cluster.feature_level >= queues::FEATURE_LEVEL {
+    if let Some(admin) = with_queues.filter(|_| healthy) {
         report_queues(&admin).await;
     }
     let shown = HealthOutput {

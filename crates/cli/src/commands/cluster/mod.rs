@@ -1,9 +1,13 @@
 //! `tidelog cluster`
 
+mod balance;
+mod decommission;
 mod finalize;
 mod health;
 mod moves;
+pub(super) mod plan;
 mod status;
+mod voters;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -18,9 +22,15 @@ pub(crate) enum Command {
     Status(status::Flags),
     /// Check the health of the cluster, or of this host's broker; exit code 5 if unhealthy
     Health(health::Flags),
-    /// Show the partitions that move to other brokers; wait for them, cancel them, or set their
-    /// speed
+    /// Spread replicas and leaders evenly over brokers and racks, such as after adding a broker
+    Balance(balance::Flags),
+    /// Move everything off brokers, alive or dead, and remove them for good
+    Decommission(decommission::Flags),
+    /// Show the partitions that move and the brokers that retire; wait for them, cancel moves, or
+    /// set their speed
     Moves(moves::Flags),
+    /// Show or change the brokers that vote on the metadata
+    Voters(voters::Flags),
     /// Finish an upgrade and enable its new features; brokers cannot be downgraded afterwards. This
     /// happens automatically one hour after the last broker is upgraded
     Finalize(finalize::Flags),
@@ -33,6 +43,9 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Health(flags) if flags.local => health::local(flags),
         Command::Health(flags) => run_interruptible(Effect::Reads, health::run(flags)),
         Command::Moves(flags) => run_interruptible(flags.effect(), moves::run(flags)),
+        Command::Balance(flags) => run_interruptible(Effect::Changes, balance::run(flags)),
+        Command::Decommission(flags) => run_interruptible(Effect::Changes, decommission::run(flags)),
+        Command::Voters(flags) => run_interruptible(flags.effect(), voters::run(flags)),
         Command::Finalize(flags) => run_interruptible(Effect::Changes, finalize::run(flags)),
     }
 }

@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::ConnectFlags;
 use crate::commands::Effect;
-use crate::output::{self, Columns, OutputFlag, OutputFormat, or_dash};
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
 use crate::staleness::refuse_stale;
 use crate::suggest;
 
@@ -24,10 +25,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two lines of progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Printed after the voters have changed.
+pub(super) const LIST_VOTERS: &str =
+    "the voters have changed; list them in each broker's --cluster before its next start";
+
 /// Flags of `tidelog cluster moves`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// Wait until no partition moves
+    /// Wait until no partition moves, no broker retires, and the voters have changed
     #[arg(long)]
     wait: bool,
     /// Set the bytes per second that each broker may copy, such as 20MiB, or `default` for 64MiB
@@ -69,11 +74,34 @@ impl Flags {
 struct MovesOutput {
     bytes_per_second: u64,
     transfers: Vec<Transfer>,
+    retiring: Vec<RetiringBroker>,
+    /// Describes a running change of the voters.
+    voter_change: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct RetiringBroker {
+    broker: u32,
+    description: String,
+    needs_operator: bool,
 }
 
 impl MovesOutput {
     fn of(survey: &Survey, earlier: Option<&Survey>) -> Self {
+        let retiring = survey.newest.brokers.iter().filter_map(|broker| {
+            let retirement = broker.retirement.as_ref()?;
+            Some(RetiringBroker {
+                broker: broker.broker_id,
+                description: format!(
+                    "broker {} is retiring, and {}",
+                    broker.broker_id, retirement.reason
+                ),
+                needs_operator: retirement.needs_operator,
+            })
+        });
         Self {
+            retiring: retiring.collect(),
+            voter_change: voter_change(survey),
             bytes_per_second: survey.newest.bytes_per_second,
             transfers: survey.transfers(earlier),
         }
@@ -125,7 +153,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let first = survey(&admin).await?;
     let mut shown = MovesOutput::of(&first, None);
     if flags.wait {
-        shown = wait(&admin, first).await?;
+        shown = wait(&admin, first, &shown).await?;
     } else if shown
         .transfers
         .iter()
@@ -141,11 +169,31 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         shown.columns().print()?;
     }
     crate::report!("{}", shown.summary());
+    for line in shown
+        .retiring
+        .iter()
+        .map(|one| &one.description)
+        .chain(&shown.voter_change)
+    {
+        crate::report!("{line}");
+    }
     Ok(())
 }
 
-async fn survey(admin: &Admin) -> Result<Survey> {
+/// Describes a running change of the voters.
+pub(super) fn voter_change(survey: &Survey) -> Option<String> {
+    let chosen = survey.chosen_voters();
+    let mut brokers = survey.newest.brokers.iter();
+    let why = match brokers.find(|broker| broker.shall_vote && !broker.votes && !broker.alive) {
+        Some(down) => format!("; that waits for broker {}, which is down", down.broker_id),
+        None => String::new(),
+    };
+    (survey.voters() != chosen).then(|| format!("the voters are changing to {}{why}", join(&chosen)))
+}
+
+pub(super) async fn survey(admin: &Admin) -> Result<Survey> {
     let survey = Survey::take(admin, true).await?;
+    crate::waiting::answered();
     refuse_stale(survey.newest.answered_by.as_ref())?;
     Ok(survey)
 }
@@ -161,56 +209,87 @@ async fn cancel(admin: &Admin, topic: Option<&str>) -> Result<()> {
     let moves: Vec<_> = chosen
         .map(|one| PartitionMove::cancel(one.topic, one.partition))
         .collect();
+    crate::report!("cancelled {}", plural(cancel_all(admin, &moves).await?, "move"));
+    Ok(())
+}
+
+/// Returns the number of moves that had not ended yet.
+pub(super) async fn cancel_all(admin: &Admin, moves: &[PartitionMove]) -> Result<usize> {
     let mut cancelled = 0;
-    for result in admin.move_partitions(&moves).await? {
+    for result in admin.move_partitions(moves).await? {
         match result {
-            Ok(()) => cancelled += 1_usize,
+            Ok(()) => cancelled += 1,
             Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    crate::report!("cancelled {}", plural(cancelled, "move"));
-    Ok(())
+    Ok(cancelled)
 }
 
-/// Returns once nothing moves. It outlasts elections and restarts of brokers.
-async fn wait(admin: &Admin, mut last: Survey) -> Result<MovesOutput> {
-    let (mut shown, mut report_at) = (MovesOutput::of(&last, None), Instant::now());
-    while !shown.transfers.is_empty() {
-        let progress = match survey(admin).await {
+/// Returns once nothing changes by itself any more. Fails if a broker cannot retire then.
+async fn wait(admin: &Admin, first: Survey, before: &MovesOutput) -> Result<MovesOutput> {
+    let last = follow(admin, first, |now, earlier| {
+        progress(MovesOutput::of(now, Some(earlier)))
+    })
+    .await?;
+    let is_gone = |one: &&RetiringBroker| {
+        last.newest
+            .brokers
+            .iter()
+            .all(|known| known.broker_id != one.broker)
+    };
+    for one in before.retiring.iter().filter(is_gone) {
+        crate::report!("broker {} is removed; delete its data directory", one.broker);
+    }
+    let shown = MovesOutput::of(&last, None);
+    match shown.retiring.first() {
+        Some(stuck) => Err(Failure::new(Exit::Failed, &stuck.description).into()),
+        None => Ok(shown),
+    }
+}
+
+/// Surveys the cluster until `progress`, given a survey and the one before it, has nothing to
+/// report. It outlasts elections and restarts of brokers.
+pub(super) async fn follow(
+    admin: &Admin,
+    mut last: Survey,
+    progress: impl Fn(&Survey, &Survey) -> Option<String>,
+) -> Result<Survey> {
+    let (mut line, mut report_at) = (progress(&last, &last), Instant::now());
+    while let Some(text) = &line {
+        if report_at <= Instant::now() {
+            crate::report!("{text}");
+            report_at = Instant::now() + REPORT_INTERVAL;
+        }
+        sleep(INTERVAL / 2).await;
+        match survey(admin).await {
             // The brokers with newer metadata may have just died.
-            Ok(now) if now.newest.metadata_index < last.newest.metadata_index => progress(&shown),
-            Ok(now) => {
-                (shown, last) = (MovesOutput::of(&now, Some(&last)), now);
-                progress(&shown)
-            }
+            Ok(now) if now.newest.metadata_index < last.newest.metadata_index => {}
+            Ok(now) => (line, last) = (progress(&now, &last), now),
             Err(error) if error.downcast_ref().is_some_and(tidelog_client::Error::is_denied) => {
                 return Err(error);
             }
-            Err(error) => format!("tidelog: warning: {error}"),
-        };
-        if !shown.transfers.is_empty() {
-            if report_at <= Instant::now() {
-                crate::report!("{progress}");
-                report_at = Instant::now() + REPORT_INTERVAL;
-            }
-            sleep(INTERVAL).await;
+            Err(error) => line = Some(format!("tidelog: warning: {error}")),
         }
     }
-    Ok(shown)
+    Ok(last)
 }
 
-/// Returns the summary, with the first transfer that needs an operator.
-fn progress(shown: &MovesOutput) -> String {
+/// Describes what is running, with the first transfer that needs an operator.
+fn progress(shown: MovesOutput) -> Option<String> {
     let is_stuck = |one: &&Transfer| !matches!(one.state, TransferState::Copying | TransferState::Queued);
-    match shown.transfers.iter().find(is_stuck) {
-        Some(one) => format!(
+    if let Some(one) = shown.transfers.iter().find(is_stuck) {
+        return Some(format!(
             "{}; {}-{} {}",
             shown.summary(),
             one.topic,
             one.partition,
             one.description
-        ),
-        None => shown.summary(),
+        ));
     }
+    if !shown.transfers.is_empty() {
+        return Some(shown.summary());
+    }
+    let running = shown.retiring.into_iter().find(|one| !one.needs_operator);
+    shown.voter_change.or(running.map(|one| one.description))
 }

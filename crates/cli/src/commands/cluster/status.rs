@@ -8,7 +8,7 @@ use clap::Args;
 use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
-use tidelog_client::{Admin, BrokerDescription, BrokerFigures, ClusterDescription};
+use tidelog_client::{Admin, BrokerDescription, BrokerFigures, BrokerRole, ClusterDescription};
 use tidelog_toolkit::verdict::is_damage;
 
 use crate::args::ConnectFlags;
@@ -69,6 +69,10 @@ struct ShownBroker {
     /// True if the cluster has flagged this broker because its disk is far slower than those of the
     /// other brokers.
     slow_disk: bool,
+    /// Null without the right to describe the cluster, like the next.
+    rack: Option<String>,
+    /// True if the broker is being decommissioned.
+    retiring: Option<bool>,
     // The remaining fields come from the broker itself. They are null if it does not respond.
     version: Option<String>,
     /// The highest feature level that the broker supports.
@@ -92,7 +96,17 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Figures::default()
     });
     let answered_by = cluster.answered_by.clone();
-    let shown = ShownCluster::new(cluster, &figures);
+    let roles = roles(&admin, &cluster, &figures).await;
+    let mut shown = ShownCluster::new(cluster, &figures);
+    for role in roles {
+        if let Some(broker) = shown
+            .brokers
+            .iter_mut()
+            .find(|broker| broker.id == role.broker_id)
+        {
+            (broker.rack, broker.retiring) = (role.rack, Some(role.retirement.is_some()));
+        }
+    }
     output::show(flags.output.output, &shown, |wide| brokers(&shown, wide))?;
     if flags.output.output != OutputFormat::Json {
         crate::report!("{}", shown.summary());
@@ -101,6 +115,23 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         }
     }
     Ok(refuse_stale(answered_by.as_ref())?)
+}
+
+/// Asks one broker that has responded for the brokers' roles. An older version has none.
+async fn roles(admin: &Admin, cluster: &ClusterDescription, figures: &Figures) -> Vec<BrokerRole> {
+    let Some(broker) = cluster
+        .brokers
+        .iter()
+        .find(|broker| figures.contains_key(&broker.broker_id))
+    else {
+        return Vec::new();
+    };
+    let quick = admin.clone().timeout(FIGURES_TIMEOUT);
+    quick
+        .list_placements(&broker.address, true)
+        .await
+        .unwrap_or_default()
+        .brokers
 }
 
 /// Lists the problems that make otherwise ready brokers reject operations. Each entry starts with
@@ -213,6 +244,8 @@ impl ShownCluster {
                 "alive, damaged data"
             }
             (false, true, _) if !broker.troubles.is_empty() => "alive, refuses writes",
+            (false, true, _) if broker.retiring == Some(true) => "alive, retiring",
+            (false, false, _) if broker.retiring == Some(true) => "dead, retiring",
             (false, true, true) => "alive, leads metadata",
             (false, true, false) if broker.slow_disk => "alive, slow disk",
             (false, true, false) => "alive",
@@ -234,6 +267,8 @@ impl ShownBroker {
             leaders: broker.leaders,
             replicas: broker.replicas,
             slow_disk: broker.slow_disk,
+            rack: None,
+            retiring: None,
             version: figures.map(|figures| figures.version.clone()),
             feature_level: figures.map(|figures| figures.feature_level),
             uptime_ms: figures.map(|figures| figures.uptime.as_millis() as u64),
@@ -259,7 +294,10 @@ fn brokers(cluster: &ShownCluster, wide: bool) -> Columns {
         "EPOCH",
         "DIRECTORY-ID",
     ];
-    let mut columns = Columns::new(&names[..if wide { 12 } else { 9 }]);
+    let has_racks = cluster.brokers.iter().any(|broker| broker.rack.is_some());
+    let mut names = names[..if wide { 12 } else { 9 }].to_vec();
+    names.extend(has_racks.then_some("RACK"));
+    let mut columns = Columns::new(&names);
     for broker in &cluster.brokers {
         let uptime = broker.uptime_ms.map(Duration::from_millis);
         let mut row = vec![
@@ -278,6 +316,7 @@ fn brokers(cluster: &ShownCluster, wide: bool) -> Columns {
             row.push(broker.epoch.to_string());
             row.push(or_dash(broker.directory_id.as_ref()));
         }
+        row.extend(has_racks.then(|| or_dash(broker.rack.as_ref())));
         columns.row(row);
     }
     columns

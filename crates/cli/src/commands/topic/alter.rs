@@ -6,10 +6,14 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ConfigChange};
+use tidelog_cluster::balance::Goal;
+use tidelog_types::plural;
 
 use super::configs::{name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
-use crate::output::{self, OutputFlag};
+use crate::commands::cluster::plan::{self, Plan};
+use crate::commands::confirm::{self, ConfirmFlag};
+use crate::output::{self, OutputFlag, OutputFormat};
 use crate::suggest;
 
 /// Flags of `tidelog topic alter`.
@@ -23,12 +27,22 @@ pub(crate) struct Flags {
         long,
         value_name = "NAME=VALUE",
         value_parser = name_and_value,
-        required_unless_present = "delete_config"
+        required_unless_present_any = ["delete_config", "replication_factor"]
     )]
     config: Vec<(String, String)>,
     /// A config to reset to its default; repeatable
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
+    /// Give each partition this many replicas; brokers copy or delete them in the background
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..),
+        conflicts_with_all = ["config", "delete_config"]
+    )]
+    replication_factor: Option<u32>,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
     /// Validate the request without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -50,6 +64,9 @@ struct AlterOutput<'a> {
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
+    if let Some(factor) = flags.replication_factor {
+        return set_factor(flags, factor as usize).await;
+    }
     let mut change = ConfigChange::default().validate_only(flags.dry_run);
     for (name, value) in &flags.config {
         change = change.set(name, value);
@@ -85,6 +102,55 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         &shown,
         &format!("topic {} {what}{idle}", flags.name),
     )
+}
+
+/// The JSON output of `--replication-factor`.
+#[derive(Debug, Serialize)]
+struct FactorOutput<'a> {
+    name: &'a str,
+    /// False after a dry run, and if the topic has this factor.
+    altered: bool,
+    replication_factor: usize,
+    #[serde(flatten)]
+    plan: Plan,
+}
+
+async fn set_factor(flags: &Flags, factor: usize) -> Result<()> {
+    let (admin, name) = (flags.connect.admin().await?, &flags.name);
+    if let Err(error) = admin.describe_topic(name).await {
+        return Err(suggest::topic_error(&admin, name, error).await);
+    }
+    let survey = plan::survey(&admin).await?;
+    let plan = Plan::of(&survey, &[], Goal::Fill, |one| {
+        (one.topic == *name).then_some(factor)
+    })?;
+    if flags.output.output != OutputFormat::Json {
+        plan.print()?;
+    }
+    let (altered, replicas) = (!flags.dry_run && !plan.is_empty(), plural(factor, "replica"));
+    if altered {
+        if survey
+            .newest
+            .placements
+            .iter()
+            .any(|one| one.topic == *name && one.to.len() > factor)
+        {
+            confirm::ask(flags.confirm, &format!("Keep only {replicas} of topic {name}?"))?;
+        }
+        plan.start(&admin).await?;
+    }
+    let sentence = match (plan.is_empty(), altered) {
+        (true, _) => format!("topic {name} has {replicas} already"),
+        (false, true) => format!("topic {name} gets {replicas}; see `tidelog cluster moves`"),
+        (false, false) => format!("topic {name} would get {replicas} (dry run)"),
+    };
+    let shown = FactorOutput {
+        name,
+        altered,
+        replication_factor: factor,
+        plan,
+    };
+    output::done(flags.output.output, &shown, &sentence)
 }
 
 async fn refused(admin: &Admin, flags: &Flags, error: tidelog_client::Error) -> anyhow::Error {
