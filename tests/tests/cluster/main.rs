@@ -33,6 +33,7 @@ mod rights;
 mod secure_clients;
 mod securing;
 mod services;
+mod shape;
 mod shipped;
 mod signals;
 mod starting;

@@ -42,7 +42,7 @@ fn move_to(tidelog: &Program, brokers: &str) -> Result<String> {
 }
 
 fn transfers(tidelog: &Program) -> Result<Value> {
-    Ok(tidelog.json(&["cluster", "moves"])?["transfers"].take())
+    Ok(tidelog.json(&["cluster", "moves", "-o", "json"])?["transfers"].take())
 }
 
 async fn replicas(client: &Client) -> Result<Vec<u32>> {

@@ -86,6 +86,11 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
             );
             (answer.error_code, 0)
         }
+        ApiKey::UnregisterBroker => {
+            let request =
+                kafka_protocol::messages::UnregisterBrokerRequest::default().with_broker_id(9.into());
+            (client.call(version, &request).await?.error_code, 102)
+        }
         ApiKey::DescribeLogDirs => {
             let answer = client
                 .call(version, &DescribeLogDirsRequest::default().with_topics(None))

@@ -81,6 +81,7 @@ async fn broker_cannot_act_on_behalf_of_another() -> Result<()> {
         epoch: victim.broker_epoch,
     });
     let register = Command::RegisterBroker(storage::RegisterBrokerCommand {
+        rack: None,
         broker_id: victim.broker_id,
         directory_id: vec![7; 16].into(),
         peer_address: "127.0.0.1:1".to_owned(),
