@@ -10,6 +10,7 @@ use tidelog_types::{
 
 use crate::classic::ClassicGroup;
 use crate::ids::{AssignmentVersion, InstanceId, MemberEpoch, MemberId, Partitions, RequestId, StreamId};
+use crate::membership::MembershipChange;
 use crate::record::{ClassicProtocol, Record};
 use crate::sessions::SessionChange;
 use crate::subscription::Subscription;
@@ -326,6 +327,7 @@ pub struct Decision {
     pub(crate) group: Option<GroupId>,
     /// The new state of a classic group.
     pub(crate) classic: Option<Arc<ClassicGroup>>,
+    pub(crate) membership: Vec<MembershipChange>,
 }
 
 impl Decision {

@@ -39,12 +39,15 @@ use crate::errors;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions, RequestId};
 use crate::keys::Key;
 use crate::limits::{EXPIRY_CHECK_INTERVAL, NEW_PARTITION_MARGIN_MS, RETRY_AFTER};
+use crate::membership::{self, MembershipChange};
 use crate::record::{ClassicValue, CommittedOffset, MemberValue, Record};
 use crate::refusals;
 use crate::sessions::{SessionChange, Sessions};
 use crate::state::{Group, GroupPhase, State};
 use crate::subscription::Subscription;
 use crate::topics::Topics;
+
+const MAX_UNTAKEN_CHANGES: usize = 1000;
 
 /// The coordinator of one partition of `__consumer_offsets`. It lives as long as this broker leads
 /// that partition.
@@ -62,6 +65,8 @@ pub struct Coordinator {
     sessions: Sessions,
     classic: ClassicGroups,
     upkeep: Upkeep,
+    /// The changes that the driver has not taken yet.
+    membership: Vec<MembershipChange>,
 }
 
 #[derive(Debug)]
@@ -96,7 +101,13 @@ impl Coordinator {
             sessions: Sessions::default(),
             classic: ClassicGroups::default(),
             upkeep: Upkeep::default(),
+            membership: Vec::new(),
         }
+    }
+
+    /// Returns who has joined or left since the last call. Only the first thousand are kept.
+    pub fn take_membership_changes(&mut self) -> Vec<MembershipChange> {
+        std::mem::take(&mut self.membership)
     }
 
     /// Updates the topics. [`Self::due`] later returns the commands for the affected groups.
@@ -377,7 +388,9 @@ impl Machine for Coordinator {
     }
 
     fn decide(&self, command: &Command, now: Now) -> Decision {
-        decide::decide(self.context(now), command)
+        let mut decision = decide::decide(self.context(now), command);
+        decision.membership = membership::changes(self.context(now), command, &decision);
+        decision
     }
 
     fn records(decision: &Decision) -> &[Record] {
@@ -406,6 +419,8 @@ impl Machine for Coordinator {
             );
             self.end = end;
         }
+        self.membership.extend(decision.membership);
+        self.membership.truncate(MAX_UNTAKEN_CHANGES);
         for record in &decision.records {
             self.latest.replay(record);
             if let Record::Group { group, value } = record {

@@ -33,6 +33,7 @@
 //! - [`assignor`]: partition assignors
 //! - [`polled`]: members that poll for their assignment, as Kafka's clients do
 //! - `assignment_delay`: scheduling of target computations
+//! - `membership`: who joins and leaves, for the broker's log
 //! - `refusals`: errors for a coordinator that cannot serve requests
 //! - [`sessions`]: streams and deadlines; soft state that is lost with this coordinator
 //! - [`topics`], [`subscription`]: assignable topics, and members' subscriptions
@@ -49,6 +50,7 @@ mod errors;
 pub mod ids;
 mod keys;
 pub mod limits;
+mod membership;
 pub mod polled;
 pub mod record;
 mod refusals;
@@ -72,6 +74,7 @@ pub use ids::{
     AssignmentVersion, GroupEpoch, InstanceId, InvalidId, MemberEpoch, MemberId, Partitions, RequestId,
     StreamId,
 };
+pub use membership::{Departure, MembershipChange};
 pub use record::{
     ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment, GroupValue,
     MemberValue, Record,

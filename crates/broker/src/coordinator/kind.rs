@@ -45,6 +45,9 @@ pub trait Kind: Send + Sync + 'static {
     /// Passes updated cluster metadata to a state machine.
     fn follow(machine: &mut Self::Machine, view: Arc<Self::View>);
 
+    /// Logs what an operator should know of a machine's latest decisions.
+    fn log_events(_machine: &mut Self::Machine) {}
+
     /// Returns the number of entities, such as groups, in a loaded state machine. The broker logs
     /// this number when the coordinator starts serving.
     fn coordinated_count(machine: &Self::Machine) -> usize;

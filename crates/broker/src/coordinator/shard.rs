@@ -323,6 +323,7 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
                 () = tokio::time::sleep_until(deadline) => {}
             }
             self.work(More::No).await;
+            K::log_events(self.executor.machine_mut());
         }
     }
 

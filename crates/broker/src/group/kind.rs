@@ -9,9 +9,9 @@ use tidelog_group::{Command, Coordinator, GroupConfig, Record, Topics};
 use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 
-use super::codec;
 use super::replies::GroupReplies;
 use super::topics::topics_of;
+use super::{codec, member_log};
 use crate::coordinator::Kind;
 
 /// Group coordinators on `__consumer_offsets`, with the settings shared by all groups.
@@ -44,6 +44,13 @@ impl Kind for GroupKind {
 
     fn follow(coordinator: &mut Coordinator, topics: Arc<Topics>) {
         coordinator.set_topics(topics);
+    }
+
+    fn log_events(coordinator: &mut Coordinator) {
+        coordinator
+            .take_membership_changes()
+            .iter()
+            .for_each(member_log::log);
     }
 
     fn coordinated_count(coordinator: &Coordinator) -> usize {

@@ -11,6 +11,7 @@
 pub(crate) mod codec;
 mod handle;
 mod kind;
+mod member_log;
 mod replies;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -3,8 +3,14 @@
 use tidelog_types::ErrorCode;
 
 use super::*;
+use crate::Departure;
 
 const DAY: Duration = Duration::from_hours(24);
+
+fn departures(bench: &mut Bench) -> Vec<Option<Departure>> {
+    let changes = bench.coordinator.take_membership_changes();
+    changes.into_iter().map(|change| change.departure).collect()
+}
 
 #[test]
 fn member_is_removed_after_session_timeout() {
@@ -18,6 +24,7 @@ fn member_is_removed_after_session_timeout() {
     let effects = bench.pass(Duration::from_millis(1));
     assert_eq!(refusal(&effects), Some(ErrorCode::UnknownMemberId));
     assert_eq!(effects[1..], [assign(2, 3, 3, &[p(1, 0), p(1, 1)])]);
+    assert_eq!(departures(&mut bench), [None, None, Some(Departure::Silent)]);
 }
 
 #[test]
@@ -35,6 +42,15 @@ fn member_missing_revocation_deadline_is_removed() {
         matches!(&effects[0], Effect::End { stream: StreamId(1), error: Some(e) } if e.message.contains("max.poll"))
     );
     assert_eq!(effects[1..], [assign(2, 2, 3, &[p(1, 0), p(1, 1)])]);
+    let (stream, keep_instance) = (StreamId(2), false);
+    bench.run(Command::Leave {
+        stream,
+        keep_instance,
+    });
+    assert_eq!(
+        departures(&mut bench)[2..],
+        [Some(Departure::Slow), Some(Departure::Requested)]
+    );
 }
 
 #[test]
