@@ -1,10 +1,13 @@
 //! Assembles the gRPC services of a client listener, and of the peer listener.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::extract::State;
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::response::Response;
+use tidelog_broker::metrics::Metrics;
 use tidelog_broker::service::access::authorizer::SecurityMode;
 use tidelog_broker::service::cluster::ClusterService;
 use tidelog_broker::service::{Services, ticks};
@@ -20,7 +23,7 @@ use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{Interceptor, InterceptorLayer, Routes};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use super::admin::AdminApi;
 use super::callers::Callers;
@@ -61,6 +64,7 @@ pub fn client_routes(
         .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
     let check = ClusterIdCheck::new(peers, services.cluster.local(), address);
     let mut routes = with_fallback(with_reflection(routes), hint, Status::unimplemented)
+        .layer(from_fn_with_state(Arc::clone(&services.metrics), timed))
         .layer(map_response(encoded::substitute))
         .layer(InterceptorLayer::new(check));
     if services.logins.mode() != SecurityMode::Open {
@@ -84,6 +88,22 @@ pub fn peer_routes(
     };
     let log = InterceptedService::new(log_server(OffsetsForBrokers(log)), guard);
     with_fallback(internal.add_service(log), hint, not_for_clients).layer(from_fn(deadline::enforce))
+}
+
+/// Notes the time that a call takes. A path that no service has gets no series.
+async fn timed(State(metrics): State<Arc<Metrics>>, request: axum::extract::Request, next: Next) -> Response {
+    let (uri, began) = (request.uri().clone(), Instant::now());
+    let response = next.run(request).await;
+    let code = Status::from_header_map(response.headers()).map(|status| status.code());
+    if let Some(name) = uri.path().strip_prefix("/tidelog.v1.")
+        && response.status().is_success()
+        && code != Some(Code::Unimplemented)
+    {
+        metrics
+            .durations
+            .request("grpc", name.replace('/', "."), began.elapsed());
+    }
+    response
 }
 
 /// Keeps the standard gRPC health service in sync with readiness.

@@ -1,5 +1,8 @@
 //! Routes each API to its handler.
 
+use std::sync::Arc;
+use std::time::Instant;
+
 use std::sync::atomic::Ordering;
 
 use tidelog_kafka::apis::ServedRequest;
@@ -22,6 +25,16 @@ const SARAMA: &str = "sarama";
 /// Starts the work that must happen as soon as a request arrives, and returns a future for the
 /// remaining work. Sets `held` to the amount of memory that the future uses.
 pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+    let (api, name, began) = (Arc::clone(&call.api), call.info.api.name, Instant::now());
+    let pending = route(call, request, held).await;
+    Box::pin(async move {
+        let response = pending.await;
+        api.metrics.durations.request("kafka", name, began.elapsed());
+        response
+    })
+}
+
+async fn route(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     match call.info.api.key {
         ApiKey::Produce => return produce::begin(call, request, held).await,
         ApiKey::OffsetCommit => return commits::begin(call, request, held).await,

@@ -82,9 +82,14 @@ impl FrontEnd {
             Protocol::Query
         };
         let (mut action, id) = (None, Uuid::new_v4().to_string());
+        let began = std::time::Instant::now();
         let result = self.answer(&head, body, &mut action).await;
         let outcome = result.as_ref().map_or_else(|error| error.kind.code(), |_| "ok");
         let name = action.map_or("unknown", Action::name);
+        self.services
+            .metrics
+            .durations
+            .request("sqs", name, began.elapsed());
         self.requests
             .get_or_create(&[("action", name), ("outcome", outcome)])
             .inc();

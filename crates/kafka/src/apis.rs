@@ -11,6 +11,8 @@ use crate::shape::{Shape, cluster, groups, records, share, tools};
 pub struct Api {
     /// The API key.
     pub key: ApiKey,
+    /// The name of the key, such as "Produce".
+    pub name: &'static str,
     /// The lowest version announced to clients.
     pub announced_from: i16,
     /// The lowest version served. Lower versions are announced only because clients check for them:
@@ -34,6 +36,7 @@ macro_rules! apis {
         /// All served APIs, sorted by key.
         pub const APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
+            name: stringify!($key),
             announced_from: $announced,
             served_from: apis!(@served $announced $($served)?),
             until: $until,

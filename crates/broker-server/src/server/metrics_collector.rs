@@ -3,17 +3,33 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tidelog_broker::metrics::{Detail, LogStat, LogStats, Snapshot};
+use tidelog_broker::metrics::{Detail, LogStat, LogStats, Metrics, Snapshot};
 use tidelog_broker::partition::{Partition, ReplicaManager};
 use tidelog_broker::service::load::LoadService;
 use tidelog_broker::service::queues::QueueService;
 use tidelog_cluster::PartitionCounts;
 use tidelog_metadata::Metadata;
+use tidelog_storage::RocksStore;
 use tidelog_types::TopicPartition;
 
 use super::disk::DiskHandle;
+use super::process_metrics;
 use super::stall::StallReceiver;
+use crate::config::{Config, SecurityMode};
 use crate::http::MetricsSource;
+
+/// Sets the metrics that never change, and has the databases report their syncs.
+pub(super) fn start(metrics: &Metrics, config: &Config, store: &RocksStore, metadata: &Metadata) {
+    metrics.register_version(&config.version);
+    metrics
+        .logins
+        .open
+        .set((config.security.mode != SecurityMode::Secure).into());
+    store.waits().observe_syncs(metrics.durations.syncs_of("records"));
+    metadata
+        .disk_waits()
+        .observe_syncs(metrics.durations.syncs_of("metadata"));
+}
 
 /// The broker components that a scrape reads.
 pub(super) struct MetricsCollector {
@@ -32,7 +48,7 @@ impl MetricsSource for MetricsCollector {
             let (queues, rest) =
                 tokio::join!(self.queues.stats(), self.load.expose(&snapshot, &logs, detail));
             // The rest ends with the EOF marker.
-            queues.expose() + &rest
+            process_metrics::expose() + &queues.expose() + &rest
         })
     }
 }
@@ -55,6 +71,8 @@ impl MetricsCollector {
             leader_partitions: led as u64,
             stray_partitions: self.replicas.strays().len() as u64,
             alive_brokers: image.brokers.values().filter(|broker| !broker.fenced).count() as u64,
+            registered_brokers: image.brokers.len() as u64,
+            feature_level: image.feature_level.0.into(),
             metadata_leader: self
                 .metadata
                 .leader()
@@ -81,9 +99,12 @@ impl MetricsCollector {
                 topic: image.topic(id.topic_id)?.name.clone(),
                 partition: id.partition,
             };
+            let status = partition.status();
             let stat = LogStat {
                 size_bytes: partition.size_bytes(),
-                log_start: partition.status().log_start,
+                log_start: status.log_start,
+                end: status.is_leader.then_some(status.high_watermark),
+                traffic: partition.topic_traffic(),
             };
             Some((partition_of, stat))
         };

@@ -19,7 +19,7 @@
 //! - `certs`: renewed and revoked certificates
 //! - `hooks`: callbacks from the replicas to the broker
 //! - `follow`: the background tasks
-//! - `health`, `metrics_collector`: the data behind the HTTP listener
+//! - `health`, `metrics_collector`, `process_metrics`: the data behind the HTTP listener
 //! - `shape`: this broker's rack, and outdated lists of voters
 //! - `stall`: handles a stalled disk
 //! - `readiness`: logs readiness, and limits waiting during a graceful shutdown
@@ -35,13 +35,14 @@ mod hooks;
 mod listener_factory;
 mod listeners;
 mod metrics_collector;
+mod process_metrics;
 mod readiness;
 mod services;
 mod shape;
 mod stall;
 
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -173,6 +174,7 @@ impl Server {
     pub async fn start_with(config: Config, console: Option<ConsoleFactory>) -> Result<Self, StartError> {
         let started = tokio::time::Instant::now();
         log_start(&config);
+        LazyLock::force(&process_metrics::STARTED);
         let files = OpenFiles::of_this_process(&config)?;
         let certs = config.load_certs()?.map(Arc::new);
         let stop = CancellationToken::new();
@@ -205,10 +207,7 @@ impl Server {
                 return Err(error);
             }
         };
-        metrics
-            .logins
-            .open
-            .set((config.security.mode != SecurityMode::Secure).into());
+        metrics_collector::start(&metrics, &config, &store, &metadata);
         if let Some(certs) = certs.clone() {
             tasks.spawn(certs::follow_revocations(
                 Arc::clone(&certs),

@@ -1,4 +1,4 @@
-//! Metrics for the size of this broker's logs, their damage, and the data that was deleted.
+//! Metrics for the size and traffic of this broker's logs, their damage, and the data that was deleted.
 //!
 //! Topics come and go, so the series are rebuilt for each scrape.
 
@@ -14,7 +14,7 @@ use tidelog_log::PendingErasure;
 use tidelog_types::{Offset, TopicName, TopicPartition};
 
 use super::Detail;
-use crate::partition::DeletedBytes;
+use crate::partition::{DeletedBytes, Traffic};
 
 type Labels = Vec<(&'static str, String)>;
 type Series = Family<Labels, Gauge<u64, AtomicU64>>;
@@ -26,6 +26,10 @@ pub struct LogStat {
     pub size_bytes: u64,
     /// The first readable offset.
     pub log_start: Offset,
+    /// The high watermark, if this broker leads the partition.
+    pub end: Option<Offset>,
+    /// The traffic of the log's whole topic.
+    pub traffic: Traffic,
 }
 
 /// Statistics of all logs on this broker.
@@ -113,6 +117,7 @@ impl LogStats {
             registry.register(name, help, counter);
         }
         self.register_gauges(&mut registry);
+        self.register_traffic(&mut registry, detail);
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("writing to a String cannot fail");
         text
@@ -157,6 +162,58 @@ impl LogStats {
         }
     }
 
+    fn register_traffic(&self, registry: &mut Registry, detail: Detail) {
+        let topics: BTreeMap<_, _> = self
+            .logs
+            .iter()
+            .map(|(partition, log)| (&partition.topic, log.traffic))
+            .collect();
+        let mut counter = |name, help, value: fn(&Traffic) -> u64| {
+            let family = Family::<Labels, Counter>::default();
+            for (topic, traffic) in &topics {
+                family
+                    .get_or_create(&vec![("topic", topic.to_string())])
+                    .inc_by(value(traffic));
+            }
+            registry.register(name, help, family);
+        };
+        counter("topic_produced_bytes", "Bytes that leaders here appended", |it| {
+            it.produced_bytes
+        });
+        counter(
+            "topic_produced_records",
+            "Records that leaders here appended",
+            |it| it.produced_records,
+        );
+        counter("topic_fetched_bytes", "Bytes that consumers fetched here", |it| {
+            it.fetched_bytes
+        });
+        let (sums, ends) = (Series::default(), Series::default());
+        for (partition, end) in self
+            .logs
+            .iter()
+            .filter_map(|(partition, log)| Some((partition, log.end?)))
+        {
+            sums.get_or_create(&vec![("topic", partition.topic.to_string())])
+                .inc_by(end.0);
+            if detail == Detail::Partitions {
+                set(&ends, of_partition(partition), end.0);
+            }
+        }
+        registry.register(
+            "topic_end_offset_sum",
+            "Sum of the end offsets of the partitions led here",
+            sums,
+        );
+        if detail == Detail::Partitions {
+            registry.register(
+                "log_end_offset",
+                "End offset of a partition that is led here",
+                ends,
+            );
+        }
+    }
+
     fn sums(&self) -> BTreeMap<&TopicName, u64> {
         let mut sums = BTreeMap::new();
         for (partition, log) in &self.logs {
@@ -196,6 +253,11 @@ mod tests {
                 LogStat {
                     size_bytes,
                     log_start,
+                    end: Some(Offset(9)),
+                    traffic: Traffic {
+                        produced_records: 4,
+                        ..Traffic::default()
+                    },
                 },
             )
         };
@@ -226,6 +288,8 @@ mod tests {
             "tidelog_uncleanable_partitions 1",
             "tidelog_damaged_partitions 2",
             "tidelog_message_ids 6",
+            "tidelog_topic_produced_records_total{topic=\"orders\"} 4",
+            "tidelog_topic_end_offset_sum{topic=\"orders\"} 18",
             "tidelog_reassignment_bytes_total 7",
             "tidelog_message_id_duplicates_total 8",
             "tidelog_erasure_pending_partitions 3",

@@ -1,6 +1,7 @@
 //! The broker's Prometheus metrics. Names start with `tidelog_` and end with their unit.
 
 mod connections;
+mod durations;
 mod groups;
 pub mod history;
 mod logins;
@@ -13,12 +14,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
 
 pub use connections::ConnectionCounts;
 use connections::Connections;
+pub use durations::Durations;
 pub use groups::{GroupLag, GroupProgress, GroupStats};
 pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};
@@ -44,6 +47,7 @@ pub struct Metrics {
     pub produced_batches: Counter,
     pub produce_errors: Counter,
     pub logins: LoginMetrics,
+    pub durations: Durations,
     /// Bytes of record batches sent to consumers.
     pub fetched_bytes: Counter,
     /// Checks that found a right missing.
@@ -73,6 +77,9 @@ pub struct Snapshot {
     pub stray_partitions: u64,
     /// Brokers that are registered and not fenced.
     pub alive_brokers: u64,
+    /// Brokers that are registered, dead or alive.
+    pub registered_brokers: u64,
+    pub feature_level: u64,
     /// The metadata leader's id, or 0 if it is unknown.
     pub metadata_leader: u64,
     /// Index of the last metadata log entry applied on this broker.
@@ -98,6 +105,8 @@ struct Gauges {
     led: Gauge,
     stray: Gauge,
     alive: Gauge,
+    registered: Gauge,
+    feature_level: Gauge,
     metadata_leader: Gauge,
     metadata_index: Gauge,
     disk_free: Gauge,
@@ -161,6 +170,7 @@ impl Metrics {
         gauges.register(&mut registry);
         Self {
             logins: LoginMetrics::new(&mut registry),
+            durations: Durations::new(&mut registry),
             produced_bytes,
             produced_batches,
             produce_errors,
@@ -182,6 +192,13 @@ impl Metrics {
     /// Adds a metric of a front end. The name gets the prefix `tidelog_`.
     pub fn register(&self, name: &str, help: &str, metric: impl Metric) {
         self.registry.lock().register(name, help, metric);
+    }
+
+    /// Adds the metric that shows the broker's version.
+    pub fn register_version(&self, version: &str) {
+        let info = Family::<[(&str, String); 1], Gauge>::default();
+        info.get_or_create(&[("version", version.to_owned())]).set(1);
+        self.register("build_info", "The version of this broker, as a label", info);
     }
 
     /// Records the latency of an acknowledged batch.
@@ -251,6 +268,16 @@ impl Gauges {
             ),
             ("alive_brokers", "Brokers registered and not fenced", &self.alive),
             (
+                "registered_brokers",
+                "Brokers of the cluster, dead or alive",
+                &self.registered,
+            ),
+            (
+                "feature_level",
+                "The cluster's feature level",
+                &self.feature_level,
+            ),
+            (
                 "metadata_leader_id",
                 "The metadata leader's broker id, 0 if unknown",
                 &self.metadata_leader,
@@ -300,6 +327,8 @@ impl Gauges {
             (&self.led, snapshot.leader_partitions),
             (&self.stray, snapshot.stray_partitions),
             (&self.alive, snapshot.alive_brokers),
+            (&self.registered, snapshot.registered_brokers),
+            (&self.feature_level, snapshot.feature_level),
             (&self.metadata_leader, snapshot.metadata_leader),
             (&self.metadata_index, snapshot.metadata_index),
             (&self.disk_free, snapshot.disk_free_bytes),

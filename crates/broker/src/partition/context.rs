@@ -36,6 +36,7 @@ use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
 use super::readers::Readers;
 use super::retention_schedule::Retention;
+use super::traffic::TopicTraffic;
 use crate::clock::WallClock;
 
 /// Callbacks from the replicas to the surrounding broker.
@@ -206,6 +207,7 @@ pub(crate) struct Context {
     pub(crate) retention: Retention,
     pub(crate) ids: IdBudget,
     pub(crate) copies: CopyPace,
+    pub(crate) traffic: TopicTraffic,
     /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,
     /// Number of logs whose last compaction found corruption.

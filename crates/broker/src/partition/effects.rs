@@ -158,7 +158,11 @@ impl Partition {
         } else {
             PartitionEvent::IsrExpanding
         };
-        self.context.note(event, self.id());
+        let is_leaving = |member: &BrokerId| proposal.isr.iter().all(|(broker, _)| broker != member);
+        let mut events = self.context.events.lock();
+        events.note_leaving(maximal_isr.iter().copied().filter(is_leaving));
+        events.note(event, self.id(), self.context.now());
+        drop(events);
         let partition = Arc::clone(self);
         let answer = self.context.hooks.propose_isr(self.id(), proposal.clone());
         let task = async move {

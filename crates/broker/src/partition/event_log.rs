@@ -3,11 +3,12 @@
 //! For example, a broker that becomes the leader of thousands of partitions logs one line with the
 //! first few partition names. Each partition's event is also logged at debug level.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_types::TopicIdPartition;
+use tidelog_types::{BrokerId, TopicIdPartition};
 
 /// Time for which events are collected before they are logged.
 const BATCH_WINDOW: Duration = Duration::from_secs(1);
@@ -62,6 +63,8 @@ impl PartitionEvent {
 pub(crate) struct PendingEvents {
     since: Option<Duration>,
     tallies: [Tally; PartitionEvent::ALL.len()],
+    /// The brokers that the shrinking ISRs lose.
+    leaving: BTreeSet<u32>,
 }
 
 /// The partitions affected by one kind of event.
@@ -81,6 +84,10 @@ impl PendingEvents {
         }
     }
 
+    pub(crate) fn note_leaving(&mut self, brokers: impl Iterator<Item = BrokerId>) {
+        self.leaving.extend(brokers.map(BrokerId::get));
+    }
+
     /// Takes the collected events if they are due to be logged.
     pub(crate) fn due(&mut self, now: Duration) -> Option<Self> {
         let since = self.since?;
@@ -90,9 +97,13 @@ impl PendingEvents {
     /// Logs one line per kind of event, with topic names from `image`.
     pub(crate) fn log(&self, image: Option<&ClusterImage>) {
         for (event, tally) in PartitionEvent::ALL.into_iter().zip(&self.tallies) {
-            if tally.count > 0 {
-                let names = Names { tally, image };
-                tracing::info!(count = tally.count, partitions = %names, "{}", event.sentence());
+            let (names, count) = (Names { tally, image }, tally.count);
+            match event {
+                _ if count == 0 => {}
+                PartitionEvent::IsrShrinking => {
+                    tracing::info!(count, partitions = %names, lagging_brokers = ?self.leaving, "{}", event.sentence());
+                }
+                _ => tracing::info!(count, partitions = %names, "{}", event.sentence()),
             }
         }
     }

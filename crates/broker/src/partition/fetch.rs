@@ -169,7 +169,15 @@ async fn read_all(
     {
         read = read_within(request, bounds, budget, permit).await;
     }
-    (force || refused || read.is_enough).then_some(FetchResponse {
+    if !(force || refused || read.is_enough) {
+        return None;
+    }
+    for pair in request.partitions.iter().zip(&read.partitions) {
+        if let (Ok(fetch), Ok(data)) = pair {
+            fetch.partition.traffic.fetched(data.size_bytes());
+        }
+    }
+    Some(FetchResponse {
         partitions: read.partitions,
         permit: read.permit,
         is_out_of_memory: read.missing_bytes.is_some(),

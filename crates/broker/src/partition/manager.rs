@@ -25,6 +25,7 @@ use super::purged_index::PurgedIndex;
 use super::readers::Readers;
 use super::retention_schedule::Retention;
 use super::store_events::StoreEvents;
+use super::traffic::TopicTraffic;
 
 /// The partition replicas of a broker. See the module documentation for how they work.
 pub struct ReplicaManager {
@@ -72,6 +73,7 @@ impl ReplicaManager {
             retention: Retention::default(),
             ids: IdBudget::default(),
             copies: CopyPace::new(),
+            traffic: TopicTraffic::default(),
             compacted_bytes: AtomicU64::new(0),
             uncleanable_partitions: AtomicU64::new(0),
             serving: watch::Sender::new(()),

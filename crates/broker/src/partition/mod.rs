@@ -76,6 +76,7 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod traffic;
 
 pub use context::{DiskRoom, DiskUse, FollowerLinks, Hooks, Limits, Role, RoleChange};
 pub use delete_records::DeletedRecords;
@@ -93,3 +94,4 @@ pub use retention_schedule::DeletedBytes;
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
 pub use tidelog_types::RecordOffset;
+pub use traffic::Traffic;

@@ -10,6 +10,7 @@ use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, TopicI
 
 use super::context::Context;
 use super::state::{Removal, State, indeterminate};
+use super::traffic::{Traffic, TrafficCounters};
 
 /// One partition replica of this broker.
 pub struct Partition {
@@ -20,6 +21,7 @@ pub struct Partition {
     pub(super) local: LocalPartition,
     pub(super) context: Arc<Context>,
     pub(super) state: Mutex<State>,
+    pub(super) traffic: Arc<TrafficCounters>,
 }
 
 impl Partition {
@@ -33,6 +35,7 @@ impl Partition {
             id,
             topic: OnceLock::new(),
             local,
+            traffic: context.traffic.of(id.topic_id),
             context,
             state: Mutex::new(State::new(id, replica)),
         })
@@ -55,6 +58,11 @@ impl Partition {
     /// Returns the status shown to operators.
     pub fn status(&self) -> PartitionStatus {
         self.state.lock().replica().status()
+    }
+
+    /// Returns the traffic of the whole topic on this broker.
+    pub fn topic_traffic(&self) -> Traffic {
+        self.traffic.read()
     }
 
     /// Returns the size of the log on this broker's disk, in bytes. 0 once it is deleted.

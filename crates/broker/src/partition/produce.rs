@@ -142,6 +142,8 @@ impl Partition {
                 producer,
             } => {
                 disk.consume(size_bytes);
+                self.traffic
+                    .produced(size_bytes, info.end_offset().0 - info.base_offset.0);
                 let batch = produce.batch.assign(info.base_offset, info.leader_epoch);
                 state.enqueued(info.end_offset(), produce.permit.0);
                 self.context.store.append(Append {

@@ -4,6 +4,8 @@
 //! detect such a hang by checking the pending operations here, without involving the blocked
 //! thread.
 
+use std::fmt;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -16,6 +18,15 @@ use super::sync_times::SyncTimes;
 pub struct DiskWaits {
     origin: Instant,
     state: Mutex<State>,
+    observer: OnceLock<Observer>,
+}
+
+struct Observer(Box<dyn Fn(Duration) + Send + Sync>);
+
+impl fmt::Debug for Observer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Observer")
+    }
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +58,7 @@ impl Default for DiskWaits {
         Self {
             origin: Instant::now(),
             state: Mutex::default(),
+            observer: OnceLock::new(),
         }
     }
 }
@@ -60,6 +72,11 @@ impl DiskWaits {
     /// Records the start of a sync, or of a synced write.
     pub fn sync(&self) -> WaitGuard<'_> {
         self.begin("a sync", true)
+    }
+
+    /// Passes the duration of each later sync to `observer`. Only the first observer is kept.
+    pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
+        let _ = self.observer.set(Observer(Box::new(observer)));
     }
 
     /// Returns the oldest pending operation.
@@ -97,8 +114,11 @@ impl Drop for WaitGuard<'_> {
         };
         let (_, wait) = state.under_way.swap_remove(at);
         if self.is_sync {
-            let now = self.waits.origin.elapsed();
-            state.syncs.note(wait.since.elapsed(), now);
+            let took = wait.since.elapsed();
+            state.syncs.note(took, self.waits.origin.elapsed());
+            if let Some(Observer(observe)) = self.waits.observer.get() {
+                observe(took);
+            }
         }
     }
 }
