@@ -21,6 +21,7 @@ mod logging;
 mod lost_disk;
 mod message_ids;
 mod moves;
+mod observed;
 mod one_way;
 mod packages;
 mod produce_consume;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use serde_json::json;
-use tidelog_client::{Client, NewQueue, OffsetAt, Record};
+use tidelog_client::{Client, NewQueue, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, Layout, READY, http_get};
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::wait;
@@ -79,7 +79,7 @@ impl Clients {
         let (got, mut readers) = (<[Numbers; 2]>::default(), JoinSet::new());
         let member = client.group("billing").topics([TOPIC]);
         let (mut member, numbers) = (
-            member.auto_offset_reset(OffsetAt::Earliest).build().await?,
+            member.auto_offset_reset(OffsetReset::Earliest).build().await?,
             got[0].clone(),
         );
         readers.spawn(async move {

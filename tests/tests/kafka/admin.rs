@@ -305,10 +305,10 @@ async fn broker_reports_its_log_level() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn broker_throttle_can_be_cleared_but_not_set() -> Result<()> {
+async fn broker_throttle_can_be_set_and_cleared() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    for (operation, value, code) in [(1, None, 0), (0, Some("1000"), 42)] {
+    for (operation, value, code) in [(0, Some("1000"), 0), (1, None, 0)] {
         let change = AlterableConfig::default()
             .with_name(text("leader.replication.throttled.rate"))
             .with_config_operation(operation)

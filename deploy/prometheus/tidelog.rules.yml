@@ -1,0 +1,130 @@
+# Alerts for Tidelog. Each cluster is one `job` whose name begins with "tidelog".
+# `docs` names the page that says what to do.
+groups:
+  - name: tidelog
+    rules:
+      # A group's series move with its coordinator from broker to broker.
+      - record: tidelog:consumergroup_lag:max
+        expr: max by (job, consumergroup, topic) (tidelog_consumergroup_lag_sum)
+
+      - alert: TidelogBrokerDown
+        expr: >-
+          max by (job) (tidelog_registered_brokers) - max by (job) (tidelog_alive_brokers) > 0
+          or sum by (job) (up{job=~"tidelog.*"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A broker is down. Start it, or decommission it if it is gone for good.
+          docs: docs/troubleshooting.md#a-broker-stops-unexpectedly
+
+      - alert: TidelogPartitionsOffline
+        expr: max by (job) (tidelog_offline_partitions) > 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: Partitions have no leader, and can be neither read nor written.
+          docs: docs/troubleshooting.md#partitions-are-offline
+
+      - alert: TidelogUnderMinIsr
+        expr: max by (job) (tidelog_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Partitions refuse writes, because too few replicas are in sync.
+          docs: docs/troubleshooting.md#partitions-are-offline
+
+      - alert: TidelogUnderReplicated
+        expr: max by (job) (tidelog_under_replicated_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Replicas are out of sync. If another broker fails, writes may be refused.
+          docs: docs/operations.md#health
+
+      - alert: TidelogNoMetadataLeader
+        expr: max by (job) (tidelog_metadata_leader_id) == 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has no metadata leader. Start a majority of the voters.
+          docs: docs/troubleshooting.md#a-broker-never-becomes-ready
+
+      - alert: TidelogDiskFillsUp
+        expr: >-
+          tidelog_disk_free_bytes < tidelog_disk_reserve_bytes
+          or predict_linear(tidelog_disk_free_bytes[6h], 86400) < tidelog_disk_reserve_bytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A disk is full, or will be within a day.
+          docs: docs/troubleshooting.md#the-disk-is-full
+
+      - alert: TidelogDiskSick
+        expr: max by (job) (tidelog_disk_hangs) > 0 or max by (job) (tidelog_slow_disk_brokers) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A disk hangs or is slow.
+          docs: docs/troubleshooting.md#a-disk-hangs-or-is-slow
+
+      - alert: TidelogDamagedData
+        expr: tidelog_damaged_partitions > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker has damaged data that it could not repair.
+          docs: docs/troubleshooting.md#damaged-data
+
+      - alert: TidelogProducesFail
+        expr: >-
+          sum by (job) (rate(tidelog_produce_errors_total[5m]))
+          > 0.01 * sum by (job) (rate(tidelog_produced_batches_total[5m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 1 % of produced batches fail.
+          docs: docs/operations.md#health
+
+      - alert: TidelogGroupFallsBehind
+        expr: >-
+          min_over_time(tidelog:consumergroup_lag:max[15m]) > 1000
+          and deriv(tidelog:consumergroup_lag:max[15m]) >= 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A group is behind, and does not catch up. Add members, or look for one that is stuck.
+          docs: docs/consumer-groups.md#lag
+
+      - alert: TidelogGroupLostRecords
+        expr: max by (job, consumergroup, topic) (tidelog_consumergroup_lost_records) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: Retention deleted records before a group had read them.
+          docs: docs/consumer-groups.md#lag
+
+      - alert: TidelogQueueListFull
+        expr: max by (job, sharegroup) (tidelog_sharegroup_list_full) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A queue hands out no new records, because too many are unfinished.
+          docs: docs/queues.md
+
+      - alert: TidelogMovesStall
+        expr: >-
+          max by (job) (tidelog_reassigning_partitions) > 0
+          and sum by (job) (rate(tidelog_reassignment_bytes_total[5m])) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Partitions are moving, but nothing is copied. See `tidelog cluster moves`.
+          docs: docs/moving-partitions.md#when-a-move-does-not-end
+
+      - alert: TidelogCertificateExpires
+        expr: (tidelog_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate of a broker expires within 14 days.
+          docs: docs/security.md#certificates

@@ -1,0 +1,186 @@
+# Run with: promtool test rules tidelog.rules_test.yml
+rule_files: [tidelog.rules.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: BrokerDown
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_registered_brokers{job="tidelog", instance="a"}', values: 3x60}
+      - {series: 'tidelog_alive_brokers{job="tidelog", instance="a"}', values: 2x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogBrokerDown", job="tidelog"}', value: 1}
+
+  - name: PartitionsOffline
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_offline_partitions{job="tidelog", instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogPartitionsOffline", job="tidelog"}', value: 1}
+
+  - name: UnderMinIsr
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_under_min_isr_partitions{job="tidelog", instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogUnderMinIsr", job="tidelog"}', value: 1}
+
+  - name: UnderReplicated
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_under_replicated_partitions{job="tidelog", instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogUnderReplicated", job="tidelog"}', value: 1}
+
+  - name: NoMetadataLeader
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_metadata_leader_id{job="tidelog", instance="a"}', values: 0x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogNoMetadataLeader", job="tidelog"}', value: 1}
+
+  - name: DiskFillsUp
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_disk_free_bytes{job="tidelog", instance="a"}', values: 1000000-1000x60}
+      - {series: 'tidelog_disk_reserve_bytes{job="tidelog", instance="a"}', values: 2000x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogDiskFillsUp", job="tidelog", instance="a"}', value: 1}
+
+  - name: DiskSick
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_disk_hangs{job="tidelog", instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogDiskSick", job="tidelog"}', value: 1}
+
+  - name: DamagedData
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_damaged_partitions{job="tidelog", instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogDamagedData", job="tidelog", instance="a"}', value: 1}
+
+  - name: ProducesFail
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_produce_errors_total{job="tidelog", instance="a"}', values: 0+10x60}
+      - {series: 'tidelog_produced_batches_total{job="tidelog", instance="a"}', values: 0+100x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogProducesFail", job="tidelog"}', value: 1}
+
+  - name: GroupFallsBehind
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_consumergroup_lag_sum{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 2000+10x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogGroupFallsBehind", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
+
+  - name: GroupLostRecords
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_consumergroup_lost_records{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 5x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogGroupLostRecords", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
+
+  - name: QueueListFull
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_sharegroup_list_full{job="tidelog", instance="a", sharegroup="payment"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogQueueListFull", job="tidelog", sharegroup="payment"}', value: 1}
+
+  - name: MovesStall
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_reassigning_partitions{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_reassignment_bytes_total{job="tidelog", instance="a"}', values: 7x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogMovesStall", job="tidelog"}', value: 1}
+
+  - name: CertificateExpires
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_tls_certificate_expiry_timestamp_seconds{job="tidelog", instance="a"}', values: 86400x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogCertificateExpires", job="tidelog", instance="a"}', value: 1}
+
+  - name: no broker responds
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogBrokerDown"}', value: 1}
+
+  - name: a healthy cluster, with a short restart, a move, and a group that catches up
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_registered_brokers{job="tidelog", instance="a"}', values: 3x60}
+      - {series: 'tidelog_alive_brokers{job="tidelog", instance="a"}', values: 3x20 2 3x40}
+      - {series: 'tidelog_offline_partitions{job="tidelog", instance="a"}', values: 0x60}
+      - {series: 'tidelog_under_min_isr_partitions{job="tidelog", instance="a"}', values: 0x60}
+      - {series: 'tidelog_under_replicated_partitions{job="tidelog", instance="a"}', values: 0x20 9x3 0x40}
+      - {series: 'tidelog_metadata_leader_id{job="tidelog", instance="a"}', values: 2x60}
+      - {series: 'tidelog_disk_free_bytes{job="tidelog", instance="a"}', values: 1000000-10x60}
+      - {series: 'tidelog_disk_reserve_bytes{job="tidelog", instance="a"}', values: 2000x60}
+      - {series: 'tidelog_disk_hangs{job="tidelog", instance="a"}', values: 0x60}
+      - {series: 'tidelog_slow_disk_brokers{job="tidelog", instance="a"}', values: 0x60}
+      - {series: 'tidelog_damaged_partitions{job="tidelog", instance="a"}', values: 0x30 1 0x30}
+      - {series: 'tidelog_produce_errors_total{job="tidelog", instance="a"}', values: 0x20 1x40}
+      - {series: 'tidelog_produced_batches_total{job="tidelog", instance="a"}', values: 0+100x60}
+      - {series: 'tidelog_consumergroup_lag_sum{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 90000-1000x60}
+      - {series: 'tidelog_consumergroup_lost_records{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 0x60}
+      - {series: 'tidelog_sharegroup_list_full{job="tidelog", instance="a", sharegroup="payment"}', values: 0x60}
+      - {series: 'tidelog_reassigning_partitions{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_reassignment_bytes_total{job="tidelog", instance="a"}', values: 0+999x60}
+      - {series: 'tidelog_tls_certificate_expiry_timestamp_seconds{job="tidelog", instance="a"}', values: 0x60}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 1h
+        exp_samples: []

@@ -1,0 +1,173 @@
+//! The alert rules, the dashboard and the scrape configs, judged by Prometheus.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use tidelog_client::{NewQueue, NewTopic, OffsetReset, Record};
+use tidelog_tests::cluster::http_get;
+use tidelog_tests::secure::{self, ADMIN};
+use tidelog_tests::{ports, python, wait};
+
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+fn deployed(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
+}
+
+/// Returns a program of Debian's package. It is only unpacked, because installing starts a server.
+fn program(name: &str) -> Result<Command> {
+    let folder = python::scratch()?.join("prometheus");
+    std::fs::create_dir_all(&folder)?;
+    let one_at_a_time = std::fs::File::create(folder.join("lock"))?;
+    one_at_a_time.lock()?;
+    let script = "test -d unpacked || { { apt-get download prometheus || { apt-get update && apt-get download \
+                  prometheus; }; } && dpkg -x prometheus_*.deb partial && mv partial unpacked; }";
+    succeeds(Command::new("sh").args(["-c", script]).current_dir(&folder))?;
+    Ok(Command::new(folder.join("unpacked/usr/bin").join(name)))
+}
+
+fn succeeds(command: &mut Command) -> Result<()> {
+    let output = command.output()?;
+    let printed = [output.stdout, output.stderr].concat();
+    ensure!(
+        output.status.success(),
+        "{command:?}: {}",
+        String::from_utf8_lossy(&printed)
+    );
+    Ok(())
+}
+
+struct Prometheus(Child, String);
+
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+impl Prometheus {
+    /// Fails unless the query returns a series.
+    fn finds(&self, query: &str) -> Result<()> {
+        let escaped: Vec<_> = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let (_, body) = http_get(&self.1, &format!("/api/v1/query?query={}", escaped.concat()))?;
+        ensure!(body.contains("\"metric\""), "{query} returns {body}");
+        Ok(())
+    }
+}
+
+fn panel_queries() -> Result<Vec<String>> {
+    let dashboard: Value = serde_json::from_slice(&std::fs::read(deployed("grafana/tidelog.json"))?)?;
+    let panels = dashboard["panels"].as_array().context("panels")?.iter();
+    let targets = panels.filter_map(|panel| panel["targets"].as_array()).flatten();
+    let query = |target: &Value| {
+        let query = target["expr"].as_str().context("a query")?;
+        Ok(query.replace("$job", "tidelog").replace("$__rate_interval", "5m"))
+    };
+    targets.map(query).collect()
+}
+
+fn metrics_of_rules() -> Result<BTreeSet<String>> {
+    let rules = std::fs::read_to_string(deployed("prometheus/tidelog.rules.yml"))?;
+    let words = rules.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    Ok(words
+        .filter(|word| word.starts_with("tidelog_"))
+        .map(str::to_owned)
+        .collect())
+}
+
+#[test]
+fn each_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() -> Result<()> {
+    let promtool = |words: [&str; 3]| {
+        succeeds(
+            program("promtool")?
+                .args(words)
+                .current_dir(deployed("prometheus")),
+        )
+    };
+    promtool(["test", "rules", "tidelog.rules_test.yml"])?;
+    promtool(["check", "config", "prometheus.yml"])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<()> {
+    let cluster = secure::start(1, &[]).await?;
+    let client = secure::client(&cluster, ADMIN).connect().await?;
+    client
+        .admin()
+        .create_topic(NewTopic::new("orders").partitions(1))
+        .await?;
+    client
+        .admin()
+        .create_queue(NewQueue::new("payment", ["orders"]))
+        .await?;
+    client
+        .producer()
+        .build()
+        .await?
+        .send(Record::to("orders").value("v"))
+        .await?;
+    let member = client.group("billing").topics(["orders"]);
+    let mut member = member.auto_offset_reset(OffsetReset::Earliest).build().await?;
+    let record = member.recv().await?;
+    member.mark(&record);
+    member.commit().await?;
+    client
+        .queue("payment")
+        .build()
+        .await?
+        .recv()
+        .await?
+        .accept()
+        .await?;
+
+    let (folder, admin) = (cluster.folder(), secure::admin(&cluster));
+    secure::create_user(&cluster, "prometheus", &[("describe", "cluster")])?;
+    std::fs::write(
+        folder.join("prometheus.token"),
+        admin.ok(&["token", "create", "prometheus"])?,
+    )?;
+    std::fs::copy(secure::certs(&cluster).join("ca.crt"), folder.join("ca.crt"))?;
+    std::fs::copy(
+        deployed("prometheus/tidelog.rules.yml"),
+        folder.join("tidelog.rules.yml"),
+    )?;
+    let config = std::fs::read_to_string(deployed("prometheus/secure.yml"))?.replace("15s", "3s");
+    let (config, _) = config.split_once("targets:").context("the targets")?;
+    let config = format!("{config}targets: [{:?}]\n", cluster.brokers()[0].http_address());
+    std::fs::write(folder.join("secure.yml"), config)?;
+    let port = ports::reserve()?;
+    let address = format!("127.0.0.1:{}", port.get());
+    let mut server = program("prometheus")?;
+    server.args([
+        "--config.file=secure.yml",
+        "--storage.tsdb.path=series",
+        "--web.listen-address",
+        &address,
+    ]);
+    let prometheus = Prometheus(server.current_dir(folder).stderr(Stdio::null()).spawn()?, address);
+
+    let queries: Vec<_> = panel_queries()?.into_iter().chain(metrics_of_rules()?).collect();
+    assert!(queries.len() > 50, "{queries:?}");
+    for query in &queries {
+        wait::until("a series", TIMEOUT, async || prometheus.finds(query)).await?;
+    }
+    for query in [
+        "tidelog_topic_produced_records_total{topic='orders'} == 1",
+        "tidelog_topic_end_offset_sum{topic='orders'} == 1",
+        "tidelog_topic_fetched_bytes_total{topic='orders'} == tidelog_topic_produced_bytes_total",
+    ] {
+        prometheus.finds(query)?;
+    }
+    assert!(prometheus.finds("tidelog_misspelt").is_err());
+    let lines = cluster.brokers()[0].log_lines()?;
+    assert!(
+        lines
+            .iter()
+            .any(|line| line["group"] == "billing" && line["message"] == "a member joined a group")
+    );
+    Ok(())
+}
