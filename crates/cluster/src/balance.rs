@@ -20,6 +20,9 @@ use crate::placement::Spot;
 /// although sizes change.
 const TOLERANCE_PART: i128 = 20;
 
+/// Every replica weighs this much besides, so that small partitions are spread by their number.
+const BASE_WEIGHT_BYTES: i128 = 64 << 20;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Broker<'a> {
     pub spot: Spot<'a>,
@@ -164,7 +167,7 @@ impl<'a> Layout<'a> {
     }
 
     fn weight(&self, at: usize) -> i128 {
-        i128::from(self.partitions[at].size_bytes) + i128::from(self.mean_bytes) + 1
+        i128::from(self.partitions[at].size_bytes) + i128::from(self.mean_bytes) + BASE_WEIGHT_BYTES
     }
 
     fn state(&self, id: BrokerId) -> BrokerState {

@@ -1,6 +1,7 @@
 //! The alert rules, the dashboard and the scrape configs, judged by Prometheus.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -152,9 +153,16 @@ async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<(
 
     let queries: Vec<_> = panel_queries()?.into_iter().chain(metrics_of_rules()?).collect();
     assert!(queries.len() > 50, "{queries:?}");
-    for query in &queries {
-        wait::until("a series", TIMEOUT, async || prometheus.finds(query)).await?;
-    }
+    // Refusals have no series before the first one.
+    let mut plain = std::net::TcpStream::connect(cluster.brokers()[0].client_address())?;
+    plain.write_all(b"GET / HTTP/1.1\r\n\r\n")?;
+    let mut open = queries;
+    wait::until("a series for each query", TIMEOUT, async || {
+        open.retain(|query| prometheus.finds(query).is_err());
+        ensure!(open.is_empty(), "{open:#?} return nothing");
+        Ok(())
+    })
+    .await?;
     for query in [
         "tidelog_topic_produced_records_total{topic='orders'} == 1",
         "tidelog_topic_end_offset_sum{topic='orders'} == 1",

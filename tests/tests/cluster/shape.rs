@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use serde_json::json;
-use tidelog_client::{Client, NewQueue, OffsetReset, Record};
+use tidelog_client::{Client, NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, Layout, READY, http_get};
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::wait;
@@ -227,6 +227,9 @@ async fn groups_outlive_the_first_broker_of_a_grown_cluster() -> Result<()> {
     run(&tidelog, "cluster voters 1,2,3")?;
     run(&tidelog, "topic alter orders --replication-factor 3")?;
     reshape(&tidelog, "cluster balance")?;
+    // A client learns of new brokers with its next metadata: after a minute, or a change of its own.
+    client.admin().create_topic(NewTopic::new("audit")).await?;
+    clients.go_on().await?;
     cluster.broker(1).kill()?;
     clients.go_on().await?;
     clients.finish().await
