@@ -110,7 +110,10 @@ async fn message(call: &Call<'_>, queue: &Queue, delivered: &QueueMessage, reque
         first_ms = call.queues().first_delivery_ms(delivered).await;
     }
     let header = |name| as_text(record.header(name)?.as_bytes());
+    let message_id = records::received_id(delivered.receipt.partition, record);
+    // As at AWS, a dead letter's deduplication id is the id of its original.
     let id = header(MESSAGE_ID_HEADER).and_then(|id| id.rsplit(' ').next());
+    let id = id.or(Origin::of(record).map(|_| message_id.as_str()));
     let source = Origin::of(record).and_then(|origin| queue.image.queues.get(&origin.place.queue));
     let source = source.filter(|source| call.caller.may_on_group(Operation::Describe, &source.name));
     let system = [
@@ -142,7 +145,7 @@ async fn message(call: &Call<'_>, queue: &Queue, delivered: &QueueMessage, reque
     let system = system.into_iter().filter(|(name, _)| wanted.includes(name));
     let (body, attributes) = records::content_of(record, &request.message_attributes, is_fifo);
     Message {
-        message_id: records::received_id(delivered.receipt.partition, record),
+        message_id,
         receipt_handle: delivered.receipt.to_string(),
         body,
         system_attributes: system.filter_map(|(name, value)| Some((name, value?))).collect(),

@@ -47,9 +47,13 @@ pub(crate) fn received_id(partition: TopicIdPartition, record: &QueueRecord) -> 
 
 /// Returns a message's record. `own` are headers that follow from the queue's attributes.
 pub(crate) fn record_of(mut message: NewMessage, own: Vec<(&str, String)>) -> Result<QueueRecord, Error> {
-    let mut reserved = own.iter().map(|(name, _)| *name).chain([TYPES]);
-    if let Some(name) = reserved.find(|name| message.attributes.contains_key(*name)) {
-        let text = format!("message attribute {name} is set by the broker for this message; leave it out");
+    let is_reserved = |name: &&String| {
+        name.starts_with(DEAD_LETTER_PREFIX)
+            || [TYPES, DELIVER_AT_HEADER].contains(&name.as_str())
+            || own.iter().any(|(own, _)| own == name)
+    };
+    if let Some(name) = message.attributes.keys().find(is_reserved) {
+        let text = format!("message attribute {name} can only be set by the broker; leave it out");
         return Err(Error::invalid(text));
     }
     let typed = message

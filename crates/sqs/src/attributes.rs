@@ -108,7 +108,7 @@ impl Attribute {
             Self::SqsManagedSseEnabled if flag(text) == Ok(Value::Flag(false)) => Ok(Value::Flag(false)),
             Self::SqsManagedSseEnabled | Self::KmsMasterKeyId => Err(not_encrypted.to_owned()),
             Self::Policy => {
-                Err("this server does not evaluate IAM policies; grant rights by ACL rules".into())
+                Err("this server does not evaluate IAM policies; grant rights with `tidelog acl add`".into())
             }
             _ => {
                 let text = format!("attribute {} can only be read; leave it out", self.name());

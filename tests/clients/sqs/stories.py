@@ -51,6 +51,9 @@ def message_is_hidden_until_deleted_or_released(sqs):
     refused("InvalidMessageContents", queue.send, body="\x00")
     refused("InvalidParameterValue", queue.send, body="x" * (2**20 + 1))
     refused("InvalidParameterValue", queue.send, body="x", MessageDeduplicationId="1")
+    for name in ["__dlq.errors.ids", "tidelog.deliver-at"]:
+        own = {name: {"DataType": "String", "StringValue": "1"}}
+        refused("InvalidParameterValue", queue.send, body="x", MessageAttributes=own)
     queue.send("x" * 2**20)
     assert bodies(queue.receive()) == ["x" * 2**20]
 
@@ -97,6 +100,7 @@ def delay_of_message_replaces_that_of_queue(sqs):
 def queue_keeps_attributes_and_tags_until_deleted(sqs):
     name = f"{PREFIX}-admin"
     refused("InvalidParameterValue", sqs.create_queue, QueueName="")
+    refused("InvalidParameterValue", sqs.create_queue, QueueName="__consumer_offsets")
     url = sqs.create_queue(QueueName=name, tags={"team": "a&b", "old": ""})["QueueUrl"]
     queue = Queue(sqs, name, VisibilityTimeout="30")
     assert queue.url == url == sqs.get_queue_url(QueueName=name)["QueueUrl"]
@@ -196,6 +200,23 @@ def fifo_queue_keeps_order_and_drops_duplicates(sqs):
     assert len(ids) == 2
 
 
+def move_task_waits_for_a_group_in_flight(sqs):
+    fifo = {"FifoQueue": "true", "ContentBasedDeduplication": "true"}
+    dead = Queue(sqs, f"{PREFIX}-held.fifo", **fifo)
+    policy = json.dumps({"deadLetterTargetArn": dead.arn, "maxReceiveCount": 1})
+    queue = Queue(sqs, f"{PREFIX}-holder.fifo", RedrivePolicy=policy, **fifo)
+    for body in ["1", "2"]:
+        sent = queue.send(body, MessageGroupId="g")
+        queue.release(*queue.receive())
+    until("the dead letters", lambda: dead.counts() == [2, 0, 0])
+    [first] = dead.receive(MaxNumberOfMessages=1)
+    assert first["Attributes"]["MessageDeduplicationId"] == first["MessageId"]
+    sqs.start_message_move_task(SourceArn=dead.arn)
+    dead.delete(first)
+    [again] = queue.receive()
+    assert again["MD5OfBody"] == sent["MD5OfMessageBody"]
+
+
 def fifo_batch_fails_whole_without_an_id(sqs):
     queue = Queue(sqs, f"{PREFIX}-whole.fifo", FifoQueue="true")
     ids = {"MessageGroupId": "g", "MessageDeduplicationId": "d"}
@@ -275,6 +296,7 @@ STORIES = [
     queue_keeps_attributes_and_tags_until_deleted,
     dead_letters_are_moved_back,
     fifo_queue_keeps_order_and_drops_duplicates,
+    move_task_waits_for_a_group_in_flight,
     fifo_batch_fails_whole_without_an_id,
     kcat_shares_the_topic,
     queue_on_shared_topic_protects_it,

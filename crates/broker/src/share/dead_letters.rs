@@ -1,6 +1,7 @@
 //! Dead letters: copies of dead records, with headers that point to their originals.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
@@ -79,6 +80,32 @@ impl Origin {
     pub fn belongs_to(&self, queue: &QueueImage) -> bool {
         self.place.queue == queue.id || self.queue_name == queue.name.as_str()
     }
+}
+
+/// Returns the queue that works off a queue's dead letters, with its topic.
+pub fn letter_queue<'a>(
+    image: &'a ClusterImage,
+    queue: &QueueImage,
+) -> Option<(&'a Arc<QueueImage>, &'a Arc<TopicImage>)> {
+    let topic = image.topic_by_name(queue.settings.dead_letter_topic.as_ref()?)?;
+    let letters = image.queue_by_name(&topic.name.as_str().parse().ok()?)?;
+    letters.has_topic(topic.id).then_some((letters, topic))
+}
+
+/// Refuses a record that the queue would never deliver.
+pub fn check_filter(queue: &QueueImage, record: &QueueRecord, advice: &str) -> Result<(), Refusal> {
+    let headers = record
+        .headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_deref()));
+    if queue.settings.filter.matches(headers) {
+        return Ok(());
+    }
+    let text = format!(
+        "queue \"{}\" would never deliver this record, because it does not match the queue's filter; {advice}",
+        queue.name
+    );
+    Err(Refusal::new(ErrorCode::InvalidRequest, text))
 }
 
 /// Removes the headers that a copy has gained, and gives it its message id back. That makes no
@@ -221,7 +248,7 @@ impl Progress {
             );
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
-        let mut letters = &job.letters[..];
+        let (reader, mut letters) = (letter_queue(image, source.0), &job.letters[..]);
         while !letters.is_empty() {
             let spans = letters.iter().map(|letter| Span::of(letter.offset));
             let mut read = Read::new(from, spans.collect(), STEP_BYTES);
@@ -242,7 +269,13 @@ impl Progress {
             for letter in now {
                 match records.next_if(|record| record.offset == letter.offset) {
                     Some(record) => {
-                        copies.push(copy_of(record, letter, (source.0, source.1), from.partition));
+                        let copy = copy_of(record, letter, (source.0, source.1), from.partition);
+                        match reader.map_or(Ok(()), |(queue, _)| {
+                            check_filter(queue, &copy, "remove that filter")
+                        }) {
+                            Ok(()) => copies.push(copy),
+                            Err(error) => self.fail([letter.offset].into_iter(), error),
+                        }
                     }
                     None => self.copies.push((letter.offset, CopyResult::Missing)),
                 }

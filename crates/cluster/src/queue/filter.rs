@@ -64,7 +64,7 @@ impl Filter {
             });
             let (name, value) = pair.ok_or_else(|| {
                 format!(
-                    "up to {MAX_TERMS} different headers between commas, such as type=order,region=eu; a \
+                    "up to {MAX_TERMS} headers between commas, each named once, such as type=order,region=eu; a \
                      record must have all of them"
                 )
             })?;

@@ -20,6 +20,11 @@ async fn queues_pick_and_order_their_records() -> Result<()> {
     tokio::try_join!(
         async { subjects(client).await.context("subjects") },
         async { changed_filter(client).await.context("changed filter") },
+        async {
+            filtered_dead_letters(client)
+                .await
+                .context("filtered dead letters")
+        },
         async { order_per_key(client).await.context("order per key") },
         async { overtaking(client).await.context("overtaking") },
     )?;
@@ -114,6 +119,46 @@ async fn changed_filter(client: &Client) -> Result<()> {
     }
     assert_eq!(values(client, queue.name, 2).await?, ["new 2", "old 1"]);
     assert_eq!(queue.inspect(2).await?.state, RecordState::FilteredOut);
+    Ok(())
+}
+
+/// No filter may make a dead letter vanish: neither that of its own queue, nor that of its source.
+async fn filtered_dead_letters(client: &Client) -> Result<()> {
+    let queue = Queue::create(client, "picky", &[]).await?;
+    let (admin, letters) = (&queue.admin, "picky-dead");
+    let filter = |subjects| QueueChange::default().set(SUBJECTS, subjects);
+    admin
+        .alter_queue(queue.name, QueueChange::default().dead_letters(letters))
+        .await?;
+    queue.send(&["copied", "stuck"]).await?;
+    let (first, second) = (queue.next(HOUR).await?, queue.next(HOUR).await?);
+    let reject = || Outcome::Reject {
+        reason: String::new(),
+    };
+    queue.acknowledge(&first.receipt, reject()).await?;
+    wait::until("the copy", TIMEOUT, async || {
+        let counts = admin.describe_queue(letters).await?.summary.counts;
+        ensure!(counts.is_some_and(|counts| counts.available == 1), "{counts:?}");
+        Ok(())
+    })
+    .await?;
+    admin.alter_queue(letters, filter("other")).await?;
+    queue.acknowledge(&second.receipt, reject()).await?;
+    wait::until("the hindrance", TIMEOUT, async || {
+        let found = format!("{:?}", admin.describe_queue(queue.name).await?.summary.hindrance);
+        ensure!(found.contains("filter"), "{found}");
+        Ok(())
+    })
+    .await?;
+
+    admin.alter_queue(queue.name, filter("other")).await?;
+    admin.purge_queue(queue.name).await?;
+    let redrive = Redrive {
+        republish: true,
+        ..Redrive::default()
+    };
+    let counts = admin.redrive(queue.name, &redrive, |_| {}).await?;
+    assert_eq!((counts.changed, counts.gone), (0, 1));
     Ok(())
 }
 

@@ -74,7 +74,8 @@ impl Caller {
             }
             let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
             refused.message = format!(
-                "cannot access the topic with id {}: {} (NAME stands for the topic's name)",
+                "cannot access the topic with id {}: {} (NAME stands for the topic's name. For a queue \
+                 from SQS's CreateQueue, it is the queue's)",
                 topic.id, refused.message
             );
             refused

@@ -48,6 +48,7 @@ use crate::service::log::leaders::Leaders;
 use crate::service::topics::TopicService;
 pub use crate::share::calls::QueueRecord;
 pub use crate::share::dead_letters::Origin;
+use crate::share::dead_letters::letter_queue as dead_letter_queue;
 use crate::share::dispatcher::Dispatcher;
 pub use crate::share::dispatcher::{Demand, Failures, Message};
 
@@ -211,16 +212,6 @@ fn authorize_topics(
     queue: &QueueImage,
 ) -> Result<(), Refusal> {
     topics_of(image, queue).try_for_each(|topic| caller.authorize_by_id(operation, topic))
-}
-
-/// Returns the queue that has the name of this queue's dead-letter topic, and that topic.
-fn dead_letter_queue<'a>(
-    image: &'a ClusterImage,
-    queue: &QueueImage,
-) -> Option<(&'a Arc<QueueImage>, &'a Arc<TopicImage>)> {
-    let topic = image.topic_by_name(queue.settings.dead_letter_topic.as_ref()?)?;
-    let letters = image.queue_by_name(&topic.name.as_str().parse().ok()?)?;
-    letters.has_topic(topic.id).then_some((letters, topic))
 }
 
 fn invalid(text: impl Into<String>) -> Refusal {

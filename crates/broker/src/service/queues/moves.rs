@@ -229,6 +229,9 @@ impl Mover {
         if let Some(obstacle) = delivery.obstacle.filter(|it| it.kind != "dead_letters_stuck") {
             return Err(Refusal::new(ErrorCode::RequestTimedOut, obstacle.message));
         }
+        if delivery.messages.is_empty() {
+            return self.check_nothing_waits(&delivery.image).await.map(|()| false);
+        }
         let (messages, mut failure) = (delivery.messages, None);
         let targets: Vec<_> = messages
             .iter()
@@ -261,7 +264,21 @@ impl Mover {
             .into_iter()
             .next()
             .map(|(_, error)| invalid(error.message));
-        refused.or(failure).map_or(Ok(!messages.is_empty()), Err)
+        refused.or(failure).map_or(Ok(true), Err)
+    }
+
+    /// With order per key, an empty receive is not the end while records wait behind a locked one.
+    async fn check_nothing_waits(&self, image: &ClusterImage) -> Result<(), Refusal> {
+        if !self.source.settings.ranking.orders_by_key || self.task.moved >= self.task.to_move {
+            return Ok(());
+        }
+        let readable = self.service.all_readable(image, &self.source).await?;
+        let counts = self.service.counts(&self.source, &readable, PATIENCE).await?;
+        if counts.available == 0 || counts.acquired + counts.delayed == 0 {
+            return Ok(());
+        }
+        let text = "messages wait behind one of their group that is in flight or delayed; start the task again later";
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
     }
 
     fn destination(&self, image: &ClusterImage, message: &Message) -> Result<GroupId, Refusal> {

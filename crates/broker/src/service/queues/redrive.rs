@@ -56,7 +56,8 @@ pub struct RedriveStep {
     pub changed: u64,
     /// Number of dead letters that stay, because their originals are gone.
     pub gone: u64,
-    /// Number of dead letters that stay, because another worker holds them or has delayed them.
+    /// Number of dead letters that stay, because another worker holds them or has delayed them, or
+    /// because they wait for an older one of their key.
     pub held: u64,
     /// `None` after the last step.
     pub next: Option<Cursor>,
@@ -323,7 +324,8 @@ impl Run<'_> {
             && self.image.partition(original(letter).0).is_some()
     }
 
-    /// Produces a dead letter to its original's partition. Returns false if it is deleted too.
+    /// Produces a dead letter to its original's partition. Returns false if it is deleted too, or if
+    /// the queue would not deliver it.
     async fn republish(&self, letter: &Letter) -> Result<bool, Refusal> {
         let (leaders, to) = (self.service.shared.dispatcher.leaders(), original(letter).0);
         let read = Read::new(letter.report.partition, vec![Span::of(letter.report.offset)], 0);
@@ -336,6 +338,9 @@ impl Run<'_> {
             return Ok(false);
         };
         dead_letters::strip(&mut record);
+        if dead_letters::check_filter(self.queue, &record, "change that filter").is_err() {
+            return Ok(false);
+        }
         if let Some(meter) = self.caller.meter(Direction::Produce) {
             meter.admit_produce(record.content_bytes(), false).await;
         }

@@ -47,22 +47,6 @@ pub(super) fn topic_for_sends(
     Ok(Arc::clone(topic))
 }
 
-/// Refuses a record that the queue would never deliver.
-fn check_filter(queue: &QueueImage, record: &QueueRecord) -> Result<(), Refusal> {
-    let headers = record
-        .headers
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_deref()));
-    if queue.settings.filter.matches(headers) {
-        return Ok(());
-    }
-    Err(invalid(format!(
-        "queue \"{}\" would never deliver this record, because it does not match the queue's filter; set \
-         the headers that the filter needs, or produce to the topic",
-        queue.name
-    )))
-}
-
 /// Returns a random partition, and prefers one that has a leader.
 fn any_partition(topic: &TopicImage) -> PartitionIndex {
     let count = topic.partitions.len();
@@ -100,7 +84,11 @@ impl QueueService {
                 .key
                 .as_ref()
                 .map_or(spare, |key| partition_for_key(key, count));
-            match check_filter(&queue, record) {
+            match dead_letters::check_filter(
+                &queue,
+                record,
+                "set the headers that the filter needs, or produce to the topic",
+            ) {
                 Ok(()) => by_partition.entry(partition).or_default().push((index, record)),
                 Err(error) => results.push((index, Err(error))),
             }

@@ -77,6 +77,11 @@ impl QueueService {
             .parse()
             .map_err(|error| invalid(format!("{error}")))?;
         let (mut configs, image) = (new.configs, self.image());
+        if image.is_internal(&topic_name) {
+            return Err(invalid(format!(
+                "the name {name} is reserved for the cluster itself; choose another"
+            )));
+        }
         let settings = QueueSettings::validated(&configs)?;
         let existing = image.topic_by_name(&topic_name);
         let authorize = || {

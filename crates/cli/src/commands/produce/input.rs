@@ -136,7 +136,7 @@ fn with_id(record: Record, name: &str) -> Result<Record, String> {
     let id = header
         .and_then(|header| header.value.clone())
         .filter(|id| !id.is_empty());
-    let id = id.ok_or_else(|| format!("its header {name} is missing or empty, but --id-header needs it"))?;
+    let id = id.ok_or_else(|| format!("its header {name} is missing or empty, but --id-header needs it; in JSON it is \"headers\":{{\"{name}\":\"…\"}}"))?;
     Ok(if record.id() == Some(&id) {
         record
     } else {

@@ -249,6 +249,9 @@ impl<'a> Run<'a> {
         }
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len) as u64;
         let bytes = length(&record.key) + length(&record.value);
+        if self.sent == 0 && self.settings.input.id_header.is_none() && record.id().is_some() {
+            report!("tidelog: warning: message ids are not checked without --id-header tidelog.message-id");
+        }
         let producer = &self.settings.producer;
         let enqueued = match self.settings.input.id_header {
             Some(_) => producer.enqueue_once(record).await.map(Either::Right),

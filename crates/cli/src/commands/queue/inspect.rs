@@ -117,7 +117,7 @@ fn explain(state: RecordState) -> &'static str {
         RecordState::BeforeStart => "before the queue's start, purged, or done and past retention.ms",
         RecordState::Deleted => "deleted by retention or a trim",
         RecordState::BehindKey => "waiting: another record with the same key goes first",
-        RecordState::FilteredOut => "left out: it does not match the queue's present filter",
+        RecordState::FilteredOut => "left out by the queue's present filter, or done under an earlier one",
         _ => "unknown to this version of tidelog",
     }
 }

@@ -89,7 +89,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     output::done(flags.output.output, &shown, &sentence)?;
     let why_gone = if flags.republish {
         "the original records are deleted or purged, and their copies have no content or do not fit the \
-         topic; use --discard"
+         topic or the queue's filter; use --discard"
     } else {
         "the original records are deleted or purged; use --republish or --discard"
     };
@@ -99,7 +99,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         (
             held,
             "a worker of the dead-letter queue holds them or has delayed them, or an interrupted redrive \
-             holds them for up to a minute; try again later",
+             holds them for up to a minute; try again later. With order per key, first redrive or discard the \
+             older dead letters of their keys, also those of other queues",
         ),
         (
             (named.len() as u64).saturating_sub(changed + gone + held),
