@@ -75,8 +75,9 @@ const ELSEWHERE: &[(&str, &str)] = &[
 /// Timeout for the commands of one document, in seconds.
 const TIMEOUT_S: &str = "300";
 /// The ports on which the documents' brokers listen.
-const PORTS: [u16; 15] = [
-    7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 9092, 9192, 9292, 9324, 9424, 9524,
+const PORTS: [u16; 18] = [
+    7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 7471, 7472, 7473, 9092, 9192, 9292, 9324, 9424,
+    9524,
 ];
 
 #[test]
