@@ -413,6 +413,11 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
     if let Some(id) = published.images.borrow().cluster_id {
         peers.set_cluster_id(id);
     }
+    // A broker that is missing from its configured voters may have become one, and a leader sends
+    // its heartbeats to itself.
+    if peers.address(config.broker).is_none() {
+        peers.set_address(config.broker, &config.peer_address);
+    }
     let raft_config = raft_config(&config.raft)?;
     let network = Network {
         peers: peers.clone(),
