@@ -15,8 +15,8 @@ mod memory;
 mod status;
 
 pub use log_store::{
-    Append, BatchToAppend, LogStore, Progress, ReadBatches, Replace, Replacement, ResetLog, StoreError,
-    StoreListener, StoredPartition, Truncate,
+    Append, BatchToAppend, LogStore, Progress, ReadBatches, Repair, Replace, Replacement, ResetLog,
+    StoreError, StoreListener, StoredPartition, Truncate,
 };
 pub use memory::MemoryStore;
-pub use status::{Damage, PendingErasure};
+pub use status::{Damage, PendingErasure, Verification};

@@ -1,6 +1,7 @@
 //! The contract of a broker's storage.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use tidelog_types::advice::{with_advice, with_default_advice};
@@ -9,7 +10,7 @@ use tidelog_types::{
     TopicIdPartition,
 };
 
-use crate::status::{Damage, PendingErasure};
+use crate::status::{Damage, PendingErasure, Verification};
 
 /// Stores all partition replicas of one data directory.
 ///
@@ -150,11 +151,28 @@ pub trait LogStore: Send + Sync + 'static {
     /// Returns the number of bytes that are enqueued but not yet written.
     fn queued_bytes(&self) -> usize;
 
-    /// Returns one damaged batch of each log in which a read has found any since the store was
-    /// opened. Damage is forgotten once it has been trimmed or deleted. Never waits for the disk.
+    /// Returns the damage that reads have found since the store was opened, sorted by log and
+    /// offset. Damage is forgotten once it has been trimmed or deleted, or once `verify` finds its
+    /// batch whole. Never waits for the disk.
     fn damage(&self) -> Vec<Damage> {
         Vec::new()
     }
+
+    /// Reads about `max_bytes` of a log from the disk, never from the cache, and stops after the
+    /// first damaged batch. Blocks. The default suits a store that cannot be damaged.
+    fn verify(
+        &self,
+        _partition: LocalPartition,
+        _from: Offset,
+        _max_bytes: usize,
+    ) -> Result<Verification, StoreError> {
+        Ok(Verification::at(Offset::MAX))
+    }
+
+    /// Enqueues the replacement of damaged batches, as one atomic write. Like `replace`, it reports
+    /// nothing, and the log must not have been truncated or reset since the hole was found. It has
+    /// no effect if compaction has filled the hole meanwhile.
+    fn repair(&self, _repair: Repair) {}
 
     /// Returns how much of the removed records is still to be erased. Never waits for the disk.
     fn pending_erasure(&self) -> PendingErasure {
@@ -313,6 +331,23 @@ impl Replacement {
             "the compacted batch (offsets {} to {}) does not cover the original batches (offsets {} to {})",
             new.base_offset, new.last_offset, first.base_offset, last.last_offset
         ))
+    }
+}
+
+/// Another replica's batches for the start of a [hole](Verification::hole).
+#[derive(Debug, Clone)]
+pub struct Repair {
+    pub partition: LocalPartition,
+    /// Adjacent batches, in offset order.
+    pub batches: Vec<BatchToAppend>,
+}
+
+impl Repair {
+    pub fn offsets(&self) -> Range<Offset> {
+        match (self.batches.first(), self.batches.last()) {
+            (Some(first), Some(last)) => first.info.base_offset..last.info.end_offset(),
+            _ => Offset::ZERO..Offset::ZERO,
+        }
     }
 }
 

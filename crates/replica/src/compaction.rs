@@ -95,8 +95,8 @@ pub struct CleanableRange {
     pub until: Offset,
     /// Tombstones below this offset may be removed.
     pub delete_horizon: Offset,
-    /// Number of times that committed records were truncated or the log was reset, since the
-    /// replica was created.
+    /// Number of times that committed records were truncated or repaired, or the log was reset,
+    /// since the replica was created.
     pub cuts: u64,
 }
 

@@ -31,6 +31,12 @@ impl EpochCache {
         self.entries.last().map(|entry| entry.epoch)
     }
 
+    /// Returns the epoch of the record at `offset`, which must lie within the log.
+    pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let later = self.entries.partition_point(|entry| entry.start_offset <= offset);
+        Some(self.entries[later.checked_sub(1)?].epoch)
+    }
+
     /// Records an appended batch. Returns the new entry if the batch starts an epoch.
     pub fn replay(&mut self, batch: &BatchInfo) -> Option<EpochEntry> {
         let latest = self.latest();

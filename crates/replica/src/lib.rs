@@ -58,6 +58,7 @@ pub mod log;
 pub mod messages;
 pub mod offline;
 pub mod producers;
+pub mod repair;
 pub mod replica;
 pub mod retention;
 pub mod silence;

@@ -241,7 +241,7 @@ impl ReplicaLog {
     }
 
     /// Invalidates the compaction state, because the records that it was based on are gone.
-    const fn lose_compaction(&mut self) {
+    pub(crate) const fn lose_compaction(&mut self) {
         self.cuts += 1;
         self.clean_end = Offset::ZERO;
         self.delete_horizon = Offset::ZERO;

@@ -332,6 +332,11 @@ impl Replica {
         effects
     }
 
+    /// Reports that damaged batches are being [repaired](crate::repair).
+    pub const fn repaired(&mut self) {
+        self.log.lose_compaction();
+    }
+
     /// Returns the range of the log that may be [compacted](crate::compaction), in any role.
     pub fn cleanable_range(&self) -> CleanableRange {
         self.log.cleanable_range()

@@ -35,7 +35,7 @@ pub(crate) struct Cleaner {
     /// Maximum number of bytes that the cleaner moves into RocksDB between two flushes.
     pass_bytes: u64,
     /// Log files in which a live batch is unreadable. Such a file is kept until it has no live
-    /// batches.
+    /// batches, or until all damage is repaired.
     damaged: HashSet<u32>,
 }
 
@@ -83,6 +83,9 @@ impl Cleaner {
     ) -> Result<Duration, StoreError> {
         let db = &shared.engine.db;
         shared.engine.settle()?;
+        if shared.damage.current(&shared.tails).is_empty() {
+            self.damaged.clear();
+        }
         let began = Instant::now();
         let chosen = choose(
             self.survey(shared, journal)?,

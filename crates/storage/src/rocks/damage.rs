@@ -1,6 +1,7 @@
 //! The damage that reads have found since the store was opened.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use parking_lot::Mutex;
 use tidelog_log::{Damage, StoreError};
@@ -8,10 +9,13 @@ use tidelog_types::{LocalPartition, Offset};
 
 use super::tails::Tails;
 
-/// The last damaged batch of each log. Retention removes that batch last.
+/// Maximum number of damaged offsets that are remembered for one log. Later reads find the others
+/// again.
+const MAX_PER_LOG: usize = 64;
+
 #[derive(Default)]
 pub(crate) struct DamageList {
-    by_local: Mutex<BTreeMap<LocalPartition, Damage>>,
+    by_local: Mutex<BTreeMap<LocalPartition, BTreeMap<Offset, Damage>>>,
 }
 
 impl DamageList {
@@ -32,19 +36,31 @@ impl DamageList {
                 what: what.clone(),
             };
             let mut by_local = self.by_local.lock();
-            if by_local.get(local).is_none_or(|known| known.offset < offset) {
-                by_local.insert(*local, damage);
+            let known = by_local.entry(*local).or_default();
+            // The last one stays, because retention removes it last.
+            if known.len() >= MAX_PER_LOG && !known.contains_key(&offset) {
+                known.pop_first();
             }
+            known.entry(offset).or_insert(damage);
+        }
+    }
+
+    /// Forgets the damage in a range that has been read without an error.
+    pub(crate) fn forget(&self, local: LocalPartition, whole: &Range<Offset>) {
+        if let Some(known) = self.by_local.lock().get_mut(&local) {
+            known.retain(|offset, _| !whole.contains(offset));
         }
     }
 
     /// Returns the damage that still lies within a log.
     pub(crate) fn current(&self, tails: &Tails) -> Vec<Damage> {
         let mut by_local = self.by_local.lock();
-        by_local.retain(|local, damage| {
+        by_local.retain(|local, known| {
             let bounds = tails.get(*local).map(|tail| tail.bounds());
-            bounds.is_ok_and(|bounds| (bounds.start..bounds.end).contains(&damage.offset))
+            let offsets = bounds.map_or(Offset::ZERO..Offset::ZERO, |bounds| bounds.start..bounds.end);
+            known.retain(|offset, _| offsets.contains(offset));
+            !known.is_empty()
         });
-        by_local.values().cloned().collect()
+        by_local.values().flat_map(BTreeMap::values).cloned().collect()
     }
 }

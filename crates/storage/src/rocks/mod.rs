@@ -55,6 +55,7 @@ mod reclaim;
 mod reclaim_queue;
 mod recovery;
 mod reference;
+mod repair;
 mod replay;
 mod shared;
 mod spans;
@@ -78,8 +79,8 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use rocksdb::DB;
 use tidelog_log::{
-    Append, Damage, LogStore, PendingErasure, ReadBatches, Replace, ResetLog, StoreError, StoreListener,
-    StoredPartition, Truncate,
+    Append, Damage, LogStore, PendingErasure, ReadBatches, Repair, Replace, ResetLog, StoreError,
+    StoreListener, StoredPartition, Truncate, Verification,
 };
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
@@ -717,6 +718,20 @@ impl LogStore for RocksStore {
 
     fn damage(&self) -> Vec<Damage> {
         self.shared.damage.current(&self.shared.tails)
+    }
+
+    fn verify(
+        &self,
+        partition: LocalPartition,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Verification, StoreError> {
+        self.shared.health.check()?;
+        repair::verify(&self.shared, partition, from, max_bytes)
+    }
+
+    fn repair(&self, repair: Repair) {
+        self.push(Command::Repair(repair));
     }
 
     fn pending_erasure(&self) -> PendingErasure {

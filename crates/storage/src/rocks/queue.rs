@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::SyncSender;
 
 use parking_lot::{Condvar, Mutex};
-use tidelog_log::{Append, Replace, ResetLog, StoreError, Truncate};
+use tidelog_log::{Append, Repair, Replace, ResetLog, StoreError, Truncate};
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
 /// Maximum size of the appends in one write, in bytes, unless a single append is larger.
@@ -27,6 +27,7 @@ pub(crate) enum Command {
     Truncate(Truncate),
     ResetLog(ResetLog),
     Replace(Replace),
+    Repair(Repair),
     Create(TopicIdPartition, Reply<LocalPartition>),
     Delete(LocalPartition, Reply<()>),
     /// Deletes the data below the given log starts.
@@ -52,6 +53,7 @@ impl Command {
                     let new = replace.batches.iter().map(|new| new.batch.bytes.len());
                     new.sum()
                 }
+                Self::Repair(repair) => repair.batches.iter().map(|new| new.bytes.len()).sum(),
                 _ => 0,
             }
     }

@@ -92,7 +92,7 @@ fn continues(local: LocalPartition, read: &ReadBatches, header: BatchHeader) -> 
     Err(corrupt_at(local, read.next, what))
 }
 
-fn corrupt_at(partition: LocalPartition, offset: Offset, what: String) -> StoreError {
+pub(crate) fn corrupt_at(partition: LocalPartition, offset: Offset, what: String) -> StoreError {
     StoreError::Corrupt {
         partition,
         offset,

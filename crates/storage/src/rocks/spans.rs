@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use tidelog_log::{Replace, StoreError};
+use tidelog_log::StoreError;
 use tidelog_types::{LocalPartition, Offset};
 
 use super::changes::{Changes, Run};
@@ -61,14 +61,17 @@ impl Span {
     }
 }
 
-/// Adds the sizes of the batches that `replace` is about to replace to the garbage counts of their
-/// log files. The RocksDB index must already contain these batches and all earlier counts.
-pub(crate) fn count_replaced(db: &Db, changes: &mut Changes, replace: &Replace) -> Result<(), StoreError> {
-    let local = replace.partition;
+/// Adds the sizes of the batches in `ranges`, which are about to be replaced, to the garbage counts
+/// of their log files. The RocksDB index must already contain these batches and all earlier counts.
+pub(crate) fn count_replaced(
+    db: &Db,
+    changes: &mut Changes,
+    local: LocalPartition,
+    ranges: impl IntoIterator<Item = Range<Offset>>,
+) -> Result<(), StoreError> {
     let mut by_file = BTreeMap::<u32, u64>::new();
-    for new in &replace.batches {
-        let info = new.batch.info;
-        for entry in Entries::new(db, local, info.base_offset, info.end_offset()).flatten() {
+    for range in ranges {
+        for entry in Entries::new(db, local, range.start, range.end).flatten() {
             if let Value::Reference(reference) = entry.value {
                 *by_file.entry(reference.extent.file).or_default() += u64::from(reference.extent.bytes);
             }

@@ -10,6 +10,7 @@ mod log_files;
 mod other_programs;
 mod reads;
 mod refusals;
+mod repairs;
 mod replaced;
 mod sizes;
 mod trims;

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidelog_log::{Append, BatchToAppend, Progress, Replace, ResetLog, StoreError, Truncate};
+use tidelog_log::{Append, BatchToAppend, Progress, Repair, Replace, ResetLog, StoreError, Truncate};
 use tidelog_types::crash::point;
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
@@ -22,6 +22,7 @@ use super::keys::{self, MetaKind, StateKind};
 use super::migration;
 use super::queue::{Command, Group};
 use super::reader;
+use super::repair;
 use super::shared::SharedState;
 use super::spans;
 use super::tails::Tail;
@@ -156,6 +157,7 @@ impl Writer {
             Command::Truncate(truncate) => self.truncate(truncate),
             Command::ResetLog(request) => self.reset_log(&request),
             Command::Replace(replace) => self.replace(&replace),
+            Command::Repair(repair) => self.repair(&repair),
             Command::Create(partition, reply) => respond(&reply, self.create(partition)),
             Command::Delete(local, reply) => respond(&reply, self.delete(local)),
             Command::Reclaim(trimmed, reply) => respond(&reply, self.reclaim(&trimmed)),
@@ -404,7 +406,9 @@ impl Writer {
                     || pending.touches(Family::Meta, &counts[..1], &counts[1..])
             })?;
             shared.engine.catch_up_on(Family::Times, local)?;
-            spans::count_replaced(db, &mut changes, replace)?;
+            let infos = replace.batches.iter().map(|new| new.batch.info);
+            let ranges = infos.map(|info| info.base_offset..info.end_offset());
+            spans::count_replaced(db, &mut changes, local, ranges)?;
         }
         for new in &replace.batches {
             for gone in &new.replaced[1..] {
@@ -429,6 +433,21 @@ impl Writer {
         shared.cache.forget_below(local, replaced.end);
         let gone_bytes = size_bytes.saturating_sub(index.size_bytes);
         shared.to_reclaim.replaced(local, replaced, gone_bytes);
+        Ok(())
+    }
+
+    fn repair(&mut self, repair: &Repair) -> Result<(), StoreError> {
+        let Some(log) = self.logs.get(&repair.partition) else {
+            return Ok(());
+        };
+        let stage = Stage {
+            changes: repair::changes(&self.shared, repair, log.end)?,
+            ..Stage::default()
+        };
+        self.commit(stage, false)?;
+        self.shared
+            .cache
+            .forget_below(repair.partition, repair.offsets().end);
         Ok(())
     }
 

@@ -24,7 +24,7 @@ pub(super) fn open_small(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
 }
 
 /// Returns the extents of a partition's referenced batches, by base offset.
-fn extents(store: &RocksStore, local: LocalPartition) -> BTreeMap<u64, Extent> {
+pub(super) fn extents(store: &RocksStore, local: LocalPartition) -> BTreeMap<u64, Extent> {
     store.sync().unwrap();
     let entries = Entries::new(&store.shared.engine.db, local, Offset::ZERO, Offset::MAX);
     let extent = |entry: Result<_, _>| match entry.unwrap() {
@@ -41,7 +41,7 @@ pub(super) fn log_file(dir: &Path, file: u32) -> PathBuf {
     files::path(&dir.join("batches"), file)
 }
 
-fn flip(dir: &Path, file: u32, offset: u32) {
+pub(super) fn flip(dir: &Path, file: u32, offset: u32) {
     let open = File::options().read(true).write(true).open(log_file(dir, file));
     let (open, mut byte) = (open.unwrap(), [0]);
     open.read_exact_at(&mut byte, offset.into()).unwrap();
