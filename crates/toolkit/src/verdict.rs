@@ -138,8 +138,8 @@ fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
         (
             DAMAGED_DATA,
             format!("Broker {id} has damaged data"),
-            "Check its disk. If the other replicas are intact and in sync, restart this broker on an empty \
-             data directory.",
+            "Check its disk. If this stays, its log says why the repair fails. If the other replicas are \
+             intact and in sync, restart this broker on an empty data directory.",
         )
     } else if trouble.starts_with("no room for message ids") {
         (

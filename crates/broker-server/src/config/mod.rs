@@ -74,6 +74,8 @@ pub struct Config {
     pub reserve_bytes: Option<u64>,
     /// Maximum duration of a write or sync before the disk counts as stalled.
     pub stall_limit: Duration,
+    /// `None` if stored batches are not checked in the background.
+    pub scrub: Option<tidelog_broker::partition::ScrubPace>,
     /// Voters of the metadata quorum, with their peer addresses. This broker is usually one of
     /// them.
     pub voters: Vec<Voter>,

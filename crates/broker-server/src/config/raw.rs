@@ -194,17 +194,25 @@ impl Default for Defaults {
     }
 }
 
-/// `[storage]`: limits on disk latency.
+/// `[storage]`: how the disk is watched.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Storage {
     /// Maximum duration of a write or sync before the broker stops serving, in milliseconds.
     pub stall_ms: u64,
+    /// Time from one check of all stored batches to the next, in milliseconds. 0 turns them off.
+    pub scrub_interval_ms: u64,
+    /// Bytes that such a check reads in a second.
+    pub scrub_rate: ByteSize,
 }
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { stall_ms: 5_000 }
+        Self {
+            stall_ms: 5_000,
+            scrub_interval_ms: 86_400_000,
+            scrub_rate: ByteSize::mib(8),
+        }
     }
 }
 

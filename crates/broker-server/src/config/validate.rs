@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use tidelog_broker::partition::ScrubPace;
 use tidelog_cluster::DiskPace;
 use tidelog_cluster::placement::check_rack;
 use tidelog_cluster::voters::MAX_VOTERS;
@@ -93,6 +94,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         memory_budget_bytes,
         reserve_bytes: raw.broker.reserve.map(|size| size.as_u64()),
         stall_limit: stall_limit(raw)?,
+        scrub: scrub(raw)?,
         voters,
         auto_finalize: raw.cluster.auto_finalize,
         client_listeners,
@@ -349,6 +351,21 @@ fn stall_limit(raw: &RawConfig) -> Result<Duration, ConfigError> {
         return Err(invalid("storage.stall_ms", "must be at least 1000"));
     }
     Ok(limit)
+}
+
+fn scrub(raw: &RawConfig) -> Result<Option<ScrubPace>, ConfigError> {
+    let pace = ScrubPace {
+        interval: Duration::from_millis(raw.storage.scrub_interval_ms),
+        bytes_per_s: raw.storage.scrub_rate.as_u64(),
+    };
+    if pace.bytes_per_s < 64 * 1024 {
+        let problem = "must be at least 64KiB. To turn the checks off, set storage.scrub_interval_ms to 0";
+        return Err(invalid("storage.scrub_rate", problem));
+    }
+    if pace.interval > Duration::from_hours(24 * 366) {
+        return Err(invalid("storage.scrub_interval_ms", "must be at most a year"));
+    }
+    Ok((!pace.interval.is_zero()).then_some(pace))
 }
 
 fn replication(raw: &RawConfig) -> Result<ReplicationTimes, ConfigError> {

@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use tidelog_broker::controller::{BrokerStatus, Registration, RegistrationConfig};
 use tidelog_broker::coordinator::Coordinators;
-use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::partition::{ReplicaManager, ScrubPace};
+use tidelog_broker::replication;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::{level, retirement};
 use tidelog_metadata::Metadata;
@@ -27,6 +28,7 @@ pub(super) struct BringUp {
     pub(super) registration_config: RegistrationConfig,
     /// The brokers in `cluster.voters`.
     pub(super) configured_voters: Vec<BrokerId>,
+    pub(super) scrub: Option<ScrubPace>,
     pub(super) coordinators: Coordinators,
     pub(super) fatal: Fatal,
     /// Cancelled when the broker starts to shut down. Losing the registration and the metadata log
@@ -50,6 +52,12 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
     tasks.spawn(disk.run(stop.clone()));
     let marking = damage::keep_mark(bring_up.metadata.clone(), Arc::clone(&bring_up.replicas));
     tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(marking));
+    let repairing = replication::repair(bring_up.metadata.clone(), Arc::clone(&bring_up.replicas));
+    tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(repairing));
+    if let Some(pace) = bring_up.scrub {
+        let scrubbing = Arc::clone(&bring_up.replicas).scrub(pace);
+        tasks.spawn(bring_up.stopping.clone().run_until_cancelled_owned(scrubbing));
+    }
     let (rack, voters) = (
         bring_up.registration_config.rack.clone(),
         bring_up.configured_voters.clone(),

@@ -114,6 +114,7 @@ impl MetricsCollector {
             compacted_bytes: self.replicas.compacted_bytes(),
             uncleanable_partitions: self.replicas.uncleanable_partitions(),
             damaged_partitions: self.replicas.damaged_partitions(),
+            repairs: self.replicas.repair_counts(),
             copied_bytes: self.replicas.copied_bytes(),
             remembered_ids: self.replicas.remembered_ids(),
             duplicate_records: self.replicas.duplicate_records(),

@@ -270,6 +270,7 @@ impl Server {
             replicas: Arc::clone(&replicas),
             registration: Arc::clone(&registration),
             registration_config: registration_config(&config, &bound, &store, &replicas),
+            scrub: config.scrub,
             configured_voters: config.voters.iter().map(|voter| voter.id).collect(),
             coordinators,
             fatal,

@@ -14,7 +14,7 @@ use tidelog_log::PendingErasure;
 use tidelog_types::{Offset, TopicName, TopicPartition};
 
 use super::Detail;
-use crate::partition::{DeletedBytes, Traffic};
+use crate::partition::{DeletedBytes, RepairCounts, Traffic};
 
 type Labels = Vec<(&'static str, String)>;
 type Series = Family<Labels, Gauge<u64, AtomicU64>>;
@@ -45,6 +45,7 @@ pub struct LogStats {
     pub uncleanable_partitions: u64,
     /// Number of logs in which reads have found damage.
     pub damaged_partitions: u64,
+    pub repairs: RepairCounts,
     /// Bytes that this broker has copied for moves.
     pub copied_bytes: u64,
     /// Number of message ids that this broker's leaders have in memory.
@@ -110,6 +111,21 @@ impl LogStats {
                 "reassignment_bytes",
                 "Bytes that this broker copied for partitions that move to it",
                 self.copied_bytes,
+            ),
+            (
+                "scrubbed_bytes",
+                "Bytes that were read to find damage",
+                self.repairs.scrubbed_bytes,
+            ),
+            (
+                "scrub_passes",
+                "Completed checks of all stored batches",
+                self.repairs.scrub_passes,
+            ),
+            (
+                "repaired_batches",
+                "Damaged batches that were replaced from another replica",
+                self.repairs.repaired_batches,
             ),
         ] {
             let counter = Counter::<u64>::default();
@@ -271,6 +287,7 @@ mod tests {
             uncleanable_partitions: 1,
             damaged_partitions: 2,
             remembered_ids: 6,
+            repairs: RepairCounts::default(),
             copied_bytes: 7,
             duplicate_records: 8,
             erasure: PendingErasure {

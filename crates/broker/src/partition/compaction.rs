@@ -28,7 +28,7 @@ use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
 use tidelog_replica::compaction::{CleanableRange, CleanerState, OffsetMap, Policy, RetainedStats};
 use tidelog_replica::retention::Moment;
 use tidelog_types::TopicIdPartition;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::step::{RetainFilter, Step, removed_bytes};
@@ -36,6 +36,7 @@ use super::context::DiskUse;
 use super::key_hasher::KeyHasher;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
+use super::throttle::Throttle;
 use crate::ticks;
 
 /// Interval for checking whether logs are due for compaction.
@@ -46,7 +47,7 @@ const RETRY: Duration = Duration::from_mins(10);
 /// the delay is a tenth of `min.compaction.lag.ms`.
 const PAUSE: (Duration, Duration) = (Duration::from_mins(1), Duration::from_hours(1));
 /// Combined read and write rate limit of compaction, in bytes per second.
-const BYTES_PER_S: f64 = 32.0 * 1024.0 * 1024.0;
+const BYTES_PER_S: u64 = 32 * 1024 * 1024;
 /// Amount of a log processed in one step, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
 /// Maximum number of keys collected in one pass. A map with this many keys takes up to 26 MiB.
@@ -87,19 +88,6 @@ impl PassError {
     }
 }
 
-/// Throttles a pass so that it leaves disk bandwidth for other work.
-struct Throttle {
-    free_at: Instant,
-}
-
-impl Throttle {
-    async fn took(&mut self, bytes: usize) {
-        let time = Duration::from_secs_f64(bytes as f64 / BYTES_PER_S);
-        self.free_at = self.free_at.max(Instant::now()) + time;
-        sleep_until(self.free_at).await;
-    }
-}
-
 impl ReplicaManager {
     /// Compacts logs until `stop` is cancelled.
     pub async fn compact(self: Arc<Self>, stop: CancellationToken) {
@@ -119,6 +107,7 @@ impl ReplicaManager {
         let compacted = self.compacted_partitions();
         let ids: HashSet<_> = compacted.iter().map(|(partition, _)| partition.id()).collect();
         logs.by_id.retain(|id, _| ids.contains(id));
+        let damage = self.context.store.damage();
         for (partition, policy) in compacted {
             let log = logs.by_id.entry(partition.id()).or_default();
             let moment = self.clock().expiry_ms().map(|now_ms| Moment {
@@ -140,6 +129,10 @@ impl ReplicaManager {
             // Clear the flag if the log is no longer due for compaction, because the corrupt part
             // may have been trimmed away.
             log.is_damaged &= is_due;
+            if log.is_damaged && !damage.iter().any(|found| found.partition == partition.id()) {
+                // The log was repaired.
+                (log.is_damaged, log.backoff) = (false, None);
+            }
             let backoff = |(requested, until)| requested == policy && until > Instant::now();
             if !is_due || log.backoff.is_some_and(backoff) {
                 continue;
@@ -153,7 +146,7 @@ impl ReplicaManager {
                     log.is_damaged |= error.is_damage();
                     let partition = partition.name();
                     let advice = if error.is_damage() {
-                        "check the disk, because every retry will fail while the data is damaged"
+                        "check the disk, because every retry will fail until the data is repaired"
                     } else {
                         "retrying in ten minutes"
                     };
@@ -201,7 +194,7 @@ impl ReplicaManager {
 }
 
 impl Partition {
-    fn settled(&self) -> CleanableRange {
+    pub(crate) fn settled(&self) -> CleanableRange {
         self.state.lock().replica().cleanable_range()
     }
 
@@ -215,9 +208,7 @@ impl Partition {
         moment: Option<Moment>,
     ) -> Result<bool, PassError> {
         let (hasher, settled) = (KeyHasher::default(), self.settled());
-        let mut throttle = Throttle {
-            free_at: Instant::now(),
-        };
+        let mut throttle = Throttle::new(BYTES_PER_S);
         let mut newest = OffsetMap::new(&settled, cleaned.from(&settled), MAX_KEYS);
         let mut noted_bytes = cleaned.outdated_bytes(&settled);
         let (mut next, mut step_bytes) = (newest.until(), STEP_BYTES);

@@ -35,6 +35,7 @@ use super::event_log::{PartitionEvent, PendingEvents};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
 use super::readers::Readers;
+use super::repair::Repairs;
 use super::retention_schedule::Retention;
 use super::traffic::TopicTraffic;
 use crate::clock::WallClock;
@@ -207,6 +208,7 @@ pub(crate) struct Context {
     pub(crate) retention: Retention,
     pub(crate) ids: IdBudget,
     pub(crate) copies: CopyPace,
+    pub(crate) repairs: Repairs,
     pub(crate) traffic: TopicTraffic,
     /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,

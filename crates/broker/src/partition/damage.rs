@@ -11,8 +11,8 @@ use super::partition::Partition;
 const MAX_NAMED: usize = 3;
 
 impl Partition {
-    /// Logs a failed read, and returns the reader's error. Damage is final only if no other replica
-    /// can take over, now or when it is back.
+    /// Logs a failed read, and returns the reader's error. Damage is final only if its repair has
+    /// failed, and no other replica can take over, now or when it is back.
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
         tracing::error!(
             partition = %self.name(),
@@ -22,10 +22,9 @@ impl Partition {
         match error {
             StoreError::Corrupt { offset, what, .. } => {
                 let damage = format!("damaged data in {} at offset {offset}: {what}", self.name());
-                if self.context.hooks.has_successor(self.id()) {
-                    let text = format!(
-                        "{damage}; try again, because another replica has the data and will take over"
-                    );
+                let is_repair_due = !self.status().followers.is_empty() && !self.has_failed_repair(*offset);
+                if is_repair_due || self.context.hooks.has_successor(self.id()) {
+                    let text = format!("{damage}; try again, because other replicas should have the data");
                     Refusal::new(ErrorCode::StorageError, text)
                 } else {
                     Refusal::new(ErrorCode::CorruptMessage, damage)
@@ -43,15 +42,22 @@ impl Partition {
 }
 
 impl ReplicaManager {
+    /// Returns the first known damage of each log.
+    fn damaged_logs(&self) -> Vec<Damage> {
+        let mut found = self.context.store.damage();
+        found.dedup_by_key(|damage| damage.partition);
+        found
+    }
+
     /// Returns the number of logs in which reads have found damage.
     pub fn damaged_partitions(&self) -> u64 {
-        self.context.store.damage().len() as u64
+        self.damaged_logs().len() as u64
     }
 
     /// Describes the damage that reads have found in this broker's logs, if any. The health verdict
     /// recognizes the first two words.
     pub fn damage(&self) -> Option<String> {
-        let found = self.context.store.damage();
+        let found = self.damaged_logs();
         let describe = |damage: &Damage| {
             let partition = self.partition(damage.partition);
             let name = partition.map_or_else(|| damage.partition.to_string(), |partition| partition.name());

@@ -23,6 +23,7 @@ use super::partition::Partition;
 use super::produce::{AppendPermit, Produce, ProduceCompletion};
 use super::purged_index::PurgedIndex;
 use super::readers::Readers;
+use super::repair::Repairs;
 use super::retention_schedule::Retention;
 use super::store_events::StoreEvents;
 use super::traffic::TopicTraffic;
@@ -75,6 +76,7 @@ impl ReplicaManager {
             copies: CopyPace::new(),
             traffic: TopicTraffic::default(),
             compacted_bytes: AtomicU64::new(0),
+            repairs: Repairs::default(),
             uncleanable_partitions: AtomicU64::new(0),
             serving: watch::Sender::new(()),
             fetching_paused: AtomicBool::new(false),

@@ -30,7 +30,8 @@
 //!   a partition
 //! - `ids`, `id_recall`, `id_budget`: leave out records whose message id is already stored
 //! - `key_hasher`: hashes keys and message ids
-//! - `damage`: failed reads
+//! - `damage`, `scrub`, `repair`: report, find and replace damaged batches
+//! - `throttle`: paces background work
 //! - `context`: state shared by all partitions
 //! - `event_log`: summarizes an event on many partitions in one log line
 //! - `timers`: one timer for all partitions
@@ -67,14 +68,17 @@ mod produce;
 mod producers;
 mod purged_index;
 mod readers;
+mod repair;
 mod retention;
 mod retention_schedule;
+mod scrub;
 mod state;
 mod store_events;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod timers;
 mod traffic;
 
@@ -90,7 +94,9 @@ pub use offsets::{OffsetQuery, QueriedOffset};
 pub use partition::Partition;
 pub use produce::{AppendInfo, AppendPermit, Produce, ProduceCompletion};
 pub use purged_index::PurgedIndex;
+pub use repair::RepairCounts;
 pub use retention_schedule::DeletedBytes;
+pub use scrub::ScrubPace;
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
 pub use tidelog_types::RecordOffset;

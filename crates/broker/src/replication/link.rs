@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tidelog_metadata::peer::{Lane, PeerPool};
+use tidelog_metadata::peer::{Lane, PeerChannel, PeerPool};
 use tidelog_proto::framing::LargeResponses;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_client::ReplicationClient;
@@ -39,6 +39,12 @@ pub(crate) struct Link {
     machine: Mutex<Machine>,
     queued: Notify,
     started: Instant,
+}
+
+pub(super) fn client(channel: PeerChannel) -> ReplicationClient<LargeResponses<PeerChannel>> {
+    ReplicationClient::new(LargeResponses(channel))
+        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
 }
 
 impl Link {
@@ -94,9 +100,7 @@ impl Link {
             Ok(channel) => channel,
             Err(error) => return Status::unavailable(error.to_string()),
         };
-        let mut client = ReplicationClient::new(LargeResponses(channel))
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
+        let mut client = client(channel);
         let (outbound, messages) = mpsc::channel(OUTBOUND_MESSAGES);
         let hello = proto::Hello {
             broker_id: self.local.get(),

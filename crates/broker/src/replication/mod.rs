@@ -15,13 +15,16 @@
 //! - `link`: the follower's side of a stream
 //! - `links`: the set of all links
 //! - `service`, `session`: the leader's side
+//! - `repair`: asks other replicas for the batches that are damaged here
 //! - `wire`: message conversion
 
 mod link;
 mod links;
+mod repair;
 mod service;
 mod session;
 pub(crate) mod wire;
 
 pub use links::Links;
+pub use repair::repair;
 pub use service::ReplicationService;

@@ -6,7 +6,7 @@ use tidelog_metadata::peer::{IdentityCheck, PeerRequest};
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_server::{Replication, ReplicationServer};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
-use tidelog_types::{BrokerEpoch, BrokerId};
+use tidelog_types::{BrokerEpoch, BrokerId, Offset};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -15,11 +15,13 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::session::Session;
-use super::wire::Peer;
+use super::wire::{self, Peer};
 use crate::partition::ReplicaManager;
 
 /// Capacity of the outbound queue to one follower, in messages.
 const OUTBOUND_MESSAGES: usize = 2;
+/// Maximum size of the batches for one repair. A single batch may be larger.
+const STORED_BYTES: usize = 1024 * 1024;
 
 /// Serves followers' streams.
 pub struct ReplicationService {
@@ -118,6 +120,24 @@ impl Replication for ReplicationService {
         tokio::spawn(reading);
         tokio::spawn(session.write(outbound, stop));
         Ok(Response::new(ReceiverStream::new(answers)))
+    }
+
+    async fn read_stored(
+        &self,
+        request: Request<proto::ReadStoredRequest>,
+    ) -> Result<Response<proto::ReadStoredResponse>, Status> {
+        PeerRequest::of(&request)?;
+        if let Some(what) = &*self.hanging.borrow() {
+            return Err(Status::unavailable(format!("the disk hangs: {what}")));
+        }
+        let request = request.into_inner();
+        let partition = wire::partition(&request.topic_id, request.partition)
+            .and_then(|id| self.manager.partition(id))
+            .ok_or_else(|| Status::not_found("it has no replica of the partition"))?;
+        let offsets = Offset(request.from_offset)..Offset(request.until_offset);
+        let read = partition.read_for_repair(offsets, STORED_BYTES).await;
+        let batches = read.map_err(|error| Status::data_loss(error.to_string()))?;
+        Ok(Response::new(proto::ReadStoredResponse { batches }))
     }
 }
 

@@ -35,8 +35,8 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
             }
             (None, true) => {
                 tracing::warn!(
-                    "the damaged records reported earlier have been removed by retention, truncation or \
-                     deletion; this broker can lead partitions again"
+                    "the damaged records reported earlier have been repaired or removed; this broker can \
+                     lead partitions again"
                 );
             }
             _ => {}
