@@ -3,7 +3,9 @@
 //! byte-identical (P16), and a replaced disk comes back with a new identity (P18).
 
 mod files;
+mod repair;
 
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -48,12 +50,13 @@ async fn send(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
 /// the position of the value of record `number`.
 fn flip(data_dir: &Path, number: u64, place: fn(&[u8], usize) -> Option<usize>) -> Result<PathBuf> {
     let path = data_dir.join("batches/00000001.log");
-    let mut bytes = std::fs::read(&path)?;
+    let bytes = std::fs::read(&path)?;
     let begins = &value(number)[..64];
     let found = bytes.windows(begins.len()).position(|window| window == begins);
     let at = found.and_then(|found| place(&bytes, found));
-    bytes[at.with_context(|| format!("record {number} is not in {}", path.display()))?] ^= 0x10;
-    std::fs::write(&path, bytes)?;
+    let at = at.with_context(|| format!("record {number} is not in {}", path.display()))?;
+    let file = std::fs::File::options().write(true).open(&path)?;
+    file.write_all_at(&[bytes[at] ^ 0x10], at as u64)?;
     Ok(path)
 }
 
@@ -220,7 +223,7 @@ async fn read_reports_damage_and_returns_nothing_beyond() -> Result<()> {
     send(&client, RECORDS..RECORDS + 1).await
 }
 
-/// A damaged log cannot be compacted, and grows until its disk is replaced.
+/// A damaged log cannot be compacted, and grows until it is repaired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metric_reports_damaged_uncompactable_log() -> Result<()> {
     const KEYS: u64 = 4;
@@ -240,8 +243,10 @@ async fn metric_reports_damaged_uncompactable_log() -> Result<()> {
     broker.stop().await?;
     let data_dir = broker.data_dir().to_owned();
     flip_in_record(&data_dir, 5 * KEYS)?;
+    // Without room on its disk, the broker cannot repair.
+    broker.set_env("TIDELOG__BROKER__RESERVE", "1000TiB");
     broker.start()?;
-    wait_isr(&client, 3).await?;
+    broker.wait_ready(READY).await?;
 
     let compacted = ConfigChange::default().set("cleanup.policy", "compact");
     let compacted = compacted.set("min.cleanable.dirty.ratio", "0");
@@ -250,11 +255,13 @@ async fn metric_reports_damaged_uncompactable_log() -> Result<()> {
     all_are_compacted_but(&cluster, Some(damaged), max_bytes).await?;
 
     cluster.broker(damaged).stop().await?;
-    std::fs::rename(&data_dir, data_dir.with_extension("damaged"))?;
+    cluster.broker(damaged).remove_env("TIDELOG__BROKER__RESERVE");
     cluster.broker(damaged).start()?;
     cluster.broker(damaged).wait_ready(READY).await?;
     wait_isr(&client, 3).await?;
-    all_are_compacted_but(&cluster, None, max_bytes).await
+    all_are_compacted_but(&cluster, None, max_bytes).await?;
+    ensure!(metric(cluster.broker(damaged), repair::REPAIRED)? == 1);
+    Ok(())
 }
 
 /// Waits until the log of every broker except `damaged` is at most `max_bytes`, and `damaged`

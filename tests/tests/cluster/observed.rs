@@ -154,8 +154,8 @@ async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<(
     let queries: Vec<_> = panel_queries()?.into_iter().chain(metrics_of_rules()?).collect();
     assert!(queries.len() > 50, "{queries:?}");
     // Refusals have no series before the first one.
-    let mut plain = std::net::TcpStream::connect(cluster.brokers()[0].client_address())?;
-    plain.write_all(b"GET / HTTP/1.1\r\n\r\n")?;
+    let mut bad_handshake = std::net::TcpStream::connect(cluster.brokers()[0].client_address())?;
+    bad_handshake.write_all(b"\x16\x03\x01\x00\x04junk")?;
     let mut open = queries;
     wait::until("a series for each query", TIMEOUT, async || {
         open.retain(|query| prometheus.finds(query).is_err());

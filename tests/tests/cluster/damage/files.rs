@@ -9,7 +9,7 @@ use tidelog_tests::small_disk::SmallDisk;
 
 use super::*;
 
-async fn read(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
+pub(super) async fn read(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
     let mut consumer = client
         .consumer()
         .partition(TOPIC, 0, numbers.start)
@@ -37,7 +37,7 @@ async fn start_in_sync(broker: &mut Broker, client: &Client) -> Result<()> {
 }
 
 /// Waits until `tidelog cluster health` ends with `code`, and returns its output.
-async fn health(cluster: &Cluster, code: i32) -> Result<String> {
+pub(super) async fn health(cluster: &Cluster, code: i32) -> Result<String> {
     wait::until("the health to change", TIMEOUT, async || {
         let output = Program::of(cluster).run(&["cluster", "health"])?;
         let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), stderr(&output));
@@ -92,6 +92,10 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     send(&client, 0..5).await?;
     let damaged = leader(&client).await?;
     disks.spoil_log_files(cluster.broker(damaged)).await?;
+    // Without room on its disk, the broker cannot repair.
+    cluster
+        .broker(damaged)
+        .set_env("TIDELOG__BROKER__RESERVE", "1000TiB");
     start_in_sync(cluster.broker(damaged), &client).await?;
     // That broker leads again once its successor restarts.
     let successor = leader(&client).await?;
@@ -107,11 +111,18 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     let named =
         format!("broker {damaged}: damaged data in {TOPIC}-0 at offset 0 (00000001.log cannot be read");
     ensure!(text.contains(&named), "{text}");
-    // The replica still counts for new records.
-    send(&client, 5..6).await?;
     wait_isr(&client, 3).await?;
 
-    Program::of(&cluster).ok(&["topic", "trim", TOPIC, "--to", "end", "--yes"])?;
+    let broker = cluster.broker(damaged);
+    broker.stop().await?;
+    broker.remove_env("TIDELOG__BROKER__RESERVE");
+    broker.set_env("TIDELOG__STORAGE__SCRUB_INTERVAL_MS", "500");
+    start_in_sync(broker, &client).await?;
+    wait::until("the repair", TIMEOUT, async || {
+        ensure!(metric(broker, super::repair::REPAIRED)? == 5);
+        Ok(())
+    })
+    .await?;
     health(&cluster, 0).await.map(drop)
 }
 
