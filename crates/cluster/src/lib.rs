@@ -63,6 +63,7 @@ pub mod proposal;
 pub mod proposer;
 pub mod queue;
 pub mod reachability;
+pub mod recovery;
 pub mod retirement;
 pub mod security;
 pub mod session;

@@ -75,5 +75,6 @@ pub use handle::{Metadata, StartError};
 pub use node_id::RaftNodeId;
 pub use propose::{Authorize, ProposeError};
 pub use sleep::since_boot;
-pub use store::{DbError, read_image};
+pub use store::DbError;
+pub use store::saved::{FOLDER, Reach, SAVED_FILE, SavedMetadata};
 pub use tidelog_cluster::voting::MetadataLeader;

@@ -27,7 +27,7 @@ use super::keys::{RAFT, STATE};
 use crate::codec::DecodeError;
 
 pub(super) const DATABASE: &str = "db";
-const MARK: &str = "mark";
+pub(super) const MARK: &str = "mark";
 /// Maximum time between two updates of the sync mark under continuous writes. When the writer is
 /// idle, the sync mark is up to date.
 const MAX_MARK_AGE: Duration = Duration::from_secs(1);

@@ -168,9 +168,15 @@ impl LogStore {
 
 /// Returns the id of the entry at `index`, unless it was purged.
 pub(super) fn entry_id(db: &Db, index: u64) -> Result<Option<LogId>, DbError> {
-    let bytes = db.rocks().get_cf(&db.family(RAFT), RaftKey::Log(index).bytes())?;
-    let entry = bytes.as_deref().map(decode_entry).transpose()?;
-    Ok(entry.map(|entry| entry.log_id))
+    Ok(entry(db.rocks(), index)?.map(|entry| entry.log_id))
+}
+
+pub(super) fn entry(db: &rocksdb::DB, index: u64) -> Result<Option<Entry>, DbError> {
+    let family = db
+        .cf_handle(RAFT)
+        .expect("the column family exists since the database was opened");
+    let bytes = db.get_cf(&family, RaftKey::Log(index).bytes())?;
+    Ok(bytes.as_deref().map(decode_entry).transpose()?)
 }
 
 fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {

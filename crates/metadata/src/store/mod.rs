@@ -6,6 +6,7 @@ pub(crate) mod db;
 mod identity;
 mod keys;
 pub(crate) mod log;
+pub(crate) mod saved;
 pub(crate) mod snapshot;
 pub(crate) mod state;
 
@@ -23,9 +24,10 @@ use db::Db;
 use log::LogStore;
 use snapshot::SnapshotFile;
 use state::StateMachine;
-use tidelog_cluster::ClusterImage;
-use tidelog_storage::rocks::{DiskWaits, open_unchanged, with_frozen};
+use tidelog_storage::rocks::DiskWaits;
 use tokio_util::sync::CancellationToken;
+
+const SNAPSHOTS: &str = "snapshots";
 
 /// An opened metadata folder.
 pub(crate) struct Stores {
@@ -37,25 +39,11 @@ pub(crate) struct Stores {
     pub(crate) waits: Arc<DiskWaits>,
 }
 
-/// Reads the image from the metadata folder `path` of `data_dir` without modifying it. A broker may
-/// be running there. Returns `None` if the folder has no database.
-pub fn read_image(data_dir: &Path, path: &Path) -> Result<Option<Arc<ClusterImage>>, DbError> {
-    if !Db::is_in(path) {
-        return Ok(None);
-    }
-    let read = |frozen: &Path| state::load(&open_unchanged(frozen, db::families())?);
-    let state = with_frozen(data_dir, &path.join(db::DATABASE), read).map_err(|error| DbError::Io {
-        what: "reading it",
-        source: std::io::Error::other(error),
-    })??;
-    Ok(Some(state.image))
-}
-
 /// Opens or creates the metadata folder at `path`. Refuses a folder that belongs to another broker
 /// or data directory, or that has lost its vote and log.
 pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> {
     let closed = CancellationToken::new();
-    let snapshot_folder = path.join("snapshots");
+    let snapshot_folder = path.join(SNAPSHOTS);
     let has_snapshot = SnapshotFile::is_in(&snapshot_folder);
     if !Db::is_in(path) {
         // Check before anything is created.

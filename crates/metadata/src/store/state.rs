@@ -71,7 +71,7 @@ impl StateMachine {
     }
 
     /// Replaces the whole content of the `state` column family with `state`.
-    async fn replace(&self, state: &SnapshotState) -> Result<(), DbError> {
+    pub(super) async fn replace(&self, state: &SnapshotState) -> Result<(), DbError> {
         let batch = {
             let family = self.db.family(STATE);
             let mut batch = WriteBatch::default();
@@ -143,27 +143,12 @@ impl StateMachine {
             let mut batch = WriteBatch::default();
             let mut answers = Vec::new();
             for entry in entries {
-                next.last_applied = Some(entry.log_id);
-                let index = MetadataIndex(entry.log_id.index);
-                answers.push(match entry.payload {
-                    EntryPayload::Blank => EncodedOutcome::default(),
-                    EntryPayload::Membership(membership) => {
-                        next.membership = StoredMembership::new(Some(entry.log_id), membership);
-                        EncodedOutcome::default()
-                    }
-                    EntryPayload::Normal(bytes) => {
-                        let command = command::from_bytes(&bytes.0)?;
-                        let (changes, outcome) = decide(&next.image, index, &command);
-                        report(&changes, index);
-                        for change in &changes {
-                            put_change(&self.db, &mut batch, change);
-                        }
-                        if !changes.is_empty() {
-                            Arc::make_mut(&mut next.image).replay(index, &changes);
-                        }
-                        EncodedOutcome(outcome::to_bytes(outcome))
-                    }
-                });
+                let (changes, answer) = advance(&mut next, entry)?;
+                report(&changes, applied_index(&next));
+                for change in &changes {
+                    put_change(&self.db, &mut batch, change);
+                }
+                answers.push(answer);
             }
             put_pointers(&self.db, &mut batch, &next);
             (answers, batch)
@@ -174,6 +159,29 @@ impl StateMachine {
         self.publish();
         Ok(answers)
     }
+}
+
+/// Applies the next entry in memory. Returns its changes, and the answer for its proposer.
+pub(super) fn advance(
+    state: &mut SnapshotState,
+    entry: Entry,
+) -> Result<(Vec<Change>, EncodedOutcome), DbError> {
+    state.last_applied = Some(entry.log_id);
+    match entry.payload {
+        EntryPayload::Blank => {}
+        EntryPayload::Membership(membership) => {
+            state.membership = StoredMembership::new(Some(entry.log_id), membership);
+        }
+        EntryPayload::Normal(bytes) => {
+            let index = MetadataIndex(entry.log_id.index);
+            let (changes, outcome) = decide(&state.image, index, &command::from_bytes(&bytes.0)?);
+            if !changes.is_empty() {
+                Arc::make_mut(&mut state.image).replay(index, &changes);
+            }
+            return Ok((changes, EncodedOutcome(outcome::to_bytes(outcome))));
+        }
+    }
+    Ok((Vec::new(), EncodedOutcome::default()))
 }
 
 fn applied_index(state: &SnapshotState) -> MetadataIndex {

@@ -7,6 +7,7 @@ mod level_4;
 mod moves;
 mod queues;
 mod random;
+mod recovery;
 mod retirement;
 mod security;
 

@@ -1,0 +1,130 @@
+//! Founds a new cluster from the data directories that are left of another (R19).
+//!
+//! The metadata of one survivor, the *founder*, becomes the new cluster's. The lost metadata may
+//! have gone further, so every number that it may have handed out jumps ahead. Each partition waits
+//! for a survivor that had all its acknowledged records.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, PartitionRegistration, ProducerId, TopicIdPartition};
+
+use crate::broker::{BrokerImage, DiskPace};
+use crate::change::Change;
+use crate::image::{ClusterImage, MetadataIndex};
+
+/// Jump of the metadata index, which is also the broker epochs', and of the producer ids.
+const JUMP: u64 = 1_000_000_000;
+/// Jump of the leader epochs. Kafka's clients have 31 bits for them.
+const EPOCH_JUMP: u32 = 1_000_000;
+
+/// The brokers whose data directories are left.
+#[derive(Debug, Clone)]
+pub struct Survivors {
+    pub founder: BrokerId,
+    pub others: BTreeSet<BrokerId>,
+}
+
+impl Survivors {
+    /// Iterates over them, the founder first.
+    fn iter(&self) -> impl Iterator<Item = BrokerId> {
+        std::iter::once(self.founder).chain(self.others.iter().copied())
+    }
+}
+
+/// What a partition loses, apart from records that are newer than the survivors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// It goes on from this broker's replica, which was out of sync.
+    Behind(BrokerId),
+    /// No survivor has it, so it begins empty.
+    Everything,
+}
+
+#[derive(Debug, Clone)]
+pub struct Recovery {
+    /// The new cluster's metadata.
+    pub image: ClusterImage,
+    pub losses: Vec<(TopicIdPartition, Loss)>,
+}
+
+/// True if the broker's replica has every acknowledged record (P18).
+pub fn is_complete(partition: &PartitionRegistration, broker: BrokerId) -> bool {
+    partition.isr.contains(&broker) || partition.elr.contains(&broker)
+}
+
+/// Returns an epoch of a recovered partition that no leader has used or will use.
+pub fn unused_epoch(recovered: &PartitionRegistration) -> LeaderEpoch {
+    recovered.leader_epoch
+}
+
+/// Returns the new cluster. The old `voters` vote again as soon as all of them have joined it.
+pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, id: ClusterId) -> Recovery {
+    let voters = old
+        .voters
+        .clone()
+        .unwrap_or_else(|| voters.iter().copied().collect());
+    let mut changes = vec![
+        Change::ClusterNamed(id),
+        Change::Voters(voters),
+        Change::NextProducerId(ProducerId(old.next_producer_id.0.0 + JUMP)),
+    ];
+    changes.extend(old.brokers.values().map(|broker| {
+        Change::Broker(Arc::new(BrokerImage {
+            fenced: true,
+            draining: false,
+            disk: DiskPace::Healthy,
+            retiring: broker.retiring && broker.id != survivors.founder,
+            ..BrokerImage::clone(broker)
+        }))
+    }));
+    let mut losses = Vec::new();
+    for (partition, known) in old.kept_partitions() {
+        let mut registration = PartitionRegistration {
+            isr: Vec::new(),
+            elr: known.replicas.clone(),
+            leader: None,
+            last_known_leader: known.leader.or(known.last_known_leader),
+            leader_epoch: LeaderEpoch(known.leader_epoch.0.saturating_add(EPOCH_JUMP)),
+            partition_epoch: known.partition_epoch.next(),
+            ..known.clone()
+        };
+        let has_survived = |broker: &BrokerId| survivors.iter().any(|survivor| survivor == *broker);
+        registration
+            .elr
+            .retain(|broker| is_complete(known, *broker) && has_survived(broker));
+        if old.deleted_topic(partition.topic_id).is_some() {
+            // A restored topic gets its leaders from its ISRs.
+            registration.isr = std::mem::take(&mut registration.elr);
+        } else if registration.elr.is_empty() {
+            losses.push((partition, make_do(&mut registration, survivors)));
+        }
+        changes.push(Change::Partition {
+            partition,
+            registration,
+            unclean: false,
+        });
+    }
+    let mut image = old.clone();
+    image.replay(MetadataIndex(old.index.0 + JUMP), &changes);
+    Recovery { image, losses }
+}
+
+/// Chooses the next leader of a partition that has no complete replica left.
+fn make_do(partition: &mut PartitionRegistration, survivors: &Survivors) -> Loss {
+    if let Some(broker) = survivors
+        .iter()
+        .find(|broker| partition.replicas.contains(broker))
+    {
+        partition.elr = vec![broker];
+        return Loss::Behind(broker);
+    }
+    partition.replicas = partition.origin().to_vec();
+    partition.reassignment = None;
+    partition.replicas[0] = survivors.founder;
+    partition
+        .removed
+        .retain(|removed| removed.broker != survivors.founder);
+    partition.elr = vec![survivors.founder];
+    Loss::Everything
+}
