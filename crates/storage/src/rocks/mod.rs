@@ -26,6 +26,7 @@ mod cleaner_signal;
 mod codec;
 mod compaction;
 mod contents;
+mod copying;
 mod damage;
 mod database_files;
 mod db;
@@ -85,6 +86,7 @@ use tidelog_log::{
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 pub use background::BackgroundWatch;
+pub use copying::FrozenFile;
 pub use directory::{DirectoryMeta, OpenError, READ_ONLY_REMEDY, create_dir_durably};
 pub use disk_space::Space;
 pub use options::{
@@ -262,6 +264,11 @@ impl RocksStore {
         ReadOnlyStore::open(dir)
     }
 
+    /// True if a process has the directory open, or if that cannot be determined.
+    pub fn is_in_use(dir: &Path) -> bool {
+        Layout::new(dir).is_in_use()
+    }
+
     /// Returns the directory's identity. This includes a cluster id that was recorded after the
     /// store was opened.
     pub fn directory(&self) -> DirectoryMeta {
@@ -289,6 +296,11 @@ impl RocksStore {
             }
             None => {}
         }
+        self.change_cluster(cluster)
+    }
+
+    /// Like `adopt_cluster`, but replaces another cluster. Only a recovery may do that.
+    pub fn change_cluster(&self, cluster: ClusterId) -> Result<(), OpenError> {
         self.shared
             .call(|reply| Command::AdoptCluster(cluster, reply))
             .map_err(|error| self.shared.layout.store_error(error))

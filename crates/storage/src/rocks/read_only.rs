@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tidelog_log::{StoreError, StoredPartition};
 use tidelog_types::{LocalPartition, Offset, PartitionLog};
 
+use super::copying::{Frozen, FrozenFile};
 use super::db::Db;
 use super::directory::{DirectoryMeta, Layout, OpenError};
 use super::entries::Entries;
@@ -25,6 +26,7 @@ pub struct ReadOnlyStore {
     meta: DirectoryMeta,
     tails: Tails,
     damage: Option<String>,
+    frozen: Frozen,
     /// Folder in which the database was opened to replay frames. Dropped after the database.
     _scratch: Option<Links>,
     /// Folder of links to the database's files. Dropped after the database.
@@ -66,11 +68,18 @@ impl ReadOnlyStore {
         // Read the sync mark before linking, so that the linked files contain every frame up to the
         // sync mark.
         let marked = SyncMark::peek(&layout.log_mark());
+        let wal_mark = SyncMark::peek(&layout.mark()).unwrap_or(0);
         let is_still = !layout.is_in_use();
         let links = link_files(&layout, &layout.database(), Some(&layout.log_files()))?;
         let (database, log_files) = match &links {
             Some(links) => (links.folder().to_owned(), links.log_files()),
             None => (layout.database(), layout.log_files()),
+        };
+        let mut frozen = Frozen {
+            database: database.clone(),
+            log_files: log_files.clone(),
+            marks: (wal_mark, *marked.as_ref().unwrap_or(&0)),
+            end: None,
         };
         let budget = Budget::of(MIN_MEMORY_BUDGET_BYTES);
         let mut db = recovery::open_files_read_only(&layout, &database, log_files, &budget)?;
@@ -79,8 +88,9 @@ impl ReadOnlyStore {
         let meta = read_meta(&db)?;
         if meta.format_version > FORMAT_WAL {
             let unread = |error| layout.store_error(error);
-            let marked_frame = *marked.as_ref().unwrap_or(&0);
+            let marked_frame = frozen.marks.1;
             let scan = replay::scan(&db, meta.directory, marked_frame).map_err(unread)?;
+            frozen.end = Some(scan.end());
             // While a broker runs, the log grows during the scan, which may look like damage.
             let in_log = scan.damage().filter(|_| is_still || scan.lacks(marked_frame));
             let flaw = integrity::flaw(&db).unwrap_or_else(|error| Some(error.to_string()));
@@ -105,6 +115,7 @@ impl ReadOnlyStore {
             meta,
             tails,
             damage,
+            frozen,
             _scratch: scratch,
             _links: links,
             _held: held,
@@ -121,6 +132,16 @@ impl ReadOnlyStore {
     /// batches.
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
+    }
+
+    /// Returns the files that a copy of this store needs.
+    pub fn files(&self) -> std::io::Result<Vec<FrozenFile>> {
+        self.frozen.files()
+    }
+
+    /// Durably creates `dir` with all that a copy needs besides those files.
+    pub fn prepare_copy(&self, dir: &Path) -> std::io::Result<()> {
+        self.frozen.prepare(dir)
     }
 
     /// Returns all partitions in the directory.

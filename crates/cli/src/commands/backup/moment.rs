@@ -1,0 +1,125 @@
+//! Takes a view of a data directory that has everything acknowledged so far.
+//!
+//! A replica that is in the ISR or the ELR has every acknowledged record (P18). So the view needs
+//! current metadata that lists the broker there, and logs from after that metadata.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tidelog_broker_server::offline::{Reach, SavedMetadata};
+use tidelog_cluster::{ClusterImage, recovery};
+use tidelog_storage::{DirectoryMeta, ReadOnlyStore, RocksStore};
+use tidelog_toolkit::moves::Survey;
+use tidelog_types::{BrokerId, PartitionRegistration};
+
+use super::{Flags, some_of};
+use crate::commands::{self, Effect, log, recover};
+use crate::exit::{Exit, Failure};
+use crate::staleness::refuse_stale;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Partitions rarely leave a broker, so few views are spoilt by that.
+const MAX_ATTEMPTS: usize = 10;
+
+pub(super) struct Moment {
+    pub(super) metadata: SavedMetadata,
+    pub(super) store: ReadOnlyStore,
+}
+
+pub(super) fn take(flags: &Flags, owner: DirectoryMeta) -> Result<Moment> {
+    let (dir, broker) = (flags.dir.as_path(), owner.broker);
+    let waits = RocksStore::is_in_use(dir) && !flags.as_is;
+    let position = waits.then(|| current_position(flags, owner)).transpose()?;
+    for _ in 0..MAX_ATTEMPTS {
+        let metadata = match position {
+            Some(position) => caught_up(dir, broker, position, flags.wait)?,
+            None => recover::metadata_of(dir, Reach::Stored)?,
+        };
+        let store = log::open(dir)?;
+        // A replica that was purged or moved meanwhile may be missing from the view.
+        let after = recover::metadata_of(dir, Reach::Applied)?;
+        let is_whole = metadata.image().kept_partitions().all(|(id, known)| {
+            let now = after.image().kept_partition(id);
+            !known.replicas.contains(&broker) || now.is_some_and(|now| stays(known, now, broker))
+        });
+        if is_whole || after.position() <= metadata.position() {
+            return Ok(Moment { metadata, store });
+        }
+    }
+    anyhow::bail!("partitions keep leaving broker {broker}; back it up when its moves have ended")
+}
+
+/// True if the broker's replica cannot have been deleted between the two registrations.
+fn stays(before: &PartitionRegistration, now: &PartitionRegistration, broker: BrokerId) -> bool {
+    now.replicas.contains(&broker) && (!now.is_copying(broker) || before.is_copying(broker))
+}
+
+/// Returns the newest metadata index of any broker.
+fn current_position(flags: &Flags, owner: DirectoryMeta) -> Result<u64> {
+    let mut position = 0;
+    commands::run_interruptible(Effect::Reads, async {
+        let survey = Survey::take(&flags.connect.admin().await?, true).await?;
+        refuse_stale(survey.newest.answered_by.as_ref())?;
+        ensure!(
+            survey.cluster.cluster_id == owner.cluster,
+            Failure::usage(format!(
+                "{} belongs to another cluster than the one that responds; name its own with --bootstrap",
+                flags.dir.display()
+            ))
+        );
+        position = survey.newest.metadata_index;
+        Ok(())
+    })?;
+    Ok(position)
+}
+
+fn caught_up(dir: &Path, broker: BrokerId, position: u64, limit: Duration) -> Result<SavedMetadata> {
+    let (began, mut reported) = (Instant::now(), String::new());
+    loop {
+        let metadata = recover::metadata_of(dir, Reach::Applied)?;
+        let behind = behind(metadata.image(), broker);
+        let lack = if metadata.position() < position {
+            "the newest metadata".to_owned()
+        } else if behind.is_empty() {
+            return Ok(metadata);
+        } else {
+            format!("records of {}", some_of(&behind))
+        };
+        if began.elapsed() >= limit {
+            let text = format!("broker {broker} lacks {lack}; back up another broker, or pass --as-is");
+            return Err(Failure::new(Exit::Unhealthy, text).into());
+        }
+        if lack != reported {
+            crate::report!("tidelog: waiting: broker {broker} lacks {lack}");
+            reported = lack;
+        }
+        std::thread::sleep(INTERVAL);
+    }
+}
+
+/// Returns the partitions whose replica on `broker` is out of sync.
+pub(super) fn behind(image: &ClusterImage, broker: BrokerId) -> Vec<String> {
+    names(image, |known| {
+        known.origin().contains(&broker) && !recovery::is_complete(known, broker)
+    })
+}
+
+/// Returns the partitions that `broker` does not hold, or is still copying.
+pub(super) fn absent(image: &ClusterImage, broker: BrokerId) -> Vec<String> {
+    names(image, |known| {
+        !known.origin().contains(&broker) && !recovery::is_complete(known, broker)
+    })
+}
+
+fn names(image: &ClusterImage, is_wanted: impl Fn(&PartitionRegistration) -> bool) -> Vec<String> {
+    let topics = image.topics_by_name(None);
+    let all = topics.flat_map(|topic| {
+        topic
+            .iter()
+            .map(move |(id, known)| (&topic.name, id.partition, known))
+    });
+    all.filter(|(_, _, known)| is_wanted(known))
+        .map(|(name, index, _)| format!("{name}-{index}"))
+        .collect()
+}
