@@ -5,15 +5,15 @@
 //! - [`server`]: start, background tasks and shutdown
 //! - [`http`]: the HTTP listener, for health, metrics and the console
 //! - [`open_files`]: shares out the process's open files
-//! - `topic_names`: reads a data directory for inspection tools
+//! - [`offline`]: reads and recovers a data directory without a broker
 
 pub mod config;
 pub mod http;
+pub mod offline;
 pub mod open_files;
 pub mod server;
-mod topic_names;
 
+pub use offline::read_topic_names;
 pub use server::{Addresses, Server, StartError};
 pub use tidelog_broker::service::security::AUDIT_TARGET;
 pub use tidelog_cluster::configs::{NAMES as TOPIC_CONFIGS, has_no_effect};
-pub use topic_names::read_topic_names;

@@ -7,6 +7,7 @@
 //! - [`controller`]: broker sessions and fencing
 //! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
 //! - [`share`]: queues, which are another
+//! - [`positions`]: reads the coordinators' logs for a recovery
 //! - [`metrics`], [`health`]: the state that operators see
 //! - [`clock`], [`ticks`]: the cluster's time, and timers
 
@@ -19,6 +20,7 @@ pub mod group;
 pub mod health;
 pub mod metrics;
 pub mod partition;
+pub mod positions;
 pub mod replication;
 pub mod service;
 pub mod share;

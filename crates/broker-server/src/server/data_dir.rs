@@ -32,6 +32,9 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
             _ => source,
         },
     };
+    if data_dir.join(tidelog_metadata::SAVED_FILE).exists() {
+        return Err(StartError::NotRecovered(data_dir.to_owned()));
+    }
     create_dir_durably(data_dir).map_err(failed)?;
     let found = std::fs::metadata(data_dir).map_err(failed)?;
     let user = geteuid().as_raw();

@@ -98,6 +98,12 @@ pub enum StartError {
     /// The data directory cannot be created.
     #[error("cannot use the data directory {path} (set by --data-dir): {source}")]
     DataDir { path: PathBuf, source: std::io::Error },
+    /// The data directory is a backup, or its recovery was interrupted.
+    #[error(
+        "{0} is a backup, or its recovery was interrupted; run `tidelog recover` on it (see docs/backup.md). To \
+         join a running cluster, start on an empty directory"
+    )]
+    NotRecovered(PathBuf),
     /// The certificates cannot be used.
     #[error("security.certs: {0}")]
     Certs(#[from] CertsError),
@@ -133,6 +139,7 @@ impl StartError {
     /// broker or cluster, or has another format.
     pub fn is_unusable_directory(&self) -> bool {
         match self {
+            Self::NotRecovered(_) => true,
             Self::Open(error) => error.is_lasting(),
             Self::Metadata(tidelog_metadata::StartError::Database(error)) => error.is_lasting(),
             _ => false,
@@ -569,7 +576,7 @@ async fn start_metadata(
         broker: config.broker_id,
         directory: directory.directory,
         cluster: directory.cluster,
-        path: config.data_dir.join("metadata"),
+        path: config.data_dir.join(tidelog_metadata::FOLDER),
         voters: voters().collect(),
         peer_address: config.peer_advertise.clone(),
         raft: RaftConfig {
@@ -621,7 +628,7 @@ fn stall_watch(
     };
     let metadata = Database {
         name: "the metadata database",
-        path: config.data_dir.join("metadata"),
+        path: config.data_dir.join(tidelog_metadata::FOLDER),
         waits: broker.metadata.disk_waits(),
     };
     StallWatch {

@@ -28,7 +28,7 @@ const VERSION: u32 = 1;
 
 /// Error from decoding a `__consumer_offsets` record.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(super) enum CodecError {
+pub(crate) enum CodecError {
     /// The bytes do not match the schema.
     #[error("a record of __consumer_offsets is damaged: {0}")]
     Damaged(String),
@@ -91,7 +91,7 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
 
 /// Decodes a record from its key and value. Returns `None` for a record type that only newer
 /// Tidelog versions know.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
+pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let key = stored::OffsetsKey::decode(key).map_err(damaged)?;
     let group: GroupId = key.group_id.parse().map_err(damaged)?;
     let Some(kind) = key.kind else { return Ok(None) };

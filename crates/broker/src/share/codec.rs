@@ -22,7 +22,7 @@ mod tests;
 const VERSION: u32 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(super) enum CodecError {
+pub(crate) enum CodecError {
     #[error("a record of __share_group_state is damaged: {0}")]
     Damaged(String),
     /// Such a record must not be skipped.
@@ -68,7 +68,7 @@ pub(super) fn encode(Record { place, change }: &Record) -> (Bytes, Option<Bytes>
 }
 
 /// Decodes a record. Returns `None` for a kind that only newer Tidelog versions know.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
+pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let key = stored::ShareKey::decode(key).map_err(|error| damaged(&error))?;
     let Some(kind) = key.kind else { return Ok(None) };
     let ids = QueueId::from_slice(&key.queue_id).zip(TopicId::from_slice(&key.topic_id));

@@ -25,7 +25,7 @@
 mod acknowledgements;
 mod batches;
 pub mod calls;
-mod codec;
+pub(crate) mod codec;
 pub mod coordinators;
 pub mod dead_letters;
 pub mod dispatcher;

@@ -309,6 +309,17 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog log dump /var/lib/tidelog --records --format '%p/%o %k %v\\n'",
     ),
     (
+        "backup",
+        "  tidelog backup /var/lib/tidelog /mnt/backup/broker-1
+  tidelog backup /var/lib/tidelog /mnt/backup/broker-1 --rate 50MiB -o json",
+    ),
+    (
+        "recover",
+        "  tidelog recover /var/lib/tidelog --dry-run
+  tidelog recover /var/lib/tidelog --with 2
+  tidelog recover /var/lib/tidelog --join 6f1c2a9e-3b7d-4c58-9a41-0d2e8b5f7c63",
+    ),
+    (
         "log verify",
         "  tidelog log verify /var/lib/tidelog
   tidelog log verify /var/lib/tidelog --topic orders --partition 3",

@@ -127,7 +127,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     }
 }
 
-fn open(dir: &Path) -> Result<ReadOnlyStore> {
+pub(super) fn open(dir: &Path) -> Result<ReadOnlyStore> {
     if !dir.is_dir() {
         let text = format!(
             "{} is not a directory; specify a broker's data directory",
@@ -321,12 +321,13 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     }
     for (partition, topic) in chosen(&store, place)? {
         partitions += 1;
-        let found = problems_of(&store, partition, &mut batches)?;
+        let found = problems_of(&store, partition, check)?;
+        batches += found.batches;
         let name = name_or_id(partition, topic);
-        for problem in &found {
+        for problem in &found.problems {
             output::line(&format!("{name}-{}: {problem}", partition.partition.partition))?;
         }
-        problems += found.len() as u64;
+        problems += found.problems.len() as u64;
     }
     if problems > 0 {
         let text = format!(
@@ -343,16 +344,26 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     ))
 }
 
-/// Returns the problems of one partition: damaged batches, and gaps between the log start and the
-/// log end.
-fn problems_of(store: &ReadOnlyStore, partition: StoredPartition, batches: &mut u64) -> Result<Vec<String>> {
+/// The result of checking one partition.
+pub(super) struct Findings {
+    batches: u64,
+    /// Damaged batches, and gaps between the log start and the log end.
+    pub(super) problems: Vec<String>,
+}
+
+/// Reads a partition, and passes each batch with a valid checksum to `check`.
+pub(super) fn problems_of(
+    store: &ReadOnlyStore,
+    partition: StoredPartition,
+    mut check: impl FnMut(Bytes) -> Result<BatchInfo, String>,
+) -> Result<Findings> {
     let log = store.load(partition.local)?;
-    let mut problems = Vec::new();
+    let (mut batches, mut problems) = (0, Vec::new());
     // The offset at which the next batch must begin; unknown after a damaged batch.
     let mut due = Some(log.log_start);
     for bytes in store.batches(partition.local, log.log_start)? {
-        *batches += 1;
-        let checked = bytes.map_err(|error| error.to_string()).and_then(check);
+        batches += 1;
+        let checked = bytes.map_err(|error| error.to_string()).and_then(&mut check);
         match checked {
             Ok(info) => {
                 // The first batch may begin before the log start, because trimming keeps the whole
@@ -378,7 +389,7 @@ fn problems_of(store: &ReadOnlyStore, partition: StoredPartition, batches: &mut 
             log.log_end
         ));
     }
-    Ok(problems)
+    Ok(Findings { batches, problems })
 }
 
 /// Checks a batch and each of its records.

@@ -1,5 +1,6 @@
 //! The commands, one per file.
 
+mod backup;
 mod bench;
 mod cert;
 mod cluster;
@@ -14,6 +15,7 @@ mod group;
 mod log;
 mod produce;
 mod queue;
+mod recover;
 mod security;
 mod server;
 mod topic;
@@ -72,6 +74,10 @@ pub(crate) enum Command {
     /// Inspect a data directory without connecting to a broker
     #[command(subcommand)]
     Log(log::Command),
+    /// Copy a data directory, also while its broker runs
+    Backup(backup::Flags),
+    /// Found a new cluster from a backup, or from the data directories that are left
+    Recover(recover::Flags),
     /// Benchmark a cluster from a client
     #[command(subcommand)]
     Bench(bench::Command),
@@ -98,6 +104,8 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Acl(command) => security::acl::run(command),
         Command::Quota(command) => security::quota::run(command),
         Command::Log(command) => log::run(command),
+        Command::Backup(flags) => backup::run(flags),
+        Command::Recover(flags) => recover::run(flags),
         Command::Bench(command) => bench::run(command),
         Command::Completions(flags) => completions::run(flags),
     }

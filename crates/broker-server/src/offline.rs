@@ -1,15 +1,18 @@
-//! Reads the topic names in a data directory, for inspection tools.
+//! What tools need to read and recover a data directory without a broker.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tidelog_metadata::{DbError, read_image};
+pub use tidelog_broker::positions::Positions;
+use tidelog_metadata::DbError;
+pub use tidelog_metadata::{Reach, SAVED_FILE, SavedMetadata};
 use tidelog_types::{TopicId, TopicName};
 
 /// Reads the topic names from the metadata in a data directory, including the names of deleted
 /// topics that are still restorable. This works even while a broker is running on the directory.
 pub fn read_topic_names(data_dir: &Path) -> Result<BTreeMap<TopicId, TopicName>, DbError> {
-    let image = read_image(data_dir, &data_dir.join("metadata"))?.unwrap_or_default();
-    let topics = image.topics().chain(image.deleted_topics());
+    let metadata = SavedMetadata::read(data_dir, Reach::Applied)?;
+    let images = metadata.iter().map(SavedMetadata::image);
+    let topics = images.flat_map(|image| image.topics().chain(image.deleted_topics()));
     Ok(topics.map(|topic| (topic.id, topic.name.clone())).collect())
 }

@@ -1,0 +1,243 @@
+//! `tidelog recover`: makes a backup or a surviving data directory part of a new cluster.
+//!
+//! The old metadata is first saved to a file, which keeps brokers from starting. Every later step
+//! works from that file and may be repeated. Removing it ends the recovery.
+
+mod gaps;
+mod preview;
+
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use tidelog_broker_server::offline::{Reach, SAVED_FILE, SavedMetadata};
+use tidelog_cluster::recovery::{self, Survivors};
+use tidelog_log::{Progress, StoreError, StoreListener};
+use tidelog_storage::{DirectoryMeta, RocksOptions, RocksStore};
+use tidelog_types::{BrokerId, ClusterId};
+use uuid::Uuid;
+
+use self::preview::Preview;
+use super::backup::destination::{is_in_destination, sync_folder_of, write_durably};
+use super::backup::manifest::{self, Manifest};
+use super::backup::pace::Pace;
+use super::confirm::{self, ConfirmFlag};
+use super::log;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, OutputFlag, OutputFormat, join};
+
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Flags of `tidelog recover`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// A stopped broker's data directory, or a copy of a backup
+    dir: PathBuf,
+    /// Show what is kept and what is lost, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// The other brokers whose directories or backups will join
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    with: Vec<u32>,
+    /// Go on although some partitions have no replica left that was in sync
+    #[arg(long)]
+    accept_loss: bool,
+    /// Go on although a majority of the old voters' addresses accept connections
+    #[arg(long)]
+    force: bool,
+    /// Join the cluster that another directory has founded, instead of founding one
+    #[arg(long, value_name = "CLUSTER_ID", conflicts_with_all = ["dry_run", "with", "accept_loss", "force"])]
+    join: Option<Uuid>,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    output: OutputFlag,
+}
+
+/// A failure shows in the result of closing the store.
+struct Deaf;
+
+impl StoreListener for Deaf {
+    fn written(&self, _: &[Progress]) {}
+    fn durable(&self, _: &[Progress]) {}
+    fn failed(&self, _: &StoreError) {}
+}
+
+/// Runs the command.
+pub(crate) fn run(flags: &Flags) -> Result<()> {
+    super::keep_files_private();
+    let dir = flags.dir.as_path();
+    if !flags.dry_run && is_in_destination(dir) {
+        let text = format!(
+            "{} is the backup itself; copy its folder `latest`, and recover the copy",
+            dir.display()
+        );
+        return Err(Failure::usage(text).into());
+    }
+    ensure!(
+        flags.dry_run || !RocksStore::is_in_use(dir),
+        "{} is in use; stop its broker first",
+        dir.display()
+    );
+    let backup = Manifest::read(dir)?;
+    if let Some(backup) = backup.as_ref().filter(|_| !flags.dry_run) {
+        backup.check(dir, &mut Pace::new(u64::MAX))?;
+    }
+    match flags.join {
+        Some(cluster) => join_cluster(flags, ClusterId(cluster)),
+        None => found_cluster(flags, backup.map(|backup| backup.began_ms)),
+    }
+}
+
+fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
+    let (dir, cluster) = (flags.dir.as_path(), ClusterId(Uuid::new_v4()));
+    let view = log::open(dir)?;
+    let (owner, old) = (view.directory(), metadata_of(dir, Reach::Stored)?);
+    let survivors = survivors(&old, owner.broker, &flags.with)?;
+    let recovery = recovery::recover(old.image(), &old.voters(), &survivors, cluster);
+    let gaps = gaps::find(&view, &recovery.image)?;
+    drop(view);
+    let mut shown = Preview::of((owner.broker, backup_began_ms), &old, &recovery, &gaps);
+    if flags.output.output != OutputFormat::Json {
+        shown.print()?;
+    }
+    if flags.dry_run {
+        return output::done(flags.output.output, &shown, "nothing was changed (dry run)");
+    }
+    ensure!(
+        recovery.losses.is_empty() || flags.accept_loss,
+        "some partitions have no replica left that was in sync; name other surviving brokers with --with, or pass \
+         --accept-loss"
+    );
+    if !flags.force {
+        refuse_living_cluster(&old)?;
+    }
+    confirm::ask(flags.confirm, "Found a new cluster from this directory?")?;
+
+    let store = begin(dir, owner, &old, cluster)?;
+    gaps::fill(&store, gaps)?;
+    super::runtime()?.block_on(old.found(dir, owner, recovery.image))?;
+    end(dir, &store)?;
+    shown.cluster_id = Some(cluster.to_string());
+    let sentence = format!(
+        "founded cluster {cluster}. Run `tidelog recover DIR --join {cluster}` on each other survivor, then start \
+         all brokers, the rest on empty directories"
+    );
+    output::done(flags.output.output, &shown, &sentence)
+}
+
+fn join_cluster(flags: &Flags, cluster: ClusterId) -> Result<()> {
+    let dir = flags.dir.as_path();
+    let (owner, old) = (log::open(dir)?.directory(), metadata_of(dir, Reach::Stored)?);
+    // Its votes there must not be forgotten (M30).
+    ensure!(
+        old.image().cluster_id != Some(cluster),
+        "{} already belongs to cluster {cluster}; --join takes the id that `tidelog recover` printed",
+        dir.display()
+    );
+    confirm::ask(
+        flags.confirm,
+        &format!("Move broker {} to cluster {cluster} for good?", owner.broker),
+    )?;
+    let store = begin(dir, owner, &old, cluster)?;
+    super::runtime()?.block_on(SavedMetadata::join(dir, owner, cluster))?;
+    end(dir, &store)?;
+    let shown = serde_json::json!({"cluster_id": cluster.to_string(), "broker_id": owner.broker.get()});
+    let sentence = format!(
+        "broker {} joins cluster {cluster} at its next start",
+        owner.broker
+    );
+    output::done(flags.output.output, &shown, &sentence)
+}
+
+pub(super) fn metadata_of(dir: &Path, reach: Reach) -> Result<SavedMetadata> {
+    let found = SavedMetadata::read(dir, reach)?.filter(|found| found.image().cluster_id.is_some());
+    found.with_context(|| {
+        format!(
+            "{} has no metadata; use another broker's directory",
+            dir.display()
+        )
+    })
+}
+
+fn survivors(old: &SavedMetadata, founder: BrokerId, others: &[u32]) -> Result<Survivors> {
+    let image = old.image();
+    ensure!(
+        image.broker(founder).is_some(),
+        "broker {founder} is not in its own metadata; use another broker's directory"
+    );
+    let known = |id: &u32| {
+        let ids: Vec<_> = image.brokers.keys().map(|broker| broker.get()).collect();
+        let text = format!("the cluster had no broker {id}; its brokers were {}", join(&ids));
+        let broker = BrokerId::new(*id).filter(|broker| image.broker(*broker).is_some());
+        broker.ok_or_else(|| Failure::new(Exit::NotFound, text))
+    };
+    let others = others.iter().map(known).collect::<Result<_, _>>()?;
+    Ok(Survivors { founder, others })
+}
+
+/// Fails if the old cluster may still work. Clients would then write to both.
+fn refuse_living_cluster(old: &SavedMetadata) -> Result<()> {
+    let answers = |voter: &BrokerId| {
+        let addresses = old
+            .image()
+            .broker(*voter)
+            .and_then(|known| known.peer_address.to_socket_addrs().ok());
+        let mut addresses = addresses.into_iter().flatten();
+        addresses.any(|address| TcpStream::connect_timeout(&address, DIAL_TIMEOUT).is_ok())
+    };
+    let voters = old.voters();
+    let living: Vec<_> = voters
+        .iter()
+        .copied()
+        .filter(answers)
+        .map(BrokerId::get)
+        .collect();
+    if 2 * living.len() > voters.len() {
+        bail!(
+            "the old cluster may still work, because its voters {} accept connections; stop them, or pass --force \
+             if this is a trial beside it",
+            join(&living)
+        );
+    }
+    Ok(())
+}
+
+/// Locks the directory, saves its metadata, and gives it to `cluster`.
+fn begin(
+    dir: &Path,
+    owner: DirectoryMeta,
+    old: &SavedMetadata,
+    cluster: ClusterId,
+) -> Result<Arc<RocksStore>> {
+    ensure!(
+        metadata_of(dir, Reach::Stored)? == *old,
+        "a broker has used {} meanwhile; stop it, and run this command again",
+        dir.display()
+    );
+    // Opening the store changes the files that the manifest lists.
+    remove_durably(&dir.join(manifest::FILE))?;
+    let mut options = RocksOptions::new(owner.broker, None, owner.directory);
+    options.keeps_ballast = false;
+    let store = RocksStore::open(dir, options, Arc::new(Deaf))?;
+    write_durably(&dir.join(SAVED_FILE), &old.to_bytes())?;
+    store.change_cluster(cluster)?;
+    Ok(store)
+}
+
+fn end(dir: &Path, store: &RocksStore) -> Result<()> {
+    store.close()?;
+    remove_durably(&dir.join(SAVED_FILE))
+}
+
+fn remove_durably(path: &Path) -> Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| sync_folder_of(path))
+            .with_context(|| format!("removing {}", path.display())),
+    }
+}
