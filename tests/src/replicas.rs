@@ -62,8 +62,21 @@ pub fn holds(data_dir: &Path, topic: TopicId) -> Result<bool> {
 
 /// Fails if `tidelog log verify` finds an error in a stopped broker's data directory.
 pub fn verify(data_dir: &Path) -> Result<()> {
+    verify_with(data_dir, &[])
+}
+
+/// Like `verify`, for one topic. The broker may be running.
+pub fn verify_topic(data_dir: &Path, topic: &str) -> Result<()> {
+    verify_with(data_dir, &["--topic", topic])
+}
+
+fn verify_with(data_dir: &Path, flags: &[&str]) -> Result<()> {
     let mut verify = Command::new(binary()?);
-    let output = verify.args(["log", "verify"]).arg(data_dir).output()?;
+    let output = verify
+        .args(["log", "verify"])
+        .arg(data_dir)
+        .args(flags)
+        .output()?;
     ensure!(
         output.status.success(),
         "tidelog log verify: {}{}",

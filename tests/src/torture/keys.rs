@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::BROKERS;
 
-const TOPIC: &str = "torture-keys";
+pub(super) const TOPIC: &str = "torture-keys";
 const KEYS: usize = 50;
 /// Every seventh record of a key has no value, and so deletes it.
 const DELETED_EVERY: u64 = 7;

@@ -1,8 +1,9 @@
 //! Deletes or cuts one broker's log files, or makes them unreadable. The broker is then recovered
 //! as `docs/troubleshooting.md` says: it is started again, and its data directory is replaced if it
-//! refuses that directory or reports damage.
+//! refuses that directory or reports damage. Flipped bits must be repaired without any help.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use super::BROKERS;
 use crate::cluster::{Broker, Cluster, READY};
 use crate::disks::{SlowDisks, log_files};
-use crate::wait;
+use crate::{replicas, wait};
 
 /// Timeout for a broker to notice a changed file and exit.
 const NOTICED: Duration = Duration::from_secs(30);
@@ -26,7 +27,9 @@ const FAILED: i32 = 1;
 const UNUSABLE: i32 = 7;
 /// The topic that is read while log files are unreadable.
 const WITNESS: &str = "unreadable";
-/// Its records are large enough to be stored only in a log file.
+/// The topic whose bits flip.
+const FLIPPED: &str = "flipped";
+/// Their records are large enough to be stored only in a log file.
 const WITNESS_RECORDS: u8 = 4;
 const WITNESS_BYTES: usize = 20_000;
 
@@ -137,6 +140,44 @@ pub(super) async fn make_unreadable(
         ensure!(record.value == Some(vec![number; WITNESS_BYTES].into()));
     }
     Ok(preferred)
+}
+
+/// Damages another record on each broker, and waits until all have repaired it. No client reads it.
+pub(super) async fn flip_bits(cluster: &Cluster, client: &Client, random: &mut StdRng) -> Result<()> {
+    wait_replicated(client).await?;
+    let new = NewTopic::new(FLIPPED).partitions(1).replication_factor(BROKERS);
+    client.admin().create_topic(new).await?;
+    let producer = client.producer().build().await?;
+    for broker in cluster.brokers() {
+        let value: Vec<u8> = (0..WITNESS_BYTES).map(|_| random.random()).collect();
+        producer.send(Record::to(FLIPPED).value(value.clone())).await?;
+        let (at, bit) = (random.random_range(0..WITNESS_BYTES), random.random_range(0..8));
+        flip(broker, &value, (at, 1 << bit))?;
+    }
+    for broker in cluster.brokers() {
+        let repaired =
+            async || tokio::task::block_in_place(|| replicas::verify_topic(broker.data_dir(), FLIPPED));
+        wait::until("a flipped bit to be repaired", COPIED, repaired).await?;
+    }
+    client.admin().delete_topic_at_once(FLIPPED).await?;
+    Ok(())
+}
+
+/// Flips a bit of `value` in the newest log file that has it. An erasure may have moved it already.
+fn flip(broker: &Broker, value: &[u8], (at, mask): (usize, u8)) -> Result<()> {
+    for path in log_files(broker)?.iter().rev().take(2) {
+        let (Ok(bytes), Ok(file)) = (
+            std::fs::read(path),
+            std::fs::File::options().write(true).open(path),
+        ) else {
+            continue;
+        };
+        if let Some(start) = bytes.windows(32).position(|window| window == &value[..32]) {
+            return Ok(file.write_all_at(&[value[at] ^ mask], (start + at) as u64)?);
+        }
+    }
+    eprintln!("no log file of broker {} has the record to damage", broker.id);
+    Ok(())
 }
 
 /// Replaces a broker's directory if the broker reports damage, and otherwise restarts it. It

@@ -11,7 +11,8 @@
 //!    Two [`ordered`] queues have message ids, and one of them is used through SQS.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
-//!    unreadable, and rolls back the metadata leader's disk.
+//!    unreadable, flips bits in them, and rolls back the metadata leader's disk. It also kills
+//!    brokers while partitions move or the voters change.
 //! 4. [`settle`] heals all faults, waits until the cluster recovers, reads every partition to its
 //!    end, lets the group finish, and compares the replicas byte by byte.
 //!
@@ -32,6 +33,7 @@ pub mod nemesis;
 pub mod ordered;
 pub mod readers;
 pub mod recorder;
+mod reshape;
 mod rollback;
 pub mod security;
 pub mod senders;
@@ -162,6 +164,11 @@ pub struct Report {
 pub async fn run(plan: Plan) -> Result<Report> {
     let prepare = |cluster: &mut Cluster| {
         (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
+        for id in 1..=BROKERS {
+            cluster
+                .broker(id)
+                .set_env("TIDELOG__STORAGE__SCRUB_INTERVAL_MS", "10000");
+        }
         plan.security.prepare(cluster)?;
         let syncs = SlowDisks::under(cluster)?;
         let sqs = SqsPorts::open(cluster)?;

@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::BROKERS;
 use super::log_files::{self, Harm};
+use super::reshape;
 use super::rollback::Rollback;
 use super::security::Security;
 use super::senders::Recovery;
@@ -29,6 +30,8 @@ use crate::small_disk::SmallDisk;
 const FAULT_MS: std::ops::Range<u64> = 300..12_000;
 /// Duration of the calm after a fault, in milliseconds.
 const CALM_MS: std::ops::Range<u64> = 500..5_000;
+/// Time from the choice of voters to a kill, in milliseconds. The change falls into it.
+const VOTER_CHANGE_MS: std::ops::Range<u64> = 0..300;
 
 /// The id of the broker whose disk can be filled.
 const SMALL: u32 = 1;
@@ -95,10 +98,16 @@ pub enum Fault {
     RevokeWhilePaused,
     /// Likewise, with SIGKILL.
     RevokeWhileDown,
+    /// A bit flips in the log files of each broker, at different records.
+    FlipBits,
+    /// SIGKILL of one broker while partitions move.
+    Move,
+    /// SIGKILL of one broker while the voters become one, and again while they become three.
+    ChangeVoters,
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 20] = [
+    const ALL: [(Self, u32); 23] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -119,6 +128,9 @@ impl Fault {
         (Self::UnreadableFile, 2),
         (Self::RevokeWhilePaused, 2),
         (Self::RevokeWhileDown, 2),
+        (Self::FlipBits, 2),
+        (Self::Move, 4),
+        (Self::ChangeVoters, 3),
     ];
 
     const fn name(self) -> &'static str {
@@ -143,6 +155,9 @@ impl Fault {
             Self::UnreadableFile => "make log files unreadable",
             Self::RevokeWhilePaused => "pause, and take a credential away",
             Self::RevokeWhileDown => "kill, and take a credential away",
+            Self::FlipBits => "flip bits in log files",
+            Self::Move => "kill while partitions move",
+            Self::ChangeVoters => "kill while the voters change",
         }
     }
 
@@ -217,6 +232,15 @@ impl Nemesis {
             // A directory may be replaced only while the other replicas are whole.
             log_files::wait_replicated(client).await?;
         }
+        match fault {
+            Fault::FlipBits => log_files::flip_bits(&self.cluster, client, random).await?,
+            Fault::Move => reshape::move_away_and_back(client, random.random_range(1..=BROKERS)).await?,
+            Fault::ChangeVoters => {
+                reshape::choose_voters(client, &[random.random_range(1..=BROKERS)]).await?;
+                tokio::time::sleep(Duration::from_millis(random.random_range(VOTER_CHANGE_MS))).await;
+            }
+            _ => {}
+        }
         let one = match fault {
             Fault::UnreadableFile => {
                 log_files::make_unreadable(&mut self.cluster, &self.syncs, client).await?
@@ -242,7 +266,16 @@ impl Nemesis {
             None => None,
         };
         self.heal().await?;
+        if fault == Fault::ChangeVoters {
+            reshape::choose_voters(client, &(1..=BROKERS).collect::<Vec<_>>()).await?;
+            tokio::time::sleep(Duration::from_millis(random.random_range(VOTER_CHANGE_MS))).await;
+            self.kill(&[other])?;
+            self.heal().await?;
+        }
         self.recovery.start();
+        if matches!(fault, Fault::Move | Fault::ChangeVoters) {
+            reshape::wait_settled(client).await?;
+        }
         drop(attack);
         if let Some(thief) = thief {
             thief.check().await?;
@@ -259,7 +292,7 @@ impl Nemesis {
         let to = |broker: u32| all_except(broker).map(move |id| -> Direction { (id, broker) });
         let from = |broker: u32| all_except(broker).map(move |id| -> Direction { (broker, id) });
         match fault {
-            Fault::Kill | Fault::RevokeWhileDown => self.kill(&[one]),
+            Fault::Kill | Fault::RevokeWhileDown | Fault::Move | Fault::ChangeVoters => self.kill(&[one]),
             Fault::KillTwo => self.kill(&[one, other]),
             Fault::KillAll | Fault::RollBack => self.kill(&(1..=BROKERS).collect::<Vec<_>>()),
             Fault::Pause | Fault::RevokeWhilePaused => self.cluster.broker(one).signal(Signal::STOP),
@@ -295,7 +328,7 @@ impl Nemesis {
             Fault::DeleteFile => self.harm_file(Harm::Delete, one, random).await,
             Fault::CutFile => self.harm_file(Harm::Cut, one, random).await,
             // These faults began before this call.
-            Fault::FillDisk | Fault::UnreadableFile => Ok(()),
+            Fault::FillDisk | Fault::UnreadableFile | Fault::FlipBits => Ok(()),
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
             Fault::SlowDisk => self.syncs.slow_down(self.cluster.broker(one), SLOW_SYNC),
         }

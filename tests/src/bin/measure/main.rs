@@ -158,6 +158,15 @@ enum Measurement {
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(5..))]
         gib: u64,
     },
+    /// How fast a large topic moves to another broker, and the effect on producers
+    Moves {
+        /// Size of the topic, in GiB
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+        gib: u64,
+        /// The move rate, in MiB/s
+        #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..))]
+        rate_mib: u64,
+    },
     /// The speed of a flood while deleted records are erased, and without that
     Erasure(space::erasure::Options),
     /// Disk usage when some records are short-lived and others are kept
@@ -235,6 +244,7 @@ async fn run() -> Result<()> {
         Measurement::Snapshots => groups::snapshots::measure().await,
         Measurement::Retention => space::cut::measure().await,
         Measurement::Purge { gib } => space::purge::measure(gib).await,
+        Measurement::Moves { gib, rate_mib } => space::moves::measure(gib, rate_mib).await,
         Measurement::Erasure(options) => space::erasure::measure(&options).await,
         Measurement::Turnover(load) => space::turnover::measure(&load).await,
         Measurement::Week { minutes } => space::week::measure(minutes).await,

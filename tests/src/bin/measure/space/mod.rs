@@ -3,6 +3,7 @@
 //!
 //! - [`cut`]: a lower retention under load
 //! - [`purge`]: a large topic deleted under load
+//! - [`moves`]: a large topic moved under load
 //! - [`erasure`]: a flood while deleted records are erased
 //! - [`turnover`]: short-lived records mixed with permanent ones
 //! - [`keys`]: a compacted topic
@@ -11,6 +12,7 @@
 pub(crate) mod cut;
 pub(crate) mod erasure;
 pub(crate) mod keys;
+pub(crate) mod moves;
 pub(crate) mod purge;
 pub(crate) mod turnover;
 pub(crate) mod week;

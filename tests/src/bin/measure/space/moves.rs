@@ -1,0 +1,64 @@
+//! Moves a large topic to another broker under load. Measures the speed, and the effect on other
+//! producers.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tidelog_client::{Client, NewTopic, PartitionMove};
+use tidelog_tests::cluster::Cluster;
+use tidelog_tests::wait;
+
+use super::{MIB, at_rest, load, topic_bytes_on};
+use crate::pace;
+
+const TOPIC: &str = "large";
+const PARTITIONS: u32 = 6;
+/// Time for which producer latency is measured before the move.
+const LATENCY_WINDOW: Duration = Duration::from_mins(1);
+
+pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
+    let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(1);
+    client.admin().create_topic(topic).await?;
+    pace::prepare(&client, 3).await?;
+    move_to(&client, &cluster, 1, LATENCY_WINDOW).await?;
+    load(&client, &[TOPIC], 1024 * MIB * gib).await?;
+    at_rest(&cluster).await?;
+    client.admin().set_move_rate(Some(rate_mib * MIB)).await?;
+    let before = pace::run(client.clone(), LATENCY_WINDOW).await?;
+
+    let mib = topic_bytes_on(&cluster.brokers()[0], TOPIC)? / MIB;
+    let planned = Duration::from_secs_f64(mib as f64 / rate_mib as f64);
+    let during = tokio::spawn(pace::run(client.clone(), planned));
+    let began = Instant::now();
+    move_to(&client, &cluster, 2, 10 * planned).await?;
+    let took = began.elapsed().as_secs_f64();
+    let (before, during) = (pace::p99(&before), pace::p99(&during.await??));
+    println!(
+        "{mib} MiB moved in {took:.0} s: {:.1} MiB/s at a rate of {rate_mib}; p99 of 1,000 records a second: \
+         {before:.1} ms in the minute before, {during:.1} ms meanwhile ({:.2} times)",
+        mib as f64 / took,
+        during / before
+    );
+    Ok(())
+}
+
+async fn move_to(client: &Client, cluster: &Cluster, broker: u32, timeout: Duration) -> Result<()> {
+    let moves: Vec<_> = (0..PARTITIONS)
+        .map(|index| PartitionMove::to(TOPIC, index, [broker]))
+        .collect();
+    let results = client.admin().move_partitions(&moves).await?;
+    results.into_iter().collect::<Result<(), _>>()?;
+    let address = cluster.brokers()[0].client_address();
+    wait::until("the moves to end", timeout, async || {
+        let all = client.admin().list_placements(&address, false).await?.placements;
+        let mut own = all.iter().filter(|one| one.topic == TOPIC);
+        ensure!(
+            own.all(|one| one.from == [broker] && !one.moving),
+            "some partitions are moving"
+        );
+        Ok(())
+    })
+    .await
+}
