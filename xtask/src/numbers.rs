@@ -9,7 +9,7 @@ use crate::sizes::sources;
 
 /// The rules and invariants of docs/replication.md.
 fn numbers() -> impl Iterator<Item = String> {
-    let rules = (1..=18).map(|number| format!("R{number}"));
+    let rules = (1..=19).map(|number| format!("R{number}"));
     let kinds = [
         ('C', 1..=11),
         ('G', 12..=15),

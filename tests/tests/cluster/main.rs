@@ -2,6 +2,7 @@
 //! binary takes seconds to compile and link.
 
 mod administration;
+mod backup;
 mod bad_input;
 mod command_line;
 mod compaction;

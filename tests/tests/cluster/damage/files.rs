@@ -119,7 +119,7 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     broker.set_env("TIDELOG__STORAGE__SCRUB_INTERVAL_MS", "500");
     start_in_sync(broker, &client).await?;
     wait::until("the repair", TIMEOUT, async || {
-        ensure!(metric(broker, super::repair::REPAIRED)? == 5);
+        ensure!(metric(broker, repair::REPAIRED)? == 5);
         Ok(())
     })
     .await?;
