@@ -12,9 +12,9 @@
 mod connection;
 mod failed_calls;
 mod identity;
+mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -35,6 +35,7 @@ use connection::Connector;
 pub use connection::PeerTls;
 pub(crate) use identity::is_of_other_cluster;
 pub use identity::{CertifiedBroker, Identity, IdentityCheck, PeerRequest, is_from_broker};
+use lookup::Lookup;
 
 /// A channel to another broker that adds this broker's identity to every call.
 pub type PeerChannel = InterceptedService<Channel, Identity>;
@@ -216,7 +217,7 @@ impl PeerPool {
         if before.is_none_or(|known| known < epoch) {
             self.inner.returned.notify_one();
         }
-        let is_name = peer.address.parse::<SocketAddr>().is_err();
+        let is_name = lookup::is_name(&peer.address);
         if is_name && before.is_some_and(|known| known < epoch) {
             tracing::debug!(%broker, %epoch, "broker {broker} registered again; reconnecting");
             peer.give_up();
@@ -245,12 +246,24 @@ impl PeerPool {
         if broker == self.me() || is_reached(self.since_reached(broker)) {
             return Ok(());
         }
-        let why = match self.call_back(broker, DIAL_TIMEOUT).await {
+        // The lookup runs beside the dial, because a heartbeat waits for this result.
+        let address = self.address(broker).unwrap_or_default();
+        let mut lookup = std::pin::pin!(Lookup::of(&address, DIAL_TIMEOUT));
+        let mut call = std::pin::pin!(self.call_back(broker, DIAL_TIMEOUT));
+        let (dial, found) = tokio::select! {
+            dial = &mut call => (dial, None),
+            found = &mut lookup => (call.await, Some(found)),
+        };
+        let why = match dial {
             Dial::Connected => return Ok(()),
             Dial::Refused => "connection refused",
             Dial::Unclear => "timed out",
         };
-        Err(self.what_to_check(broker, &format!("broker {}", self.me()), why))
+        let found = match found {
+            Some(found) => found,
+            None => lookup.await,
+        };
+        Err(self.what_to_check(broker, &format!("broker {}", self.me()), &found.explain(why)))
     }
 
     /// Returns an error message for the operator of `broker`, stating that the brokers in `others`
@@ -262,9 +275,10 @@ impl PeerPool {
 
     fn what_to_check(&self, broker: BrokerId, who: &str, why: &str) -> String {
         let address = self.address(broker).unwrap_or_default();
+        let dns = if lookup::is_name(&address) { "DNS, " } else { "" };
         format!(
             "{who} cannot connect to {address} ({why}), the peer address of this broker; check \
-             listeners.peer.advertise, cluster.voters and the firewall"
+             {dns}listeners.peer.advertise, cluster.voters and the firewall"
         )
     }
 

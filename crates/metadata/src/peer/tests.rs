@@ -97,3 +97,17 @@ async fn failed_call_and_dial_mark_broker_unreachable() {
     assert_eq!(pool.unreachable(), []);
     assert_eq!(pool.reaches(two()).await, Ok(()), "it answered a moment ago");
 }
+
+#[tokio::test]
+async fn advice_names_dns_only_for_host_names() {
+    for (name, names_dns) in [("localhost", true), ("127.0.0.1", false)] {
+        let (_host, pool) = silent_host(name).await;
+        let why = pool.reaches(two()).await.unwrap_err();
+        assert_eq!(
+            why.contains("check DNS, listeners.peer.advertise"),
+            names_dns,
+            "{why}"
+        );
+        assert_eq!(why.contains("(timed out)"), !names_dns, "{why}");
+    }
+}
