@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use tidelog_tests::cluster::Cluster;
+use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::Program;
 use tidelog_tests::wait;
 
@@ -45,6 +45,11 @@ async fn broker_with_unusable_directory_stays_up_if_configured() -> Result<()> {
     })
     .await?;
     ensure!(broker.is_running()?);
+    let http = broker.http_address();
+    assert_eq!(http_get(&http, "/livez")?.0, 200);
+    let (status, body) = http_get(&http, "/readyz")?;
+    ensure!(status == 503 && body.contains("broker 2"), "{status} {body}");
+    assert_eq!(http_get(&http, "/metrics")?.0, 503);
     broker.signal(Signal::TERM)?;
     assert_eq!(broker.wait_ended(TIMEOUT).await?, Some(7));
     Ok(())

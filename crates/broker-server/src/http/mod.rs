@@ -40,6 +40,8 @@ pub trait MetricsSource: Send + Sync + 'static {
 /// the broker is running, and then the sources of its health and metrics.
 pub struct StartProgress {
     step: Mutex<&'static str>,
+    /// The reason why the broker will never run.
+    failure: OnceLock<String>,
     running: OnceLock<RunningBroker>,
     pub(crate) access: Access,
 }
@@ -55,6 +57,7 @@ impl StartProgress {
         Arc::new(Self {
             access: Access::new(mode),
             step: Mutex::new(step),
+            failure: OnceLock::new(),
             running: OnceLock::new(),
         })
     }
@@ -69,10 +72,21 @@ impl StartProgress {
         let _ = self.running.set(RunningBroker { health, metrics });
     }
 
+    /// Marks the broker as one that will never run.
+    pub(crate) fn set_failed(&self, reason: String) {
+        let _ = self.failure.set(reason);
+    }
+
+    /// Returns the reason why the broker is not running.
+    fn obstacle(&self) -> String {
+        let failure = self.failure.get().cloned();
+        failure.unwrap_or_else(|| format!("starting: {}", self.step.lock()))
+    }
+
     fn unready_reasons(&self) -> Vec<String> {
         match self.running.get() {
             Some(running) => running.health.unready_reasons(),
-            None => vec![format!("starting: {}", self.step.lock())],
+            None => vec![self.obstacle()],
         }
     }
 
@@ -93,7 +107,7 @@ impl StartProgress {
             return refusal.into_response();
         }
         let Some(running) = self.running.get() else {
-            let text = format!("starting: {}\n", self.step.lock());
+            let text = format!("{}\n", self.obstacle());
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         };
         let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -103,7 +103,7 @@ async fn bind_sqs(config: &Config) -> Result<Option<(TcpListener, String)>, Star
     }
 }
 
-async fn bind(what: &str, address: &str) -> Result<(TcpListener, String), StartError> {
+pub(super) async fn bind(what: &str, address: &str) -> Result<(TcpListener, String), StartError> {
     let failed = |source| StartError::Bind {
         what: what.to_owned(),
         address: address.to_owned(),

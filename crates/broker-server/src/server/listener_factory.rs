@@ -193,11 +193,22 @@ impl ListenerFactory {
         (progress, console): (Arc<StartProgress>, Option<ConsoleFactory>),
         stop: CancellationToken,
     ) {
-        let sentence = bound.hints.http.sentence().to_owned();
         let console = console
             .zip(bound.clients.first())
             .map(|(console, clients)| console(&clients.address));
-        let routes = http::routes(progress, hosts(config), sentence, console);
+        let at = (socket, Arc::clone(&bound.hints.http));
+        self.serve_http_at(config, at, (progress, console), stop);
+    }
+
+    /// Starts the HTTP listener, which needs none of the other listeners.
+    pub(super) fn serve_http_at(
+        &self,
+        config: &Config,
+        at: (TcpListener, Arc<ListenerHint>),
+        (progress, console): (Arc<StartProgress>, Option<Router>),
+        stop: CancellationToken,
+    ) {
+        let routes = http::routes(progress, hosts(config), at.1.sentence().to_owned(), console);
         let deadlines = Deadlines {
             // Probes never log in.
             login: None,
@@ -205,7 +216,6 @@ impl ListenerFactory {
             response: Some(self.times.http_response),
             ..self.deadlines()
         };
-        let at = (socket, Arc::clone(&bound.hints.http));
         let protocol = http(self.times.http_idle, routes);
         let listener = self.listener("http", at, &self.http, deadlines, protocol);
         listener.start(stop);

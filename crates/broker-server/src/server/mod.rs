@@ -22,6 +22,7 @@
 //! - `health`, `metrics_collector`, `process_metrics`: the data behind the HTTP listener
 //! - `shape`: this broker's rack, and outdated lists of voters
 //! - `stall`: handles a stalled disk
+//! - `unusable`: answers probes for a broker that cannot run
 //! - `readiness`: logs readiness, and limits waiting during a graceful shutdown
 
 mod addresses;
@@ -40,6 +41,7 @@ mod readiness;
 mod services;
 mod shape;
 mod stall;
+mod unusable;
 
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -65,6 +67,7 @@ use metrics_collector::MetricsCollector;
 use services::Components;
 
 pub use addresses::Addresses;
+pub use unusable::serve_unusable;
 
 use tidelog_broker::clock::WallClock;
 use tidelog_broker::controller::{Controller, ControllerConfig, Registration, RegistrationConfig};

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use tidelog_broker_server::config::{Config, LoadedConfig, Sources};
 use tidelog_broker_server::open_files::raise_limit;
-use tidelog_broker_server::server::{Server, StartError};
+use tidelog_broker_server::server::{Server, StartError, serve_unusable};
 use tokio_util::sync::CancellationToken;
 use toml::Value;
 
@@ -148,12 +148,12 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
     let signalled = interrupt::listen()?;
     let id = config.broker_id;
     let console = super::console::of_broker(&config);
-    let started = Server::start_with(config, console).await;
+    let started = Server::start_with(config.clone(), console).await;
     let server = match started.with_context(|| format!("starting broker {id}")) {
         Ok(server) => server,
         Err(error) => {
             if stay_when_unusable {
-                stay_if_unusable(&error, &signalled).await;
+                stay_if_unusable(&config, &error, &signalled).await;
             }
             return Err(error);
         }
@@ -186,19 +186,22 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
             }
             let error = Failure::new(Exit::UnusableDirectory, reason).into();
             if stay_when_unusable {
-                stay_if_unusable(&error, &signalled).await;
+                stay_if_unusable(&config, &error, &signalled).await;
             }
             Err(error)
         }
     }
 }
 
-/// Waits for a signal if the data directory is unusable. Returns at once for errors that a restart
-/// may fix.
-async fn stay_if_unusable(error: &anyhow::Error, signalled: &CancellationToken) {
+/// Waits for a signal if the data directory is unusable, and answers probes meanwhile. Returns at
+/// once for errors that a restart may fix.
+async fn stay_if_unusable(config: &Config, error: &anyhow::Error, signalled: &CancellationToken) {
     let (exit, message) = exit::describe(error);
     if exit != Exit::UnusableDirectory {
         return;
+    }
+    if let Err(error) = serve_unusable(config, message.clone(), signalled.child_token()).await {
+        tracing::warn!("this broker cannot answer health checks while it waits: {error}");
     }
     let mut ticks = tokio::time::interval(REMINDER);
     while signalled.run_until_cancelled(ticks.tick()).await.is_some() {
