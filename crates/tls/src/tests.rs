@@ -232,6 +232,7 @@ fn unusable_folder_is_refused_with_a_remedy() {
     );
     std::fs::set_permissions(folder.join(KEY_FILE), Permissions::from_mode(0o644)).unwrap();
     assert!(problem(&folder, 1).contains("chmod 600"));
+    assert!(problem(&folder, 1).contains("defaultMode: 0440"));
     let folder = ca.issue(&one, Validity::days(1));
     std::fs::copy(
         other.issue(&one, Validity::days(1)).join(CA_FILE),

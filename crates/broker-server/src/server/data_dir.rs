@@ -43,15 +43,7 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
     }
     let writable = access(data_dir, Access::WRITE_OK | Access::EXEC_OK);
     if writable == Err(Errno::ACCESS) {
-        let owner = found.uid();
-        return Err(failed(io::Error::new(
-            io::ErrorKind::PermissionDenied,
-            format!(
-                "it is owned by uid {owner} and is not writable by the broker, which runs as uid {user}; \
-                 run chown -R {user} {}",
-                data_dir.display()
-            ),
-        )));
+        return Err(failed(not_writable(data_dir, found.uid(), user)));
     }
     writable.map_err(|error| failed(error.into()))?;
     for folder in FOLDERS {
@@ -60,9 +52,27 @@ pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
+fn not_writable(data_dir: &Path, owner: u32, user: u32) -> io::Error {
+    let text = format!(
+        "it is owned by uid {owner} and is not writable by the broker, which runs as uid {user}; run \
+         `chown -R {user} {}`, or in Kubernetes give the pod `fsGroup: {user}`",
+        data_dir.display()
+    );
+    io::Error::new(io::ErrorKind::PermissionDenied, text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn foreign_directory_has_remedies_for_hosts_and_pods() {
+        let text = not_writable(Path::new("data"), 0, 10_001).to_string();
+        assert!(
+            text.contains("`chown -R 10001 data`") && text.contains("`fsGroup: 10001`"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn data_directory_is_private() {

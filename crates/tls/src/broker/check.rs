@@ -25,7 +25,8 @@ pub(super) fn key_permissions(folder: &Path) -> Result<(), CertsError> {
         return Ok(());
     }
     let problem = format!(
-        "other users have access to this key; run `chmod 600 {}`",
+        "other users have access to this key; run `chmod 600 {}`, or in Kubernetes give the secret's volume \
+         `defaultMode: 0440` and the pod an `fsGroup`",
         file.display()
     );
     Err(CertsError::new(&file, problem))
