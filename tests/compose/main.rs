@@ -9,11 +9,13 @@
 mod secure;
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{Client, NewTopic, OffsetReset, Record};
 use tidelog_tests::compose::{BOOTSTRAP, Compose, SERVICES};
+use tidelog_tests::documented::Document;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
 
@@ -60,6 +62,13 @@ async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
     compose.start("tidelog-2")?;
     compose.wait_healthy(&["tidelog-2"], TIMEOUT).await?;
     in_sync(&client, TOPIC, 3, TIMEOUT).await?;
+
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let upgrade = Document::read_marked(&root, "docs/operations.md", "sh compose")?;
+    let printed = tokio::task::block_in_place(|| compose.shell(&root, &upgrade.script()))?;
+    ensure!(printed.matches("healthy").count() == 3, "{printed}");
+    producer.send(record(200)).await?;
+    assert_eq!(read_all(&client, "shipping", 201).await?.len(), 201);
     producer.close(TIMEOUT).await?;
     // A container that had to be killed would exit with 137.
     let codes = compose.stop(&SERVICES)?;
