@@ -52,7 +52,7 @@ refusable! {
     DeleteTopicResponse RestoreTopicResponse
     MovePartitionsResponse SetMoveRateResponse RetireBrokerResponse SetVotersResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
-    AlterSecurityResponse ListSecurityResponse RefusedResponse
+    AlterSecurityResponse ListSecurityResponse RefusedResponse RightsResponse
     ReceiveResponse AcknowledgeResponse CreateQueueResponse AlterQueueResponse DescribeQueueResponse
     ListQueuesResponse InspectResponse ListDeadLettersResponse RedriveResponse PurgeQueueResponse
     DeleteQueueResponse

@@ -5,11 +5,12 @@ mod list;
 
 use std::time::Duration;
 
+use tidelog_broker::service::security::rights::Rights;
 use tidelog_broker::service::security::{Scope, SecurityService, requests};
 use tidelog_broker::service::{Caller, MAX_CHANGE_WAIT};
 use tidelog_proto::v1;
 use tidelog_proto::v1::security_server::Security;
-use tidelog_types::Refusal;
+use tidelog_types::{AclOperation, Refusal};
 use tonic::{Request, Response, Status};
 
 use super::callers::Callers;
@@ -91,6 +92,22 @@ impl Security for SecurityApi {
         Ok(respond(refusals.map(|refusals| v1::RefusedResponse {
             error: None,
             rights: refusals.iter().map(convert::missing_right_to).collect(),
+        })))
+    }
+
+    async fn rights(
+        &self,
+        request: Request<v1::RightsRequest>,
+    ) -> Result<Response<v1::RightsResponse>, Status> {
+        let (caller, asked) = (self.callers.of(&request), request.get_ref());
+        let (topic, group) = (asked.topic.parse().ok(), asked.group.parse().ok());
+        let rights = Rights::of(&caller, topic.as_ref(), group.as_ref());
+        let codes = |all: &[AclOperation]| all.iter().map(|one| i32::from(one.code())).collect();
+        Ok(respond(rights.map(|rights| v1::RightsResponse {
+            error: None,
+            cluster: codes(&rights.cluster),
+            topic: codes(&rights.topic),
+            group: codes(&rights.group),
         })))
     }
 }

@@ -113,8 +113,8 @@ pub use admin_types::queues::{
 };
 pub use admin_types::security::{
     AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedAccessKey, CreatedToken, InvalidAclHost,
-    IssuedSecret, MissingRight, Password, PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate,
-    SecurityReceipt, TokenListing, UserListing,
+    IssuedSecret, MissingRight, OwnRights, Password, PasswordReceipt, QuotaListing, QuotaRate,
+    RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };
 pub use admin_types::{
     BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,

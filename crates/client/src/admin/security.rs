@@ -6,8 +6,8 @@ use tidelog_types::ErrorCode;
 
 use super::{ATTEMPT_TIMEOUT, Admin, Retry};
 use crate::admin_types::security::{
-    AclRule, CreatedAccessKey, CreatedToken, MissingRight, Password, PasswordReceipt, QuotaListing,
-    QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
+    AclRule, CreatedAccessKey, CreatedToken, MissingRight, OwnRights, Password, PasswordReceipt,
+    QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };
 use crate::error::{Error, Result};
 use crate::wire::malformed;
@@ -134,6 +134,13 @@ impl Admin {
     /// lack, newest first. Sends a single request to that broker only.
     pub async fn list_missing_rights(&self, address: &str) -> Result<Vec<MissingRight>> {
         wire::refused(self.client.inner.connections.to(address)?, self.timeout).await
+    }
+
+    /// Returns this client's rights on the cluster, and on a topic and a group, which need not
+    /// exist. It needs only a login. Older brokers fail with `ErrorKind::Unsupported`.
+    pub async fn own_rights(&self, topic: Option<&str>, group: Option<&str>) -> Result<OwnRights> {
+        let call = |channel, timeout| wire::rights(channel, topic, group, timeout);
+        self.call_any_broker(ATTEMPT_TIMEOUT, call).await
     }
 
     /// Changes rates of a user's quota, or with `*` of the default. Each rate is in bytes per

@@ -307,6 +307,18 @@ pub struct MissingRight {
     pub last_ms: i64,
 }
 
+/// The operations that a client may do, from [`Admin::own_rights`](crate::Admin::own_rights).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OwnRights {
+    /// The operations on the cluster.
+    pub cluster: Vec<AclOperation>,
+    /// The operations on the topic. Empty if none was named.
+    pub topic: Vec<AclOperation>,
+    /// The operations on the group or queue. Empty if none was named.
+    pub group: Vec<AclOperation>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

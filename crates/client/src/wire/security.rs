@@ -8,8 +8,8 @@ use tidelog_proto::v1::security_client::SecurityClient;
 
 use super::{accepted, malformed, next_page, request, status_error};
 use crate::admin_types::security::{
-    AclNames, AclOperation, AclResource, AclRule, IssuedSecret, MissingRight, Password, QuotaListing,
-    QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
+    AclNames, AclOperation, AclResource, AclRule, IssuedSecret, MissingRight, OwnRights, Password,
+    QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };
 use crate::connection::Channel;
 use crate::error::Result;
@@ -246,6 +246,25 @@ pub(crate) async fn refused(channel: Channel, timeout: Duration) -> Result<Vec<M
         })
     });
     rights.collect()
+}
+
+pub(crate) async fn rights(
+    channel: Channel,
+    topic: Option<&str>,
+    group: Option<&str>,
+    timeout: Duration,
+) -> Result<OwnRights> {
+    let [topic, group] = [topic, group].map(|name| name.unwrap_or_default().to_owned());
+    let message = request(v1::RightsRequest { topic, group }, timeout);
+    let result = SecurityClient::new(channel).rights(message).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    let known = |codes: Vec<i32>| codes.into_iter().filter_map(AclOperation::from_code).collect();
+    Ok(OwnRights {
+        cluster: known(response.cluster),
+        topic: known(response.topic),
+        group: known(response.group),
+    })
 }
 
 fn token_from(token: v1::TokenSummary) -> TokenListing {

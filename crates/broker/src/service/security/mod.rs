@@ -4,6 +4,7 @@
 //! [`requests`] turns an operator's requests into edits of the metadata.
 
 pub mod requests;
+pub mod rights;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -307,6 +307,9 @@ fn security_rows() -> Vec<Row> {
         unary!("Security.Refused", [Cluster(Describe)], security.refused, |t| {
             v1::RefusedRequest {}
         }),
+        unary!("Security.Rights", [], security.rights, |t| {
+            v1::RightsRequest::default()
+        }),
     ]
 }
 
