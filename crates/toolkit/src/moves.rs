@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use serde::Serialize;
-use tidelog_client::{Admin, BrokerPlacements, ClusterDescription, CopyState, Error, ErrorKind, Placement};
+use tidelog_client::{
+    Admin, BrokerPlacements, ClusterDescription, CopyState, Error, ErrorCode, ErrorKind, PartitionMove,
+    Placement,
+};
 
 /// Time for which one broker's response is awaited.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,6 +55,16 @@ pub enum TransferState {
     NoLeader,
     /// The move has no copy left to make, and waits for other replicas to be in sync.
     Waiting,
+}
+
+/// A broker that leaves the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RetiringBroker {
+    pub broker: u32,
+    /// Names the broker, and says what keeps it in the cluster.
+    pub description: String,
+    /// True if the broker stays until an operator acts.
+    pub needs_operator: bool,
 }
 
 impl Survey {
@@ -109,6 +122,31 @@ impl Survey {
     pub fn chosen_voters(&self) -> Vec<u32> {
         let chosen = self.newest.brokers.iter().filter(|broker| broker.shall_vote);
         chosen.map(|broker| broker.broker_id).collect()
+    }
+
+    /// Describes a running change of the voters.
+    pub fn voter_change(&self) -> Option<String> {
+        let chosen = self.chosen_voters();
+        let mut brokers = self.newest.brokers.iter();
+        let why = match brokers.find(|broker| broker.shall_vote && !broker.votes && !broker.alive) {
+            Some(down) => format!("; that waits for broker {}, which is down", down.broker_id),
+            None => String::new(),
+        };
+        let ids: Vec<_> = chosen.iter().map(u32::to_string).collect();
+        (self.voters() != chosen).then(|| format!("the voters are changing to {}{why}", ids.join(",")))
+    }
+
+    /// Lists the retiring brokers by id.
+    pub fn retiring(&self) -> Vec<RetiringBroker> {
+        let retiring = self.newest.brokers.iter().filter_map(|role| {
+            let (broker, retirement) = (role.broker_id, role.retirement.as_ref()?);
+            Some(RetiringBroker {
+                broker,
+                description: format!("broker {broker} is retiring, and {}", retirement.reason),
+                needs_operator: retirement.needs_operator,
+            })
+        });
+        retiring.collect()
     }
 
     /// Returns the bytes that a broker may be given beyond its running moves, if it has responded.
@@ -229,6 +267,19 @@ impl Transfer {
         let size_bytes = self.size_bytes.filter(|_| self.to.is_some()).unwrap_or(0);
         size_bytes.saturating_sub(self.copied_bytes.unwrap_or(0))
     }
+}
+
+/// Sends cancellations, and returns the number of moves that had not ended yet.
+pub async fn cancel_all(admin: &Admin, moves: &[PartitionMove]) -> Result<usize, Error> {
+    let mut cancelled = 0;
+    for result in admin.move_partitions(moves).await? {
+        match result {
+            Ok(()) => cancelled += 1,
+            Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(cancelled)
 }
 
 /// Returns the time that the busiest broker needs for its share of `(broker, bytes)`.

@@ -64,7 +64,8 @@ fn millis(value: &str) -> Option<u64> {
     u64::try_from(length.as_millis()).ok()
 }
 
-fn bytes(value: &str) -> Option<u64> {
+/// Parses a whole number of bytes with a unit, such as `20MiB`.
+pub fn bytes(value: &str) -> Option<u64> {
     let digits = value.find(|c: char| !c.is_ascii_digit())?;
     let (number, unit) = value.split_at(digits);
     let (_, size) = SIZES.iter().find(|(known, _)| *known == unit.trim())?;
