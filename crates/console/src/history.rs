@@ -23,8 +23,22 @@ pub(crate) struct Series {
 
 impl Histories {
     pub(crate) async fn fetch(admin: &Admin, snapshot: &Snapshot, query: HistoryQuery) -> Self {
+        Self::of_brokers(admin, snapshot, None, query).await
+    }
+
+    /// Asks `only` one broker, or all.
+    pub(crate) async fn of_brokers(
+        admin: &Admin,
+        snapshot: &Snapshot,
+        only: Option<u32>,
+        query: HistoryQuery,
+    ) -> Self {
         let admin = admin.clone().timeout(BROKER_TIMEOUT);
-        let brokers = snapshot.cluster.brokers.iter();
+        let brokers = snapshot
+            .cluster
+            .brokers
+            .iter()
+            .filter(|broker| only.is_none_or(|id| id == broker.broker_id));
         let responsive =
             brokers.filter(|broker| broker.alive && !snapshot.brokers_missing.contains(&broker.broker_id));
         let asking = responsive.map(|broker| {

@@ -9,12 +9,14 @@
 //! - `state`, `error`: the state and the error type of all handlers
 //! - `sessions`, `publisher`, `cache`: one client, one producer and recent figures for each login
 //! - `snapshot`, `history`: the cluster's figures, now and in the past
+//! - `moves`, `accounts`: running moves; users with their credentials and rules
 //! - `records`: reads and searches a topic in the order of time
 //! - `limits`: keeps one caller from taking memory or time from the others
 //! - `api`: one file for each kind of resource
 
 #![warn(missing_docs)]
 
+mod accounts;
 mod api;
 mod cache;
 mod error;
@@ -22,6 +24,7 @@ mod files;
 mod guard;
 mod history;
 mod limits;
+mod moves;
 mod publisher;
 mod records;
 mod routes;

@@ -11,14 +11,17 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, QueueSummary, TopicDescription};
+use tidelog_toolkit::moves::Survey;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::accounts::Accounts;
 use crate::cache::Cache;
 use crate::error::ApiError;
 use crate::limits::Limits;
 use crate::limits::room::User;
+use crate::moves::Moves;
 use crate::publisher::Publisher;
 use crate::snapshot::Snapshot;
 use crate::{Logins, Settings};
@@ -55,6 +58,9 @@ pub(crate) struct Session {
     pub(crate) client: Client,
     pub(crate) snapshots: Arc<Cache<Snapshot>>,
     queues: Arc<Cache<Vec<QueueSummary>>>,
+    moves: Arc<Cache<Moves>>,
+    placements: Arc<Cache<Survey>>,
+    accounts: Arc<Cache<Accounts>>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) user: User,
     pub(crate) limits: Arc<Limits>,
@@ -81,6 +87,9 @@ impl Sessions {
                 client: builder.connect_timeout(READ_TIMEOUT).connect().await?,
                 snapshots: Arc::default(),
                 queues: Arc::default(),
+                moves: Arc::default(),
+                placements: Arc::default(),
+                accounts: Arc::default(),
                 publisher: Arc::default(),
                 user: head.extensions.get().cloned(),
                 limits: Arc::clone(limits),
@@ -121,8 +130,7 @@ impl Sessions {
             tokio::time::sleep(SNAPSHOT_IDLE / 2).await;
             self.0.lock().retain(|_, entry| {
                 if let Some(session) = entry.state.get().filter(|_| entry.used.elapsed() > SNAPSHOT_IDLE) {
-                    session.snapshots.forget();
-                    session.queues.forget();
+                    session.forget();
                 }
                 entry.used.elapsed() < IDLE && entry.created.elapsed() < MAX_AGE
             });
@@ -159,10 +167,17 @@ impl Session {
         F: Future<Output = tidelog_client::Result<T>>,
     {
         let result = call(self.client.admin().timeout(CHANGE_TIMEOUT)).await;
-        self.snapshots.forget();
-        self.queues.forget();
+        self.forget();
         self.publisher.forget_topics();
         Ok(result?)
+    }
+
+    fn forget(&self) {
+        self.snapshots.forget();
+        self.queues.forget();
+        self.moves.forget();
+        self.placements.forget();
+        self.accounts.forget();
     }
 
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, ApiError> {
@@ -178,6 +193,24 @@ impl Session {
     pub(crate) async fn queues(&self) -> tidelog_client::Result<Arc<Vec<QueueSummary>>> {
         let admin = self.admin();
         self.queues.get(|_| admin.list_queues(None)).await
+    }
+
+    pub(crate) async fn moves(&self) -> Result<Arc<Moves>, ApiError> {
+        let admin = self.admin();
+        let make =
+            |previous: Option<Arc<Moves>>| async move { Moves::fetch(&admin, previous.as_deref()).await };
+        Ok(self.moves.get(make).await?)
+    }
+
+    /// Surveys all partitions, which costs far more than [`Self::moves`].
+    pub(crate) async fn placements(&self) -> Result<Arc<Survey>, ApiError> {
+        let admin = self.admin();
+        Ok(self.placements.get(|_| Survey::take(&admin, false)).await?)
+    }
+
+    pub(crate) async fn accounts(&self) -> Result<Arc<Accounts>, ApiError> {
+        let admin = self.admin();
+        Ok(self.accounts.get(|_| Accounts::fetch(&admin)).await?)
     }
 
     /// Describes a topic. If it does not exist, the error suggests a similar name.

@@ -1,4 +1,4 @@
-//! The cluster as a whole: the caller's session, the overview, brokers and traffic.
+//! The cluster as a whole: the caller's session and rights, and the overview.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Extensions;
 use serde_json::{Value, json};
-use tidelog_client::{BrokerDescription, HistoryQuery};
+use tidelog_client::AclOperation;
 use tidelog_toolkit::verdict::{Severity, headline, queues};
 use tidelog_types::UserName;
 
-use super::Answer;
 use super::input::Query;
+use super::{Answer, brokers};
 use crate::Logins;
-use crate::history::{Histories, tenths};
+use crate::history::tenths;
 use crate::sessions::Session;
-use crate::snapshot::{Snapshot, lag_of};
+use crate::snapshot::lag_of;
 use crate::state::Console;
 
 /// Number of rows in each short list of the overview.
@@ -31,6 +31,18 @@ pub(super) async fn session(State(console): State<Arc<Console>>, extensions: Ext
         "has_login": matches!(settings.logins, Logins::PerRequest { .. }),
         "read_only": settings.is_read_only,
     }))
+}
+
+pub(super) async fn rights(session: Session, query: Query) -> Answer {
+    query.allow(&["topic", "group"])?;
+    let (topic, group) = (query.all("topic").last(), query.all("group").last());
+    let rights = session.admin().own_rights(topic, group).await?;
+    let names = |all: &[AclOperation]| all.iter().map(ToString::to_string).collect::<Vec<_>>();
+    Ok(Json(json!({
+        "cluster": names(&rights.cluster),
+        "topic": names(&rights.topic),
+        "group": names(&rights.group),
+    })))
 }
 
 pub(super) async fn overview(session: Session, query: Query) -> Answer {
@@ -81,63 +93,12 @@ pub(super) async fn overview(session: Session, query: Query) -> Answer {
         "verdict": verdict,
         "findings": findings,
         "brokers": brokers.len(),
+        "brokers_alive": brokers.iter().filter(|broker| broker.alive).count(),
         "topics": topics.len(),
         "groups": groups.len(),
         "busiest_topics": busiest.collect::<Vec<_>>(),
         "largest_lag": lagging.collect::<Vec<_>>(),
-        "fullest_disks": brokers.iter().take(TOP).map(|own| broker(&snapshot, own)).collect::<Vec<_>>(),
+        "fullest_disks": brokers.iter().take(TOP).map(|own| brokers::summary(&snapshot, own)).collect::<Vec<_>>(),
         "brokers_missing": snapshot.brokers_missing,
-    })))
-}
-
-pub(super) async fn brokers(session: Session, query: Query) -> Answer {
-    query.allow(&[])?;
-    let snapshot = session.snapshot().await?;
-    let brokers: Vec<_> = snapshot
-        .cluster
-        .brokers
-        .iter()
-        .map(|own| broker(&snapshot, own))
-        .collect();
-    Ok(Json(json!({
-        "brokers": brokers,
-        "may_describe_cluster": snapshot.may_describe_cluster,
-        "brokers_missing": snapshot.brokers_missing,
-    })))
-}
-
-fn broker(snapshot: &Snapshot, broker: &BrokerDescription) -> Value {
-    let own = snapshot.figures.get(&broker.broker_id);
-    json!({
-        "id": broker.broker_id,
-        "address": broker.address,
-        "alive": broker.alive,
-        "down_since": snapshot.down_since_ms.get(&broker.broker_id).filter(|_| !broker.alive),
-        "leads_metadata": snapshot.cluster.metadata_leader == Some(broker.broker_id),
-        "slow_disk": broker.slow_disk,
-        "leaders": broker.leaders,
-        "replicas": broker.replicas,
-        "version": own.map(|own| &own.version),
-        "uptime_ms": own.map(|own| own.uptime.as_millis() as u64),
-        "disk_used_bytes": own.map(|own| own.disk_used_bytes),
-        "disk_free_bytes": own.map(|own| own.disk_free_bytes),
-    })
-}
-
-pub(super) async fn history(session: Session, query: Query) -> Answer {
-    let (day, snapshot) = (query.is_day()?, session.snapshot().await?);
-    let histories = Histories::fetch(
-        &session.admin(),
-        &snapshot,
-        HistoryQuery {
-            day,
-            ..HistoryQuery::default()
-        },
-    )
-    .await;
-    Ok(Json(json!({
-        "produced_bytes_per_second": histories.sum(|history| Some(&history.produced)),
-        "fetched_bytes_per_second": histories.sum(|history| Some(&history.fetched)),
-        "may_describe_cluster": snapshot.may_describe_cluster,
     })))
 }

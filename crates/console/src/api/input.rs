@@ -12,7 +12,9 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tidelog_toolkit::suggest::near;
+use tidelog_toolkit::units;
 
 use crate::error::ApiError;
 
@@ -206,6 +208,24 @@ impl<T: DeserializeOwned, S: Send + Sync, const MAX_BYTES: usize> FromRequest<S>
             .map(Self)
             .map_err(|error| ApiError::invalid(format!("invalid request body: {error}")))
     }
+}
+
+/// Reads bytes per second from a field: a number, or a text such as `20MiB`. Null gives `None`.
+pub(super) fn byte_rate(field: &str, value: &Value) -> Result<Option<u64>, ApiError> {
+    let number = match value {
+        Value::Null => return Ok(None),
+        Value::String(text) => {
+            let size = text.strip_suffix("/s").unwrap_or(text);
+            size.parse().ok().or_else(|| units::bytes(size))
+        }
+        other => other.as_u64(),
+    };
+    let invalid = || {
+        ApiError::invalid(format!(
+            "`{field}` must be a whole size above 0, such as 512KiB or 20MiB"
+        ))
+    };
+    number.filter(|number| *number > 0).map(Some).ok_or_else(invalid)
 }
 
 async fn body(body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {

@@ -1,15 +1,19 @@
 //! The HTTP API, which `docs/http.md` describes.
 
+mod brokers;
 mod cluster;
 mod groups;
 mod input;
+mod moves;
 mod offsets;
 mod openapi;
 mod publish;
 mod queues;
+mod quotas;
 mod record;
 mod records;
 mod topics;
+mod users;
 
 use std::sync::Arc;
 
@@ -54,8 +58,19 @@ fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/login", post(no_login)),
         ("/logout", post(no_login)),
         ("/overview", get(cluster::overview)),
-        ("/brokers", get(cluster::brokers)),
-        ("/history/cluster", get(cluster::history)),
+        ("/rights", get(cluster::rights)),
+        ("/brokers", get(brokers::list)),
+        ("/brokers/{broker}", get(brokers::describe)),
+        ("/brokers/{broker}/replicas", get(brokers::replicas)),
+        ("/moves", get(moves::list).patch(moves::alter)),
+        ("/moves/cancel", post(moves::cancel)),
+        ("/users", get(users::list)),
+        ("/users/{user}", get(users::describe)),
+        ("/rules", get(users::rules)),
+        ("/quotas", get(quotas::list)),
+        ("/quotas/{user}", get(quotas::describe).patch(quotas::alter)),
+        ("/history/cluster", get(brokers::history_of_all)),
+        ("/history/brokers/{broker}", get(brokers::history)),
         ("/history/topics/{topic}", get(topics::history)),
         ("/history/groups/{group}", get(groups::history)),
         ("/history/queues/{queue}", get(manage::history)),

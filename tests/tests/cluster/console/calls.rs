@@ -8,6 +8,7 @@ use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::cluster::api::Api;
+use tidelog_tests::program::Program;
 
 fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -69,6 +70,9 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let api = Api::of(&cluster.brokers()[0]);
     let file = api.get("openapi.json")?;
+    for words in ["user create u", "token create u", "acl add u read topic:t"] {
+        Program::of(&cluster).ok(&words.split(' ').collect::<Vec<_>>())?;
+    }
     let mut unchecked = BTreeSet::new();
     for (path, item) in file["paths"].as_object().context("paths")? {
         let methods = item.as_object().context("a path")?.keys();
@@ -95,10 +99,16 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
             "post /groups/{group}/offsets".to_owned(),
             json!({"topic": "t", "to": "beginning"}),
         ),
+        (
+            "patch /quotas/{user}".to_owned(),
+            json!({"fetch_bytes_per_second": "1MiB"}),
+        ),
     ];
     let questions = unchecked.iter().filter(|call| call.starts_with("get "));
     calls.extend(questions.map(|call| (call.clone(), Value::Null)));
     let changes = [
+        ("patch /moves", json!({"bytes_per_second": 1024})),
+        ("post /moves/cancel", json!({"topic": "t", "partition": 0})),
         ("patch /topics/{topic}", json!({"partitions": 2})),
         ("patch /queues/{queue}", json!({"lock": "1m"})),
         ("post /queues/{queue}/redrive", json!({"only": ["0:0"]})),
@@ -121,6 +131,8 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
             ("{topic}", "t"),
             ("{group}", "g"),
             ("{queue}", "q"),
+            ("{broker}", "1"),
+            ("{user}", "u"),
             ("{partition}", "0"),
             ("{offset}", "0"),
         ];
@@ -158,7 +170,7 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
 }
 
 /// Checks types and fields. Unlike JSON Schema, it also refuses a field that is not described.
-fn conforms(value: &Value, schema: &Value, file: &Value) -> Result<()> {
+pub(super) fn conforms(value: &Value, schema: &Value, file: &Value) -> Result<()> {
     if let Some(target) = schema["$ref"].as_str() {
         return conforms(
             value,
