@@ -96,6 +96,7 @@ assert.equal(await status('topics/orders/records?filter=a', { headers: { 'sec-fe
 
 for (const [method, path, body] of [
   ['POST', 'topics/orders/records', record.body], ['POST', 'topics', { name: 'new' }], ['PATCH', 'topics/orders', { partitions: 2 }],
+  ['PATCH', 'moves', { bytes_per_second: 1 }], ['POST', 'moves/cancel'], ['PATCH', 'quotas/ada', { fetch_bytes_per_second: 1 }],
   ['DELETE', 'topics/orders'], ['DELETE', 'groups/offsets'], ['POST', 'topics/orders/restore'], ['POST', 'groups/g/offsets', { topic: 'orders', to: 'end' }],
 ]) assert.match((await api(path, { broker: 2, method, body })).error.message, /read-only/);
 assert.equal(await status('groups/g/offsets', { broker: 2, body: { topic: 'orders', to: 'end', preview: true } }), 200);

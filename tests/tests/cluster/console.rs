@@ -19,6 +19,7 @@ mod calls;
 mod crowds;
 mod cursors;
 mod logins;
+mod operator;
 mod queues;
 
 /// Timeout for one script, on a busy machine.
