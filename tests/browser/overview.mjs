@@ -54,6 +54,7 @@ clearInterval(trickle);
 const line = page.getByRole('slider'), keyboard = await tabTo(line);
 const reading = async () => Number((await line.getAttribute('aria-valuetext')).split(' ').at(-1).replace(',', ''));
 const newest = await reading();
+assert.deepEqual(await page.locator('.scale span').allInnerTexts(), ['4,000', '2,000', '0']);
 await keyboard.press('Home');
 assert((await reading()) < newest);
 await press(page, 'link', 'Overview');

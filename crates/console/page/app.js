@@ -13,12 +13,15 @@ import { logIn, login } from './login.js';
 import { overview } from './overview.js';
 import { queue } from './queue.js';
 import { queues } from './queues.js';
+import { ownRights } from './rights.js';
 import { duration, sentence } from './text.js';
 import { topic } from './topic.js';
 import { topics } from './topics.js';
 
 const REFRESH_MS = 5000, RETRY_MS = 2000, PATIENCE_MS = 300;
-const SCREENS = { '': [overview], topics: [topics, topic], groups: [groups, group], queues: [queues, queue], brokers: [brokers] };
+const SCREENS = {
+  '': [overview], topics: [topics, topic], groups: [groups, group], queues: [queues, queue], brokers: [brokers],
+};
 const unknown = () => ({ draw: () => h('h1', {}, 'There is no such page.') });
 
 let session = null, current = null, answeredAt = null, message = null;
@@ -81,7 +84,7 @@ const show = (forced) => {
   const redraw = () => {
     // The previous screen stays until there is something to replace it.
     if (stop.signal.aborted || (data === undefined && !error && !isSlow)) return;
-    patch(document.querySelector('header'), header(section));
+    patch(document.querySelector('header'), header(['rules', 'quotas'].includes(section) ? 'users' : section));
     const main = document.querySelector('main'), isNew = main.page !== page;
     const drawn = h('main', { tabindex: -1 },
       h('p', { class: 'notice warn' }, session?.audience === 'everybody' &&
@@ -102,7 +105,7 @@ const show = (forced) => {
     const number = ++newest;
     try {
       if (!forced) session ??= await call('GET', ['session']);
-      const loaded = (await screen.load?.()) ?? null;
+      const [, loaded = null] = await Promise.all([forced || rights.refresh(), screen.load?.()]);
       if (number !== newest) return;
       [data, error, answeredAt] = [loaded, null, Date.now()];
     } catch (failure) {
@@ -119,6 +122,9 @@ const show = (forced) => {
     stop, redraw, refresh,
     query: Object.fromEntries(new URLSearchParams(query)),
     get mayChange() { return !session?.read_only; },
+    get isOpen() { return Boolean(session?.broker) && session.audience !== 'users'; },
+    may: (operation, resource) => page.mayChange && rights.has(operation, resource),
+    has: (operation, resource) => rights.hasNow(operation, resource),
     get: (to, parameters) => call('GET', to, { query: parameters, signal: stop.signal }),
     // Changes the address's query, and stays on the screen.
     remember(change) {
@@ -140,6 +146,7 @@ const show = (forced) => {
       show();
     },
   };
+  const rights = ownRights(page.get, section, parts[0]);
   stop.signal.addEventListener('abort', () => clearTimeout(timer));
   current = page;
   const screen = (forced ?? kinds[parts[0] ? 1 : 0] ?? unknown)(page, ...parts);

@@ -1,5 +1,6 @@
 // Draws values over time. A mouse, the arrow keys and a screen reader all read the same values.
 
+import { axisLabels, axisTop } from './axis.js';
 import { button, h, s } from './dom.js';
 import { count, hour } from './text.js';
 
@@ -10,7 +11,7 @@ export const span = (page) => ({ span: page.query.span });
 
 // Draws one series as a line, or two as areas above and below a line. Each is [name, history].
 // `now` is a further value after the last.
-export const chart = (page, title, series, { unit = count, now } = {}) => {
+export const chart = (page, title, series, { unit = count, now, isBytes = false } = {}) => {
   const isDay = page.query.span === '1d', isMirrored = series.length > 1;
   const { last, step_ms: step, values: known } = series[0][1];
   const covers = known.length > 1 && known.length < POINTS ? ` since ${hour(last - (known.length - 1) * step)}` : `, the last ${isDay ? 'day' : 'hour'}`;
@@ -23,9 +24,9 @@ export const chart = (page, title, series, { unit = count, now } = {}) => {
   const length = all[0].length, end = now === undefined ? last : known.length ? last + step : Date.now();
   if (length < 2) return [heading, h('p', { class: 'quiet' }, `There are too few values for a chart. One is added every ${isDay ? '12 minutes' : '30 seconds'}.`)];
 
-  const top = Math.max(...all.flat()), middle = isMirrored ? HEIGHT / 2 : HEIGHT;
+  const top = Math.max(...all.flat()), middle = isMirrored ? HEIGHT / 2 : HEIGHT, scale = axisTop(top, isBytes);
   const x = (at) => ((at / (length - 1)) * WIDTH).toFixed(1);
-  const y = (value, isBelow) => (middle + (isBelow ? 0.94 : -0.94) * middle * (value / (top || 1))).toFixed(1);
+  const y = (value, isBelow) => (middle + (isBelow ? 1 : -1) * middle * (value / scale)).toFixed(1);
   const at = Math.min(page.chartAt ?? length - 1, length - 1);
   const reading = `${hour(Math.min(Date.now(), end - (length - 1 - at) * step))}: ` + series.map(([name], one) => `${name} ${unit(all[one][at])}`).join(', ');
   const point = (to) => {
@@ -36,7 +37,7 @@ export const chart = (page, title, series, { unit = count, now } = {}) => {
     const points = values.map((value, index) => `${x(index)},${y(value, one)}`).join('L');
     return s('path', isMirrored ? { class: one ? 'b' : 'a', d: `M${x(0)},${middle}L${points}V${middle}Z` } : { class: 'l', d: 'M' + points });
   });
-  return [heading, h('figure', {},
+  return [heading, h('figure', {}, axisLabels(scale, isMirrored, unit),
     h('div', {
       tabindex: 0, role: 'slider', 'aria-label': title, 'aria-valuemin': 0, 'aria-valuemax': length - 1, 'aria-valuenow': at, 'aria-valuetext': reading,
       onkeydown: (event) => {
@@ -50,7 +51,7 @@ export const chart = (page, title, series, { unit = count, now } = {}) => {
         point(Math.round(((event.clientX - box.left) / box.width) * (length - 1)));
       },
     }, s('svg', { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', height: HEIGHT, 'aria-hidden': 'true' },
-      s('line', { class: 'axis', x1: 0, x2: WIDTH, y1: middle, y2: middle }), paths,
+      [0, HEIGHT / 2, HEIGHT].map((level) => s('line', { class: 'axis', x1: 0, x2: WIDTH, y1: level, y2: level })), paths,
       page.chartAt !== undefined && s('line', { class: 'cur', x1: x(at), x2: x(at), y1: 0, y2: HEIGHT }))),
     h('div', { class: 'ticks', 'aria-hidden': 'true' }, (length < POINTS ? [4] : [4, 3, 2, 1]).map((back) => h('span', {}, hour(end - ((length - 1) * step * back) / 4))), h('span', {}, 'now')),
     h('figcaption', {}, series.map(([name], one) => h('span', {}, h('i', { class: one ? 'key b' : 'key' }), name, isMirrored && (one ? ', below' : ', above'))),

@@ -2,8 +2,9 @@
 
 import { call } from './api.js';
 import { chart, span } from './chart.js';
+import { confirmDanger, dangerButton } from './danger.js';
 import { button, choice, form, h, link, quiet } from './dom.js';
-import { dialog, lag, longTable } from './table.js';
+import { lag, longTable } from './table.js';
 import { clock, count, counted, duration, localInput, sentence } from './text.js';
 
 const TARGETS = [['time', 'a time'], ['beginning', 'the beginning'], ['end', 'the end'], ['offset', 'an offset'], ['back', 'so many records back']];
@@ -84,8 +85,8 @@ const resetting = (page, name) => {
     preview && [
       longTable(page, 'Preview', [['Partition'], ['Committed offset', 'n'], ['New offset', 'n'], ['Lag afterwards', 'n']], preview.partitions,
         (one) => [`${one.topic} ${one.partition}`, count(one.before), count(one.committed), count(one.lag)], { tabindex: 0, role: 'region', 'aria-label': 'New offsets' }),
-      page.mayChange && h('div', { class: 'bar' },
-        button(`Reset ${counted(preview.partitions.length, 'partition')}: ${outcome()}`, reset, { class: 'main', disabled: members.length > 0, css: { height: 'auto' } }),
+      page.may('read', 'group') && h('div', { class: 'bar' },
+        button(`Reset ${counted(preview.partitions.length, 'partition')}: ${outcome()}`, reset, { class: 'main danger', disabled: members.length > 0, css: { height: 'auto' } }),
         members.length > 0 && quiet(`Stop ${members.length > 1 ? `all ${members.length} members` : `the member ${who(members[0])}`} first.`)),
     ],
   ];
@@ -96,10 +97,10 @@ const deletion = (page, name, { members }) => {
     await call('DELETE', ['groups', name]);
     page.go(['groups'], `${name} was deleted.`);
   };
-  const ask = () => dialog(`Delete ${name}?`, 'Delete the group', remove,
+  const ask = () => confirmDanger(`Delete ${name}?`, 'Delete the group', remove,
     h('p', {}, 'Its offsets are deleted for good. If its program starts again, it begins as a new group does.'));
   return h('div', { class: 'bar' },
-    button('Delete group', ask, { disabled: members.length > 0 }),
+    dangerButton('Delete group', ask, { disabled: members.length > 0 }),
     members.length > 0 && quiet('Only a group without members can be deleted.'));
 };
 
@@ -117,7 +118,7 @@ export const group = (page, name) => {
         longTable(page, 'Partitions of the group', [['Partition'], ['Member', 'wide'], ['Committed offset', 'n'], ['End offset', 'n wide'], ['Lag', 'n']], data.partitions,
           (one) => [link(['topics', one.topic], `${one.topic} ${one.partition}`), quiet(members.get(one.member) ?? 'none'), next(one), count(one.end), lag(one.lag)]),
         h('div', {}, reset(data)),
-        page.mayChange && deletion(page, name, data),
+        page.may('delete', 'group') && deletion(page, name, data),
       ];
     },
   };

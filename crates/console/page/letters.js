@@ -70,7 +70,7 @@ export const letters = (page, name) => {
       h(
         'div',
         { class: 'pick' },
-        page.mayChange && h('input', { ...tick, 'aria-label': `Choose ${position}` }),
+        page.may('read', 'group') && h('input', { ...tick, 'aria-label': `Choose ${position}` }),
         button(position, () => open(isOpen ? '' : id), {
           id: `open-${id}`,
           class: 'link',
@@ -99,9 +99,12 @@ export const letters = (page, name) => {
       const some = () => redrive(page, name, { discard, only: [...chosen] }, restart);
       return [
         button(`${verb} ${chosen.size ? `${count(chosen.size)} ` : ''}chosen`, some, {
+          class: discard && 'danger',
           disabled: !chosen.size,
         }),
-        button(`${verb} all`, () => redrive(page, name, { discard }, restart)),
+        button(`${verb} all`, () => redrive(page, name, { discard }, restart), {
+          class: discard && 'danger',
+        }),
       ];
     });
 
@@ -115,7 +118,7 @@ export const letters = (page, name) => {
       }
       const head = COLUMNS.map(([text, kind]) => h('th', { class: kind, scope: 'col' }, text));
       return [
-        h('div', { class: 'bar' }, page.mayChange && actions()),
+        h('div', { class: 'bar' }, page.may('read', 'group') && actions()),
         h(
           'table',
           { class: 'letters' },

@@ -1,14 +1,16 @@
 // Is this queue being worked off? The frame, and the tabs other than the dead letters.
 
-/** @import { Counts, Failure, Fields, Hindrance, Page, Queue, Status } from './states.js' */
+/** @import { Counts, Failure, Hindrance, Page, Queue, Status } from './states.js' */
 
 import { call } from './api.js';
 import { chart, span } from './chart.js';
-import { button, field, h, href, link, quiet } from './dom.js';
+import { configTable } from './configs.js';
+import { confirmDanger, dangerButton } from './danger.js';
+import { h, href, link, quiet } from './dom.js';
 import { letters } from './letters.js';
 import { finder } from './message.js';
 import { deadOf } from './states.js';
-import { dialog, lag, longTable, table } from './table.js';
+import { lag, longTable, table } from './table.js';
 import { count, counted, duration, sentence } from './text.js';
 
 /** @typedef {Counts & {topic: string, partition: number, hindrance: Hindrance}} Partition */
@@ -113,7 +115,8 @@ const purge = async (page, name) => {
     const { purged } = await call('POST', path, { body: { preview: true } });
     page.say();
     const text = `It has ${counted(purged, 'unfinished record')}. No worker will get them. The topics keep them.`;
-    if (!document.querySelector('dialog')) dialog(`Purge ${name}?`, 'Purge the queue', run, h('p', {}, text));
+    if (!document.querySelector('dialog'))
+      confirmDanger(`Purge ${name}?`, 'Purge the queue', run, h('p', {}, text));
   } catch (failure) {
     page.say(sentence(/** @type {Failure} */ (failure).message));
   }
@@ -127,60 +130,26 @@ const remove = (page, name) => {
   };
   const text =
     'Its workers will fail, and its state is deleted for good. Its topics and its dead-letter topic stay.';
-  dialog(`Delete ${name}?`, 'Delete the queue', run, h('p', {}, text));
+  confirmDanger(`Delete ${name}?`, 'Delete the queue', run, h('p', {}, text));
 };
 
 /** @type {(page: Page, name: string) => Tab} */
-const configs = (page, name) => {
-  /** @type {(config: string, value: string) => void} */
-  const change = (config, value) => {
-    /** @type {(fields: Fields) => Promise<void>} */
-    const save = async (fields) => {
-      await call('PATCH', ['queues', name], {
-        body: { configs: { [config]: fields.value.value.trim() || null } },
-      });
-      page.refresh();
-    };
-    dialog(
-      `Change ${config}`,
-      'Save',
-      save,
-      field('Value, or empty for the default', { name: 'value', value }),
-    );
-  };
-  const columns = () => [
-    ['Config'],
-    ['Value'],
-    ['Source', 'wide'],
-    ...(page.mayChange ? [['Action', 'n']] : []),
-  ];
-  return {
-    draw(_, queue) {
-      const all = Object.entries({ ...queue.default_configs, ...queue.configs }).sort();
-      const rows = all.map(([config, value]) =>
-        [
-          config.split(/(?<=\.)/).map((word) => [word, h('wbr', {})]),
-          value ? h('span', { class: 'mono', css: { overflowWrap: 'anywhere' } }, value) : quiet('none'),
-          config in queue.configs ? 'stored with the queue' : quiet('default'),
-          button('Change', () => change(config, value), { class: 'link', 'aria-label': `Change ${config}` }),
-        ].slice(0, columns().length),
-      );
-      const grant = h('code', {}, `tidelog acl add USER describe-configs group:${name}`);
-      return [
-        rows.length
-          ? table('Configs', columns(), rows)
-          : h('p', { class: 'bar' }, 'You may not see the configs. An administrator can allow it: ', grant),
-        page.mayChange &&
-          h(
-            'div',
-            { class: 'bar' },
-            button('Purge queue', () => purge(page, name)),
-            button('Delete queue', () => remove(page, name)),
-          ),
-      ];
-    },
-  };
-};
+const configs = (page, name) => ({
+  draw(_, queue) {
+    const all = Object.entries({ ...queue.default_configs, ...queue.configs }).sort();
+    const rows = all.map(([config, value]) => ({ name: config, value, default: !(config in queue.configs) }));
+    return [
+      configTable(page, 'queue', name, rows),
+      page.may('delete', 'group') &&
+        h(
+          'div',
+          { class: 'bar' },
+          dangerButton('Purge queue', () => purge(page, name)),
+          dangerButton('Delete queue', () => remove(page, name)),
+        ),
+    ];
+  },
+});
 
 /**
  * @param {Page} page

@@ -86,7 +86,7 @@ export const detail = (page, topic, partition, offset) => {
         record.value && button('Copy value', copy(record.value)),
         button('Copy command', copy(`tidelog consume --partition ${partition} --from ${offset} -n 1 -- ${topic}`)),
         record.value !== null && button('Download', () => download().catch((failure) => page.say(sentence(failure.message)))),
-        page.mayChange && button('Publish again', () => publish(page, topic, record)),
+        page.may('write', 'topic') && button('Publish again', () => publish(page, topic, record)),
         h('span', { class: 'quiet', role: 'status' }, note)),
     ];
   };

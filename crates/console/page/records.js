@@ -115,7 +115,7 @@ export const records = (page, topic) => {
       if (isFollowing) target.form.querySelector('select').value = start = '';
       if (isFollowing || list.isCut) begin({ from: null });
     } }), 'Follow'),
-    page.mayChange && button('Publish', () => publish(page, topic)));
+    page.may('write', 'topic') && button('Publish', () => publish(page, topic)));
 
   const stop = () => {
     list.run = null;

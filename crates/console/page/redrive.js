@@ -16,7 +16,9 @@ const letters = (number) => counted(number, 'dead letter');
 /** @type {(total: Total) => string} */
 const rest = ({ gone, held }) =>
   (gone ? ` The original is deleted or purged for ${letters(gone)}, which cannot be redriven.` : '') +
-  (held ? ` A worker holds or has delayed ${letters(held)}, or an older one of their key is first; try again later.` : '');
+  (held
+    ? ` A worker holds or has delayed ${letters(held)}, or an older one of their key is first; try again later.`
+    : '');
 
 /**
  * Opens the dialog. Closing it stops the work after the current request. `onChange` is called
@@ -84,6 +86,7 @@ export const redrive = (page, name, choice, onChange) => {
     extra,
   );
   const submit = box.querySelector('button.main');
+  submit.classList.toggle('danger', choice.discard);
   submit.disabled = true;
   submit.nextElementSibling.focus();
 

@@ -1,9 +1,12 @@
-// The states of a record in a queue, and the types that the screens of queues share.
+// The states of a record in a queue, and the types that screens share.
 
 /**
  * The object that `app.js` gives to a screen.
  * @typedef {object} Page
- * @property {boolean} mayChange
+ * @property {boolean} mayChange False in a read-only console.
+ * @property {(operation: string, resource: Resource) => boolean} may True if this change will work.
+ * @property {(operation: string, resource: Resource) => Promise<boolean>} has Waits for the rights.
+ * @property {boolean} isOpen True if the console's broker needs no login.
  * @property {Record<string, string | undefined>} query
  * @property {(path: (string | number)[], query?: object) => Promise<any>} get
  * @property {(change: object) => void} remember
@@ -14,6 +17,7 @@
  * @property {() => void} [onEscape]
  */
 
+/** @typedef {'cluster' | 'topic' | 'group'} Resource */
 /** @typedef {Record<string, HTMLInputElement>} Fields */
 /** @typedef {{status?: number, message: string}} Failure */
 /** @typedef {{kind: string, message: string} | null} Hindrance */

@@ -2,10 +2,13 @@
 
 import { call } from './api.js';
 import { chart, span } from './chart.js';
-import { button, field, h, href, link, quiet } from './dom.js';
+import { configTable } from './configs.js';
+import { confirmDanger, dangerButton } from './danger.js';
+import { button, h, href, link, quiet } from './dom.js';
+import { addPartitions } from './partitions.js';
 import { single } from './record.js';
 import { records } from './records.js';
-import { dialog, lag, longTable, table } from './table.js';
+import { lag, longTable } from './table.js';
 import { bytes, clock, count, counted, duration, rate } from './text.js';
 import { restore } from './topics.js';
 
@@ -26,9 +29,10 @@ const facts = (data) => {
 
 const partitions = (page, name) => (data) => [
   h('div', {}, chart(page, 'Records a second', [['written', data.history.records_per_second]], { unit: rate })),
+  h('div', { class: 'bar' }, page.may('alter', 'topic') && addPartitions(page, data)),
   longTable(page, 'Partitions', [['Partition'], ['Leader'], ['In sync'], ['First offset', 'n wide'], ['End offset', 'n'], ['Size', 'n wide']], data.partitions, (one) => [
     h('a', { href: href(['topics', name], { partition: one.partition }) }, `Partition ${one.partition}`),
-    one.leader ?? h('span', { class: 'bad' }, 'none'),
+    one.leader === null ? h('span', { class: 'bad' }, 'none') : link(['brokers', one.leader], `Broker\xa0${one.leader}`),
     [one.isr.join(', '), one.isr.length < one.replicas.length && h('span', { class: 'warn' }, ` of ${one.replicas.join(', ')}`)],
     count(one.start), count(one.end), bytes(one.size_bytes),
   ]),
@@ -41,24 +45,16 @@ const groups = (page) => (data) => (data.groups.length
 
 const configs = (page, name) => {
   const path = ['topics', name];
-  const change = (config) => dialog(`Change ${config.name}`, 'Save', async ({ value }) => {
-    await call('PATCH', path, { body: { configs: { [config.name]: value.value.trim() || null } } });
-    page.refresh();
-  }, field('Value, or empty for the default', { name: 'value', value: config.value }),
-  /^(retention|cleanup)/.test(config.name) && h('p', { class: 'warn' }, 'A change can delete records for good.'));
   const remove = (data) => {
     const delay = Number(data.configs.find((one) => one.name === 'delete.delay.ms')?.value);
-    dialog(`Delete ${name}?`, 'Delete the topic', async () => {
+    confirmDanger(`Delete ${name}?`, 'Delete the topic', async () => {
       const { id, restorable_until: until } = await call('DELETE', path);
       page.go(['topics'], `${name} was deleted. `, until && [`It can be restored until ${clock(until)}. `, button('Undo', () => restore(page, name, id), { class: 'link' })]);
     }, h('p', {}, `Its producers and consumers will fail. ${delay > 0 ? `You can undo this for ${duration(delay)}.` : 'It may not be possible to undo this.'}`));
   };
   return (data) => [
-    data.configs.length ? table('Configs', [['Config'], ['Value'], ['Source', 'wide'], ...(page.mayChange ? [['Action', 'n']] : [])], data.configs.map((one) => [
-      one.name.split(/(?<=\.)/).map((part) => [part, h('wbr', {})]), h('span', { class: 'mono', css: { overflowWrap: 'anywhere' } }, one.value), one.default ? quiet('default') : 'stored with the topic',
-      ...(page.mayChange ? [button('Change', () => change(one), { class: 'link', 'aria-label': `Change ${one.name}` })] : []),
-    ])) : h('p', { class: 'bar' }, 'You may not see the configs. An administrator can allow it: ', h('code', {}, `tidelog acl add USER describe-configs topic:${name}`)),
-    page.mayChange && h('div', { class: 'bar' }, button('Delete topic', () => remove(data))),
+    configTable(page, 'topic', name, data.configs),
+    page.may('delete', 'topic') && h('div', { class: 'bar' }, dangerButton('Delete topic', () => remove(data))),
   ];
 };
 
