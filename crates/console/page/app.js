@@ -5,22 +5,28 @@
 // and the failure's headline.
 
 import { call, keepToken } from './api.js';
+import { broker } from './broker.js';
 import { brokers } from './brokers.js';
 import { button, h, href, patch, plain, quiet } from './dom.js';
 import { group } from './group.js';
 import { groups } from './groups.js';
 import { logIn, login } from './login.js';
+import { moves } from './moves.js';
 import { overview } from './overview.js';
 import { queue } from './queue.js';
 import { queues } from './queues.js';
+import { quotas } from './quotas.js';
 import { ownRights } from './rights.js';
 import { duration, sentence } from './text.js';
 import { topic } from './topic.js';
 import { topics } from './topics.js';
+import { user } from './user.js';
+import { rules, users } from './users.js';
 
 const REFRESH_MS = 5000, RETRY_MS = 2000, PATIENCE_MS = 300;
 const SCREENS = {
-  '': [overview], topics: [topics, topic], groups: [groups, group], queues: [queues, queue], brokers: [brokers],
+  '': [overview], topics: [topics, topic], groups: [groups, group], queues: [queues, queue], brokers: [brokers, broker],
+  moves: [moves], users: [users, user], rules: [rules], quotas: [quotas],
 };
 const unknown = () => ({ draw: () => h('h1', {}, 'There is no such page.') });
 
@@ -42,7 +48,7 @@ const logOut = async () => {
 const header = (section) => h('header', {},
   button('Skip to the content', () => document.querySelector('main').focus(), { class: 'link unseen' }),
   h('b', {}, 'Tidelog'),
-  h('nav', { 'aria-label': 'Main' }, ['Overview', 'Topics', 'Groups', 'Queues', 'Brokers'].map((name, at) => {
+  h('nav', { 'aria-label': 'Main' }, ['Overview', 'Topics', 'Groups', 'Queues', 'Brokers', 'Moves', 'Users'].map((name, at) => {
     const path = Object.keys(SCREENS)[at];
     return h('a', { href: href([path]), 'aria-current': path === section && 'page' }, name);
   })),

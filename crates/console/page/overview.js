@@ -1,14 +1,16 @@
 // Is everything well? If not, what do I do?
 
-import { traffic } from './brokers.js';
+import { aliveCount, traffic } from './brokers.js';
 import { span } from './chart.js';
 import { button, h, link } from './dom.js';
+import { movesLine } from './moves.js';
 import { lag, missing, table } from './table.js';
 import { bytes, clock, counted, rate } from './text.js';
 import { createTopic } from './topics.js';
 
 const finding = ({ name, severity, title, since, effect, action, group, queue }) => h('section', { class: severity === 'error' ? 'finding' : 'finding w' },
-  h('h2', {}, group ? link(['groups', group], title) : queue ? link(['queues', queue, ...(name === 'QueueHasDeadLetters' ? ['dead'] : [])], title) : title, since && ` since ${clock(since)}`), h('p', {}, effect), h('p', {}, action));
+  h('h2', {}, group ? link(['groups', group], title) : queue ? link(['queues', queue, ...(name === 'QueueHasDeadLetters' ? ['dead'] : [])], title) : title, since && ` since ${clock(since)}`), h('p', {}, effect),
+  h('p', {}, action.split('`').map((part, at) => (at % 2 ? h('code', {}, part) : part))));
 
 // Replicas that a dead broker holds are a part of that finding, and no second thing to do.
 const merged = (findings) => {
@@ -20,8 +22,12 @@ const short = (title, columns, rows) => h('section', {}, h('h2', {}, title),
   rows.length ? table(title, [[columns[0]], [columns[1], 'n']], rows) : h('p', { class: 'quiet' }, 'None yet.'));
 
 export const overview = (page) => ({
-  load: () => Promise.all([page.get(['overview']), page.get(['history', 'cluster'], span(page))]),
-  draw([data, history], failure) {
+  async load() {
+    const [data, history] = await Promise.all([page.get(['overview']), page.get(['history', 'cluster'], span(page))]);
+    const asks = history.may_describe_cluster && !data.brokers_missing.length;
+    return [data, history, asks ? await page.get(['moves'], { limit: 1 }).catch(() => null) : null];
+  },
+  draw([data, history, moves], failure) {
     // The last verdict and findings are no longer known to be true.
     if (failure) {
       return [
@@ -39,14 +45,15 @@ export const overview = (page) => ({
     }
     return [
       h('h1', { 'aria-live': 'polite' }, data.verdict),
-      h('p', { class: 'quiet' }, `${counted(data.brokers, 'broker')}, ${counted(data.topics, 'topic')}, ${counted(data.groups, 'group')}.`),
+      h('p', { class: 'quiet' }, aliveCount(data.brokers_alive ?? data.brokers, data.brokers), `, ${counted(data.topics, 'topic')}, ${counted(data.groups, 'group')}.`),
       missing(data),
       h('div', {}, merged(data.findings).map(finding)),
+      movesLine(moves),
       h('div', {}, traffic(page, history)),
       h('div', { class: 'three' },
         short('Busiest topics', ['Topic', 'Records/s'], data.busiest_topics.map((one) => [link(['topics', one.name], one.name), rate(one.records_per_second)])),
         short('Largest lag', ['Group', 'Records'], data.largest_lag.map((one) => [link(['groups', one.name], one.name), lag(one.lag)])),
-        short('Fullest disks', ['Broker', 'Free'], data.fullest_disks.map((one) => [`${one.id} at ${one.address}`, bytes(one.disk_free_bytes)]))),
+        short('Fullest disks', ['Broker', 'Free'], data.fullest_disks.map((one) => [link(['brokers', one.id], `${one.id} at ${one.address}`), bytes(one.disk_free_bytes)]))),
     ];
   },
 });

@@ -29,7 +29,7 @@ export const missing = ({ brokers_missing: ids }) => h('p', { class: 'warn' },
   ids.length > 0 && `Broker ${ids.join(' and ')} did not answer in full. Its topics show no size and no rate, and its groups may be missing.`);
 
 // A list of topics or groups. A refresh keeps the order, so that no row moves away under a finger.
-export const listing = (page, kind, usualSort) => {
+export const listing = (page, kind, usualSort, path = [kind]) => {
   let limit = ROWS, order = new Map();
   const sort = () => page.query.sort ?? usualSort;
   const change = (query) => {
@@ -39,7 +39,7 @@ export const listing = (page, kind, usualSort) => {
   };
   return {
     async load() {
-      const kept = order, data = await page.get([kind], { find: page.query.find, sort: sort(), limit });
+      const kept = order, data = await page.get(path, { find: page.query.find, sort: sort(), limit });
       for (const { name } of data[kind]) if (!kept.has(name)) kept.set(name, kept.size);
       data[kind].sort((a, b) => kept.get(a.name) - kept.get(b.name));
       return { ...data, find: page.query.find };
