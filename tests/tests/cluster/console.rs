@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
-use tidelog_tests::cluster::{Broker, Cluster, READY, binary};
+use tidelog_tests::cluster::{Broker, Cluster, Layout, READY, binary};
 use tidelog_tests::kafka::node;
 use tidelog_tests::secure;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -97,4 +97,25 @@ async fn dead_letter_is_found_and_redriven_by_keyboard() -> Result<()> {
 #[tokio::test]
 async fn login_gives_a_users_rights_and_no_more() -> Result<()> {
     run("login", secure::start(3, &[]).await?).await
+}
+
+#[tokio::test]
+async fn moves_and_a_retiring_broker_are_followed_and_steered() -> Result<()> {
+    let mut cluster = Cluster::lay_out(&Layout {
+        voters: 3,
+        ..Layout::of(4)
+    })?;
+    for id in 1..=4 {
+        cluster
+            .broker(id)
+            .set_env("TIDELOG__BROKER__RACK", format!("rack-{id}"));
+    }
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    run("moves", cluster).await
+}
+
+#[tokio::test]
+async fn users_are_shown_and_buttons_follow_their_rights() -> Result<()> {
+    run("rights", secure::start(1, &[]).await?).await
 }
