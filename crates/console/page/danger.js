@@ -9,10 +9,10 @@ export const dangerButton = (text, onclick, props) => button(text, onclick, { cl
 /**
  * Opens a dialog whose action cannot simply be taken back. Cancel has the focus, so that a second
  * press of Enter destroys nothing. Returns the action's button.
- * @type {(title: string, action: string, submit: () => Promise<void>, ...fields: unknown[]) => Element}
+ * @type {(title: string, action: string, run: () => Promise<void>, ...rest: unknown[]) => Element}
  */
-export const confirmDanger = (title, action, submit, ...fields) => {
-  const main = dialog(title, action, submit, ...fields).querySelector('button.main');
+export const confirmDanger = (title, action, run, ...rest) => {
+  const main = dialog(title, action, run, ...rest).querySelector('button.main');
   main.classList.add('danger');
   main.nextElementSibling.focus();
   return main;

@@ -9,7 +9,11 @@ import { dialog, listing, table } from './table.js';
 import { exactSize } from './units.js';
 import { EVERY_USER, frame } from './users.js';
 
-/** @typedef {{user: string, produce_bytes_per_second: number | null, fetch_bytes_per_second: number | null}} Quota */
+/**
+ * @typedef {{
+ *   user: string, produce_bytes_per_second: number | null, fetch_bytes_per_second: number | null,
+ * }} Quota
+ */
 
 /** @type {(rate: number) => string} */
 export const rateText = (rate) => `${exactSize(rate).shown}/s`;

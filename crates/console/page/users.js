@@ -7,8 +7,16 @@ import { lacking } from './rights.js';
 import { listing, table } from './table.js';
 import { count } from './text.js';
 
-/** @typedef {{user: string, permission: string, operation: string, resource: string, host: string | null}} Rule */
-/** @typedef {{name: string, mechanisms: string[], tokens: number, access_keys: number, rules: number}} User */
+/**
+ * @typedef {{
+ *   user: string, permission: string, operation: string, resource: string, host: string | null,
+ * }} Rule
+ */
+/**
+ * @typedef {{
+ *   name: string, mechanisms: string[], tokens: number, access_keys: number, rules: number,
+ * }} User
+ */
 
 export const EVERY_USER = '*';
 
@@ -69,8 +77,8 @@ const userTable = (users) =>
     ]),
   );
 
-/** @type {(page: Page, title: string, drawRows: (rows: any[]) => Node, commands: string[]) => object} */
-const screen = (page, title, drawRows, commands) => {
+/** @type {(page: Page, title: string, draw: (rows: any[]) => Node, hints: string[]) => object} */
+const screen = (page, title, drawRows, hints) => {
   const kind = title.toLowerCase();
   const list = listing(page, kind, 'name');
   /** @type {(find?: string) => Node} */
@@ -86,7 +94,7 @@ const screen = (page, title, drawRows, commands) => {
             h('div', { class: 'bar' }, list.find()),
             data.total ? drawRows(data[kind]) : none(data.find),
             list.footer(data),
-            byCommand(...commands),
+            byCommand(...hints),
           ]
         : lacking(`the ${kind}`, 'describe'),
     ],
