@@ -1,4 +1,4 @@
-//! What tools need to read and recover a data directory without a broker.
+//! Lets tools read and recover a data directory without a broker.
 
 use std::collections::BTreeMap;
 use std::path::Path;

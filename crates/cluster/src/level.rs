@@ -36,7 +36,8 @@ const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 /// Adds networks in rules, elections of single partitions, the mark of a damaged broker, and a
 /// `retention.ms` that is known to be the user's choice. Adds queues, and reserves the name of
-/// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, and racks.
+/// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, and
+/// racks.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
 
 /// Names of the topic configs that exist at feature level 1.

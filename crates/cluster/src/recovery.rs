@@ -32,7 +32,7 @@ impl Survivors {
     }
 }
 
-/// What a partition loses, apart from records that are newer than the survivors.
+/// A partition's loss, apart from records that are newer than the survivors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// It goes on from this broker's replica, which was out of sync.

@@ -44,7 +44,7 @@ impl Obstacle {
 /// Completes a sentence whose subject is the broker.
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const AGAIN: &str = "run `tidelog cluster decommission` for it";
+        const AGAIN: &str = "decommission it to change that";
         match self {
             Self::Replicas(count) => write!(f, "has {} with no move; {AGAIN}", plural(*count, "replica")),
             Self::Moves(count) => write!(f, "waits for {} to move", plural(*count, "replica")),

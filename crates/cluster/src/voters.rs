@@ -48,9 +48,9 @@ mod tests {
     use super::*;
 
     /// A node's tens are its broker.
-    struct Known(Vec<Vec<u64>>, Vec<u64>);
+    struct Nodes(Vec<Vec<u64>>, Vec<u64>);
 
-    impl Members for Known {
+    impl Members for Nodes {
         fn voters(&self) -> Vec<Vec<u64>> {
             self.0.clone()
         }
@@ -68,7 +68,7 @@ mod tests {
     }
 
     fn step(voters: &[&[u64]], ready: &[u64], chosen: &[u32]) -> Option<Vec<u64>> {
-        let known = Known(voters.iter().map(|set| set.to_vec()).collect(), ready.to_vec());
+        let known = Nodes(voters.iter().map(|set| set.to_vec()).collect(), ready.to_vec());
         next(
             &known,
             &chosen.iter().copied().filter_map(BrokerId::new).collect(),

@@ -10,7 +10,7 @@ use tidelog_types::{
 
 use crate::classic::ClassicGroup;
 use crate::ids::{AssignmentVersion, InstanceId, MemberEpoch, MemberId, Partitions, RequestId, StreamId};
-use crate::membership::MembershipChange;
+use crate::member_change::MembershipChange;
 use crate::record::{ClassicProtocol, Record};
 use crate::sessions::SessionChange;
 use crate::subscription::Subscription;

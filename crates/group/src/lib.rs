@@ -50,6 +50,7 @@ mod errors;
 pub mod ids;
 mod keys;
 pub mod limits;
+mod member_change;
 mod membership;
 pub mod polled;
 pub mod record;
@@ -74,7 +75,7 @@ pub use ids::{
     AssignmentVersion, GroupEpoch, InstanceId, InvalidId, MemberEpoch, MemberId, Partitions, RequestId,
     StreamId,
 };
-pub use membership::{Departure, MembershipChange};
+pub use member_change::{Departure, MembershipChange};
 pub use record::{
     ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment, GroupValue,
     MemberValue, Record,

@@ -1,36 +1,10 @@
 //! Finds the members that a decision adds or removes, for the broker's log.
 
-use tidelog_types::GroupId;
-
 use crate::command::{ClassicRequest, Command, Decision};
 use crate::decide::Context;
 use crate::ids::MemberId;
+use crate::member_change::{Departure, MembershipChange};
 use crate::record::Record;
-
-/// A member has joined its group, or is no longer in it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MembershipChange {
-    pub group: GroupId,
-    pub member: MemberId,
-    pub client_id: String,
-    pub client_host: String,
-    /// `None` if the member has joined.
-    pub departure: Option<Departure>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Departure {
-    /// The member, or an operator, asked for it.
-    Requested,
-    /// It sent no heartbeat within the session timeout, or its connection stayed broken.
-    Silent,
-    /// It did not release its partitions, or did not take part in a rebalance, in time.
-    Slow,
-    /// Another member has its instance id now.
-    Replaced,
-    /// It sent an outdated epoch.
-    Fenced,
-}
 
 pub(crate) fn changes(context: Context<'_>, command: &Command, decision: &Decision) -> Vec<MembershipChange> {
     let (Some(group), now) = (&decision.group, context.now.monotonic) else {

@@ -33,7 +33,7 @@ pub(crate) struct VoterChanges {
     pub(crate) lease: Duration,
 }
 
-/// What the leader knows at one moment.
+/// The leader's knowledge at one moment.
 struct View<'a> {
     metrics: RaftMetrics<u64, BasicNode>,
     image: Arc<ClusterImage>,

@@ -177,7 +177,7 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
                 _ => "Some of its partitions may be offline, because no other replica can become leader.",
             };
             let action = "Restart the broker. If it exits immediately, check the last line of its log. If it is \
-                 running, check its network. If it is gone for good, run `tidelog cluster decommission`.";
+                 running, check its network. If it will not return, run `tidelog cluster decommission`.";
             HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action)
                 .error(format!("broker {id} is down"))
                 .of_broker(id)

@@ -27,7 +27,7 @@ use super::workers::wait_worked_off;
 use crate::cluster::Cluster;
 use fifo::Fifo;
 pub use fifo::SqsPorts;
-use routed::Routed;
+use routed::RoutedQueue;
 pub use tally::OrderedCounts;
 use tally::{Job, Tally};
 
@@ -74,7 +74,7 @@ impl OrderedQueues {
         stop: &CancellationToken,
     ) -> Result<Self> {
         let fifo = Fifo::create(cluster, operator, ports, security).await?;
-        let routed = Routed::create(operator).await?;
+        let routed = RoutedQueue::create(operator).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(run(fifo, operator.clone(), stop.clone()));
         tasks.spawn(run(routed, operator.clone(), stop.clone()));

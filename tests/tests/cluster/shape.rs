@@ -147,7 +147,8 @@ impl Clients {
         ended.await?.unwrap_or(Ok(Ok(())))?
     }
 
-    /// Checks that nothing was lost. The longest wait is only printed, as it depends on the machine.
+    /// Checks that nothing was lost. The longest wait is only printed, as it depends on the
+    /// machine.
     async fn finish(mut self) -> Result<()> {
         self.stop.cancel();
         let (sent, longest) = (&mut self.producer).await??;
@@ -227,7 +228,8 @@ async fn groups_outlive_the_first_broker_of_a_grown_cluster() -> Result<()> {
     run(&tidelog, "cluster voters 1,2,3")?;
     run(&tidelog, "topic alter orders --replication-factor 3")?;
     reshape(&tidelog, "cluster balance")?;
-    // A client learns of new brokers with its next metadata: after a minute, or a change of its own.
+    // A client learns of new brokers with its next metadata: after a minute, or a change of its
+    // own.
     client.admin().create_topic(NewTopic::new("audit")).await?;
     clients.go_on().await?;
     cluster.broker(1).kill()?;

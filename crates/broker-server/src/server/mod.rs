@@ -360,8 +360,8 @@ impl Server {
             .unwrap_or_else(|| "the broker's background tasks ended".to_owned())
     }
 
-    /// True if the broker has [`failed`](Self::failed) because the cluster has removed it. A restart
-    /// cannot help.
+    /// True if the broker has [`failed`](Self::failed) because the cluster has removed it. A
+    /// restart cannot help.
     pub fn is_removed(&self) -> bool {
         self.registration
             .get()

@@ -66,7 +66,7 @@ async fn propose(metadata: &Metadata, command: Command) -> bool {
     match metadata.propose(command, PROPOSE_TIMEOUT).await {
         Ok(outcome) => {
             if let Some(broker) = removed.filter(|_| outcome.result.is_ok()) {
-                tracing::info!(%broker, "removed broker {broker} from the cluster for good");
+                tracing::info!(%broker, "removed broker {broker} from the cluster permanently");
             }
             if let Err(refusal) = &outcome.result {
                 tracing::warn!(

@@ -1,4 +1,5 @@
-//! Metrics for the size and traffic of this broker's logs, their damage, and the data that was deleted.
+//! Metrics for the size and traffic of this broker's logs, their damage, and the data that was
+//! deleted.
 //!
 //! Topics come and go, so the series are rebuilt for each scrape.
 

@@ -35,7 +35,7 @@ use super::event_log::{PartitionEvent, PendingEvents};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
 use super::readers::Readers;
-use super::repair::Repairs;
+use super::repair_state::Repairs;
 use super::retention_schedule::Retention;
 use super::traffic::TopicTraffic;
 use crate::clock::WallClock;
@@ -96,7 +96,7 @@ pub trait DiskRoom: Send + Sync + 'static {
 pub enum DiskUse {
     /// Records that a move copies. They stop first, so that a move never blocks producers.
     Move,
-    /// Client records.
+    /// Records that clients produce.
     Produce,
     /// Client records that a follower replicates. They are refused later than `Produce`, so that
     /// with equally sized disks a follower can store everything that its leader accepted.

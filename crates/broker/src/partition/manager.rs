@@ -23,7 +23,7 @@ use super::partition::Partition;
 use super::produce::{AppendPermit, Produce, ProduceCompletion};
 use super::purged_index::PurgedIndex;
 use super::readers::Readers;
-use super::repair::Repairs;
+use super::repair_state::Repairs;
 use super::retention_schedule::Retention;
 use super::store_events::StoreEvents;
 use super::traffic::TopicTraffic;

@@ -30,7 +30,7 @@
 //!   a partition
 //! - `ids`, `id_recall`, `id_budget`: leave out records whose message id is already stored
 //! - `key_hasher`: hashes keys and message ids
-//! - `damage`, `scrub`, `repair`: report, find and replace damaged batches
+//! - `damage`, `scrub`, `repair`, `repair_state`: report, find and replace damaged batches
 //! - `throttle`: paces background work
 //! - `context`: state shared by all partitions
 //! - `event_log`: summarizes an event on many partitions in one log line
@@ -69,6 +69,7 @@ mod producers;
 mod purged_index;
 mod readers;
 mod repair;
+mod repair_state;
 mod retention;
 mod retention_schedule;
 mod scrub;

@@ -1,17 +1,15 @@
 //! One replica's side of a [repair](tidelog_replica::repair). `replication` calls the others.
 
-use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tidelog_log::{BatchToAppend, Damage, Repair, StoreError, Verification};
 use tidelog_record::Batch;
 use tidelog_replica::compaction::CleanableRange;
 use tidelog_replica::repair::{self, Offer};
-use tidelog_types::{BatchInfo, Offset, TopicIdPartition};
+use tidelog_types::{BatchInfo, Offset};
 
 use super::context::DiskUse;
 use super::manager::ReplicaManager;
@@ -19,16 +17,6 @@ use super::partition::Partition;
 
 /// Maximum number of holes of one log whose failed repair is remembered.
 const MAX_FAILED: usize = 256;
-
-/// The state of scrubbing and repairs on this broker.
-#[derive(Default)]
-pub(crate) struct Repairs {
-    pub(super) scrubbed_bytes: AtomicU64,
-    pub(super) scrub_passes: AtomicU64,
-    repaired_batches: AtomicU64,
-    /// The holes that no replica has filled when it was asked.
-    failed: Mutex<HashMap<TopicIdPartition, VecDeque<Range<Offset>>>>,
-}
 
 /// Counts since the broker started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -24,7 +24,7 @@ const FIRST_DELAY: Duration = Duration::from_mins(10);
 pub struct ScrubPace {
     /// Minimum time from the start of one pass to the start of the next.
     pub interval: Duration,
-    /// Above 0.
+    /// The read rate, which must be above 0.
     pub bytes_per_s: u64,
 }
 

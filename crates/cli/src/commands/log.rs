@@ -10,6 +10,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use tidelog_broker_server::offline::{Reach, SavedMetadata};
 use tidelog_broker_server::read_topic_names;
 use tidelog_log::StoredPartition;
 use tidelog_record::{Batch, MAX_OPENED_BYTES};
@@ -136,6 +137,16 @@ pub(super) fn open(dir: &Path) -> Result<ReadOnlyStore> {
         return Err(Failure::new(Exit::NotFound, text).into());
     }
     RocksStore::open_read_only(dir).with_context(|| format!("opening {}", dir.display()))
+}
+
+pub(super) fn metadata_of(dir: &Path, reach: Reach) -> Result<SavedMetadata> {
+    let found = SavedMetadata::read(dir, reach)?.filter(|found| found.image().cluster_id.is_some());
+    found.with_context(|| {
+        format!(
+            "{} has no metadata; use another broker's directory",
+            dir.display()
+        )
+    })
 }
 
 /// Returns the selected partitions, each with its topic's name if the metadata has it. They are

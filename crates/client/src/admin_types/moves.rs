@@ -2,7 +2,8 @@
 
 use super::BrokerStanding;
 
-/// A change of one partition's replicas, for [`Admin::move_partitions`](crate::Admin::move_partitions).
+/// A change of one partition's replicas, for
+/// [`Admin::move_partitions`](crate::Admin::move_partitions).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionMove {
     pub(crate) topic: String,
@@ -66,7 +67,7 @@ pub struct BrokerRole {
     pub retirement: Option<Retirement>,
 }
 
-/// What keeps a retiring broker in the cluster.
+/// The reason why a retiring broker is still in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Retirement {

@@ -284,7 +284,7 @@ impl OnceSender {
 pub(super) fn no_window(topic: &TopicName) -> Error {
     let text = format!(
         "topic {topic} has no message.id.window.ms, so it cannot detect duplicates and nothing was sent; \
-         set that config, such as to 5m with `tidelog topic alter`"
+         set that config, such as to 300000 for five minutes"
     );
     Error::new(ErrorKind::Refused(ErrorCode::InvalidConfig), text)
 }

@@ -125,7 +125,7 @@ pub(super) fn set_voters(image: &ClusterImage, voters: &BTreeSet<BrokerId>) -> D
     let count = voters.len();
     if count.is_multiple_of(2) || count > MAX_VOTERS {
         return cannot(format!(
-            "{count} are named; name 1, 3, 5, 7 or 9, since an even number survives no more failures"
+            "{count} are named; name 1, 3, 5, 7 or 9, since an even number adds no safety"
         ));
     }
     for &id in voters {

@@ -210,7 +210,8 @@ impl Raft {
             && self.log[self.commit as usize - 1].term == self.term
     }
 
-    /// Begins a change to the chosen voters if one is due, and steps down once this node has no vote.
+    /// Begins a change to the chosen voters if one is due, and steps down once this node has no
+    /// vote.
     pub(crate) fn follow_voters(&mut self, chosen: &BTreeSet<BrokerId>, context: &mut Context) {
         let sets = self
             .leads()
@@ -262,7 +263,7 @@ impl Raft {
     }
 }
 
-/// What a leader knows of the nodes at a time.
+/// A leader's knowledge of the nodes at a time.
 struct View<'a>(&'a Raft, Duration);
 
 impl Members for View<'_> {

@@ -8,8 +8,8 @@
 //! steps down come from the production code (see `pre_vote`).
 //!
 //! Every broker has a node, and the first three vote at first. A node is identified by the
-//! broker's data directory. A broker whose directory was wiped returns as a new node, which replaces the old
-//! node through a membership change.
+//! broker's data directory. A broker whose directory was wiped returns as a new node, which
+//! replaces the old node through a membership change.
 
 mod disk;
 mod leader;

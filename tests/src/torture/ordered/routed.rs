@@ -28,12 +28,12 @@ const MAX_PRIORITY: usize = 3;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const DELAY: Duration = Duration::from_millis(500);
 
-pub(super) struct Routed {
+pub(super) struct RoutedQueue {
     client: Client,
     producer: Producer,
 }
 
-impl Routed {
+impl RoutedQueue {
     pub(super) async fn create(client: &Client) -> Result<Self> {
         let topic = NewTopic::new(Self::TOPIC)
             .partitions(2)
@@ -59,7 +59,7 @@ const fn subject(job: Job) -> (&'static str, bool) {
     SUBJECTS[(job.key + job.number) % SUBJECTS.len()]
 }
 
-impl Load for Routed {
+impl Load for RoutedQueue {
     const QUEUE: &str = "torture-routed";
     const TOPIC: &str = "torture-subjects";
 
@@ -69,7 +69,8 @@ impl Load for Routed {
 
     fn send(&self, job: Job) -> BoxFuture<'_, Result<Option<u64>>> {
         Box::pin(async move {
-            // Priorities and tenants vary within a key, so both would break its order if they could.
+            // Priorities and tenants vary within a key, so both would break its order if they
+            // could.
             let record = Record::to(Self::TOPIC)
                 .key(job.key.to_string())
                 .value(job.to_string())

@@ -24,7 +24,7 @@ pub struct BrokerRole<'a> {
     pub retirement: Option<Retirement>,
 }
 
-/// What keeps a retiring broker in the cluster.
+/// The reason why a retiring broker is still in the cluster.
 pub struct Retirement {
     /// Completes a sentence whose subject is the broker.
     pub reason: String,

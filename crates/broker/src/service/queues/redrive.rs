@@ -324,8 +324,8 @@ impl Run<'_> {
             && self.image.partition(original(letter).0).is_some()
     }
 
-    /// Produces a dead letter to its original's partition. Returns false if it is deleted too, or if
-    /// the queue would not deliver it.
+    /// Produces a dead letter to its original's partition. Returns false if it is deleted too, or
+    /// if the queue would not deliver it.
     async fn republish(&self, letter: &Letter) -> Result<bool, Refusal> {
         let (leaders, to) = (self.service.shared.dispatcher.leaders(), original(letter).0);
         let read = Read::new(letter.report.partition, vec![Span::of(letter.report.offset)], 0);

@@ -14,7 +14,7 @@ use tidelog_toolkit::moves::Survey;
 use tidelog_types::{BrokerId, PartitionRegistration};
 
 use super::{Flags, some_of};
-use crate::commands::{self, Effect, log, recover};
+use crate::commands::{self, Effect, log};
 use crate::exit::{Exit, Failure};
 use crate::staleness::refuse_stale;
 
@@ -34,11 +34,11 @@ pub(super) fn take(flags: &Flags, owner: DirectoryMeta) -> Result<Moment> {
     for _ in 0..MAX_ATTEMPTS {
         let metadata = match position {
             Some(position) => caught_up(dir, broker, position, flags.wait)?,
-            None => recover::metadata_of(dir, Reach::Stored)?,
+            None => log::metadata_of(dir, Reach::Stored)?,
         };
         let store = log::open(dir)?;
         // A replica that was purged or moved meanwhile may be missing from the view.
-        let after = recover::metadata_of(dir, Reach::Applied)?;
+        let after = log::metadata_of(dir, Reach::Applied)?;
         let is_whole = metadata.image().kept_partitions().all(|(id, known)| {
             let now = after.image().kept_partition(id);
             !known.replicas.contains(&broker) || now.is_some_and(|now| stays(known, now, broker))
@@ -77,7 +77,7 @@ fn current_position(flags: &Flags, owner: DirectoryMeta) -> Result<u64> {
 fn caught_up(dir: &Path, broker: BrokerId, position: u64, limit: Duration) -> Result<SavedMetadata> {
     let (began, mut reported) = (Instant::now(), String::new());
     loop {
-        let metadata = recover::metadata_of(dir, Reach::Applied)?;
+        let metadata = log::metadata_of(dir, Reach::Applied)?;
         let behind = behind(metadata.image(), broker);
         let lack = if metadata.position() < position {
             "the newest metadata".to_owned()

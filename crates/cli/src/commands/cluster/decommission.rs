@@ -5,7 +5,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, PartitionMove};
 use tidelog_cluster::balance::{BrokerState, Goal};
-use tidelog_toolkit::moves::Survey;
+use tidelog_toolkit::moves::{Survey, cancel_all};
 use tidelog_types::plural;
 
 use super::plan::{self, Plan};
@@ -82,7 +82,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let names = confirm::several("broker", &leaving.iter().map(u32::to_string).collect::<Vec<_>>());
     let mut sentence = "nothing was changed (dry run)".to_owned();
     if !flags.dry_run {
-        confirm::ask(flags.confirm, &format!("Remove {names} for good?"))?;
+        confirm::ask(flags.confirm, &format!("Remove {names} permanently?"))?;
         if is_voting {
             admin.set_voters(&voters).await?;
         }
@@ -140,7 +140,7 @@ async fn undo(admin: &Admin, survey: &Survey, flags: &Flags) -> Result<()> {
     let moves: Vec<_> = away
         .map(|one| PartitionMove::cancel(&one.topic, one.partition))
         .collect();
-    let cancelled = plural(super::moves::cancel_all(admin, &moves).await?, "move");
+    let cancelled = plural(cancel_all(admin, &moves).await?, "move");
     let voters = survey.chosen_voters();
     let shown = DecommissionOutput {
         brokers: &flags.brokers,

@@ -24,7 +24,7 @@ pub(crate) enum Command {
     Health(health::Flags),
     /// Spread replicas and leaders evenly over brokers and racks, such as after adding a broker
     Balance(balance::Flags),
-    /// Move everything off brokers, alive or dead, and remove them for good
+    /// Move everything off brokers, alive or dead, and remove them permanently
     Decommission(decommission::Flags),
     /// Show the partitions that move and the brokers that retire; wait for them, cancel moves, or
     /// set their speed

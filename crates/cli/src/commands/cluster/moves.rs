@@ -7,8 +7,8 @@ use bytesize::ByteSize;
 use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::{Admin, ErrorCode, PartitionMove};
-use tidelog_toolkit::moves::{Survey, Transfer, TransferState, time_to_copy};
+use tidelog_client::{Admin, PartitionMove};
+use tidelog_toolkit::moves::{RetiringBroker, Survey, Transfer, TransferState, cancel_all, time_to_copy};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::plural;
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::args::ConnectFlags;
 use crate::commands::Effect;
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
+use crate::output::{self, Columns, OutputFlag, OutputFormat, or_dash};
 use crate::staleness::refuse_stale;
 use crate::suggest;
 
@@ -79,29 +79,11 @@ struct MovesOutput {
     voter_change: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-struct RetiringBroker {
-    broker: u32,
-    description: String,
-    needs_operator: bool,
-}
-
 impl MovesOutput {
     fn of(survey: &Survey, earlier: Option<&Survey>) -> Self {
-        let retiring = survey.newest.brokers.iter().filter_map(|broker| {
-            let retirement = broker.retirement.as_ref()?;
-            Some(RetiringBroker {
-                broker: broker.broker_id,
-                description: format!(
-                    "broker {} is retiring, and {}",
-                    broker.broker_id, retirement.reason
-                ),
-                needs_operator: retirement.needs_operator,
-            })
-        });
         Self {
-            retiring: retiring.collect(),
-            voter_change: voter_change(survey),
+            retiring: survey.retiring(),
+            voter_change: survey.voter_change(),
             bytes_per_second: survey.newest.bytes_per_second,
             transfers: survey.transfers(earlier),
         }
@@ -180,17 +162,6 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(())
 }
 
-/// Describes a running change of the voters.
-pub(super) fn voter_change(survey: &Survey) -> Option<String> {
-    let chosen = survey.chosen_voters();
-    let mut brokers = survey.newest.brokers.iter();
-    let why = match brokers.find(|broker| broker.shall_vote && !broker.votes && !broker.alive) {
-        Some(down) => format!("; that waits for broker {}, which is down", down.broker_id),
-        None => String::new(),
-    };
-    (survey.voters() != chosen).then(|| format!("the voters are changing to {}{why}", join(&chosen)))
-}
-
 pub(super) async fn survey(admin: &Admin) -> Result<Survey> {
     let survey = Survey::take(admin, true).await?;
     crate::waiting::answered();
@@ -211,19 +182,6 @@ async fn cancel(admin: &Admin, topic: Option<&str>) -> Result<()> {
         .collect();
     crate::report!("cancelled {}", plural(cancel_all(admin, &moves).await?, "move"));
     Ok(())
-}
-
-/// Returns the number of moves that had not ended yet.
-pub(super) async fn cancel_all(admin: &Admin, moves: &[PartitionMove]) -> Result<usize> {
-    let mut cancelled = 0;
-    for result in admin.move_partitions(moves).await? {
-        match result {
-            Ok(()) => cancelled += 1,
-            Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(cancelled)
 }
 
 /// Returns once nothing changes by itself any more. Fails if a broker cannot retire then.

@@ -54,10 +54,10 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             confirm::ask(flags.confirm, &question)?;
         }
         admin.set_voters(&flags.voters).await?;
-        let changing = |now: &Survey, _: &Survey| moves::voter_change(now);
+        let changing = |now: &Survey, _: &Survey| now.voter_change();
         survey = moves::follow(&admin, moves::survey(&admin).await?, changing).await?;
         crate::report!("{}", moves::LIST_VOTERS);
-    } else if let Some(change) = moves::voter_change(&survey) {
+    } else if let Some(change) = survey.voter_change() {
         crate::report!("{change}");
     }
     let shown = VotersOutput {

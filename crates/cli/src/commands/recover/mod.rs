@@ -25,7 +25,7 @@ use super::backup::destination::{is_in_destination, sync_folder_of, write_durabl
 use super::backup::manifest::{self, Manifest};
 use super::backup::pace::Pace;
 use super::confirm::{self, ConfirmFlag};
-use super::log;
+use super::log::{self, metadata_of};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFlag, OutputFormat, join};
 
@@ -140,7 +140,7 @@ fn join_cluster(flags: &Flags, cluster: ClusterId) -> Result<()> {
     );
     confirm::ask(
         flags.confirm,
-        &format!("Move broker {} to cluster {cluster} for good?", owner.broker),
+        &format!("Move broker {} to cluster {cluster} permanently?", owner.broker),
     )?;
     let store = begin(dir, owner, &old, cluster)?;
     super::runtime()?.block_on(SavedMetadata::join(dir, owner, cluster))?;
@@ -151,16 +151,6 @@ fn join_cluster(flags: &Flags, cluster: ClusterId) -> Result<()> {
         owner.broker
     );
     output::done(flags.output.output, &shown, &sentence)
-}
-
-pub(super) fn metadata_of(dir: &Path, reach: Reach) -> Result<SavedMetadata> {
-    let found = SavedMetadata::read(dir, reach)?.filter(|found| found.image().cluster_id.is_some());
-    found.with_context(|| {
-        format!(
-            "{} has no metadata; use another broker's directory",
-            dir.display()
-        )
-    })
 }
 
 fn survivors(old: &SavedMetadata, founder: BrokerId, others: &[u32]) -> Result<Survivors> {

@@ -1,4 +1,4 @@
-//! What a recovery keeps and loses.
+//! Shows what a recovery keeps and loses.
 
 use anyhow::Result;
 use serde::Serialize;

@@ -9,7 +9,7 @@ impl Log {
             founder: id(founder),
             others: ids(others).into_iter().collect(),
         };
-        let cluster = tidelog_types::ClusterId::from_slice(&[7; 16]).unwrap();
+        let cluster = ClusterId::from_slice(&[7; 16]).unwrap();
         let recovery = recover(&self.image, &ids(&[1, 2, 3]), &survivors, cluster);
         self.image = recovery.image;
         recovery.losses.into_iter().map(|(_, loss)| loss).collect()
