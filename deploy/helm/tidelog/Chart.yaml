@@ -1,0 +1,7 @@
+apiVersion: v2
+name: tidelog
+description: A replicated log with queues, for Kafka's, SQS's and its own clients
+type: application
+version: 0.1.0
+# For the label with a pod's number, and for sidecar containers.
+kubeVersion: ">=1.29.0-0"

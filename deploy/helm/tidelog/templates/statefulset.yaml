@@ -1,0 +1,165 @@
+{{- $name := include "tidelog.name" . }}
+{{- $domain := include "tidelog.domain" . }}
+{{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
+{{- $voters := list }}
+{{- range $id := untilStep 1 (int (add1 .Values.voters)) 1 }}
+{{- $voters = append $voters (printf "%d=%s-%d.%s:7172" $id $name $id $domain) }}
+{{- end }}
+{{- $hosts := .Values.allowedHosts }}
+{{- range $service := list $name "$(POD)" }}
+{{- range $suffix := list "" (print "." $.Release.Namespace) (print "." $.Release.Namespace ".svc") (print "." $domain) }}
+{{- $hosts = append $hosts (print $service $suffix) }}
+{{- end }}
+{{- end }}
+{{- $config := dict
+  "broker.data_dir" "/var/lib/tidelog"
+  "broker.memory_budget" .Values.memoryBudget
+  "cluster.voters" (join "," $voters)
+  "listeners.client" (printf "0.0.0.0:7171@$(POD).%s:7171" $domain)
+  "listeners.kafka" (printf "0.0.0.0:9092@$(POD).%s:9092" $domain)
+  "listeners.sqs" "0.0.0.0:9324"
+  "listeners.peer.bind" "0.0.0.0:7172"
+  "listeners.peer.advertise" (printf "$(POD).%s:7172" $domain)
+  "listeners.http.bind" "0.0.0.0:7173"
+  "listeners.http.allowed_hosts" $hosts
+  "security.allow_open_network" (not .Values.tls.enabled)
+}}
+{{- if .Values.tls.enabled }}
+{{- $_ := set $config "security.certs" "/certs" }}
+{{- end }}
+{{- range $key, $value := .Values.config }}
+{{- $_ := set $config $key $value }}
+{{- end -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "tidelog.brokerLabels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}
+  # A pod's number is its broker's id, so a pod that lost its volume returns as the same broker.
+  ordinals: {start: 1}
+  # A new cluster forms only once all voters run. Updates still take one pod at a time.
+  podManagementPolicy: Parallel
+  # With `Delete`, one `kubectl scale --replicas 0` would destroy all data.
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  selector:
+    matchLabels: {{- include "tidelog.brokerLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "tidelog.brokerLabels" . | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "tidelog.pod" . | nindent 6 }}
+      enableServiceLinks: false
+      # A broker needs up to 25 s to hand its leaderships over.
+      terminationGracePeriodSeconds: 30
+      {{- if .Values.onePerNode }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "tidelog.brokerLabels" . | nindent 18 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "tidelog.brokerLabels" . | nindent 14 }}
+      containers:
+        - name: broker
+          {{- include "tidelog.container" . | nindent 10 }}
+          args: [server]
+          resources: {{ toJson .Values.resources }}
+          env:
+            - name: POD
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: TIDELOG__BROKER__ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- range $key, $value := $config }}
+            - name: TIDELOG__{{ $key | replace "." "__" | upper }}
+              value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: client, containerPort: 7171}
+            - {name: peer, containerPort: 7172}
+            - {name: http, containerPort: 7173}
+            - {name: kafka, containerPort: 9092}
+            - {name: sqs, containerPort: 9324}
+          # /livez also answers during a long recovery, so no startup probe is needed.
+          livenessProbe:
+            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # With plain /readyz, an update would stop the next broker before this one has caught up.
+          readinessProbe:
+            httpGet: {path: "/readyz?synced", port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/tidelog}
+      {{- if .Values.tls.enabled }}
+            - {name: certs, mountPath: /certs, readOnly: true}
+      # All pods share this template, so each mounts every broker's secret. Only this sidecar sees
+      # them. It hands the broker its own files, also renewed ones, which a subPath would not.
+      initContainers:
+        - name: certs
+          {{- include "tidelog.container" . | nindent 10 }}
+          restartPolicy: Always
+          command:
+            - sh
+            - -c
+            - |
+              {{- .Files.Get "scripts/own-certs.sh" | trim | nindent 14 }}
+          resources:
+            requests: {cpu: 1m, memory: 8Mi}
+            limits: {memory: 64Mi}
+          env:
+            - name: ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - {name: SECRET, value: "{{ include "tidelog.secretPrefix" . }}-broker-$(ID)"}
+          # The broker starts once this succeeds.
+          startupProbe:
+            exec: {command: [test, -e, /certs/tls.key]}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 600
+          volumeMounts:
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: certs, mountPath: /certs}
+      volumes:
+        - name: certs
+          emptyDir: {medium: Memory, sizeLimit: 4Mi}
+        # The list grows in steps of eight, because a change of it restarts every broker.
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- range $id := untilStep 1 (int (add1 (mul 8 (div (add .Values.replicas 7) 8)))) 1 }}
+              - secret:
+                  name: {{ include "tidelog.secretPrefix" $ }}-broker-{{ $id }}
+                  optional: true
+                  items:
+                    {{- range list "ca.crt" "tls.crt" "tls.key" }}
+                    - {key: {{ . }}, path: {{ $id }}/{{ . }}}
+                    {{- end }}
+              {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}

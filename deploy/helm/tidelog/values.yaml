@@ -1,0 +1,58 @@
+# docs/kubernetes.md has the recipes.
+
+# Build it with `cargo xtask image`, and push it to where your nodes can pull it.
+image: tidelog:local
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Number of brokers. Pod N is broker N, from 1. Decommission a broker before you lower this.
+replicas: 3
+# Brokers 1 to this number form the cluster, and later ones find it through them. In a running
+# cluster, `tidelog cluster voters` changes who votes.
+voters: 3
+
+storage:
+  # Kubernetes refuses a change of these two after the installation.
+  size: 20Gi
+  className: ""
+  # Lets an added pod start on the volume of an earlier pod with its number. That works only if
+  # the earlier broker was never decommissioned.
+  reuse: false
+
+# Raise these two together; see "Sizing" in docs/operations.md.
+memoryBudget: 256MiB
+resources:
+  requests: {cpu: 250m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+tls:
+  # Without TLS there are no logins, and only the network policy protects the cluster.
+  enabled: false
+  # Broker N uses the secret PREFIX-broker-N, and the admin pod PREFIX-admin. Each holds ca.crt,
+  # tls.crt and tls.key. The default is the name of the StatefulSet.
+  secretPrefix: ""
+
+networkPolicy:
+  enabled: true
+  # The pods that may use the client ports and HTTP, as in a NetworkPolicy's `from`. The default
+  # is every pod of this namespace. Add your Prometheus.
+  clients:
+    - podSelector: {}
+
+# A pod for commands: kubectl exec deploy/NAME-admin -- tidelog topic list. With TLS, everyone who
+# may run commands in it is the super user.
+admin:
+  enabled: true
+
+# Further names under which the console and /metrics are called, such as an ingress's host.
+allowedHosts: []
+# Further keys of docs/configuration.md, such as `defaults.partitions: 6`.
+config: {}
+extraEnv: []
+
+# Keeps brokers on different nodes. Turn it off only for a trial with fewer nodes than brokers.
+onePerNode: true
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+clusterDomain: cluster.local
