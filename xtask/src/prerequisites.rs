@@ -68,6 +68,12 @@ const MAVEN: Need = Need {
     present: || runs("mvn"),
 };
 
+const JQ: Need = Need {
+    what: "jq",
+    packages: &["jq"],
+    present: || runs("jq"),
+};
+
 const TESTS: &[Need] = &[
     Need {
         what: "Chromium",
@@ -85,11 +91,7 @@ const TESTS: &[Need] = &[
         packages: &["kcat"],
         present: || runs("kcat"),
     },
-    Need {
-        what: "jq",
-        packages: &["jq"],
-        present: || runs("jq"),
-    },
+    JQ,
     PYTHON,
     JDK,
     MAVEN,
@@ -132,6 +134,21 @@ const IMAGE: &[Need] = &[Need {
     present: || runs("debootstrap"),
 }];
 
+const KUBERNETES: &[Need] = &[
+    Need {
+        what: "containerd",
+        packages: &["containerd", "runc"],
+        present: || runs("containerd") && runs("runc"),
+    },
+    Need {
+        what: "iptables, ip and openssl",
+        packages: &["iptables", "iproute2", "openssl"],
+        present: || runs("iptables") && runs("ip") && runs("openssl"),
+    },
+    JQ,
+    PYTHON,
+];
+
 /// Ensures that the workspace can be built.
 pub(crate) fn for_build() -> Result<()> {
     ensure(BUILD)
@@ -150,6 +167,11 @@ pub(crate) fn for_judges() -> Result<()> {
 /// Ensures that a base image can be built.
 pub(crate) fn for_image() -> Result<()> {
     ensure(IMAGE)
+}
+
+/// Ensures that a Kubernetes node can be started.
+pub(crate) fn for_kubernetes() -> Result<()> {
+    ensure(KUBERNETES)
 }
 
 pub(crate) fn for_javascript() -> Result<()> {

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::run::{Binaries, DemoArgs, absolute, cargo_command, demo, run};
+use crate::run::{Binaries, DemoArgs, Profile, absolute, build_folder, cargo_command, demo, run};
 use crate::{prerequisites, releases};
 
 /// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
@@ -86,7 +86,8 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
 
 /// `cargo xtask nightly`: the checks that are too slow for every change. Runs each scenario with
 /// its rule broken, searches for every mutant from scratch, upgrades from the newest release,
-/// tortures real brokers, runs the demo with a release build, and runs every judge.
+/// tortures real brokers, runs the demo and the Helm chart with a release build, and runs every
+/// judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
     let mut stories = cargo_command();
@@ -110,7 +111,19 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     })?;
     charge_orders()?;
     demo(&DemoArgs::default())?;
-    judges(&JudgesArgs { rest: Vec::new() })
+    judges(&JudgesArgs { rest: Vec::new() })?;
+    helm_chart()
+}
+
+/// Tests the Helm chart on a real Kubernetes node. This comes last, because it needs root and
+/// cgroup v1.
+fn helm_chart() -> Result<()> {
+    prerequisites::for_kubernetes()?;
+    let built = Binaries::product(Profile::Release)?;
+    let mut test = Command::new("deploy/helm/test/run.sh");
+    test.arg(built.binary("tidelog")?)
+        .arg(build_folder().join("kubernetes"));
+    run(test, "the Helm chart's test")
 }
 
 /// Runs the long form of the test in which a queue's workers and brokers are killed.

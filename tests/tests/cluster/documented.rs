@@ -98,8 +98,9 @@ fn every_page_with_commands_is_run() -> Result<()> {
     for file in std::fs::read_dir(docs)? {
         let file = file?;
         let name = format!("docs/{}", file.file_name().display());
-        // `cargo xtask judges mirror-maker` runs this page.
-        let is_run = DOCUMENTS.contains(&&*name) || name == "docs/moving-from-kafka.md";
+        // `cargo xtask judges mirror-maker` and deploy/helm/test/run.sh run these pages.
+        let elsewhere = ["docs/moving-from-kafka.md", "docs/kubernetes.md"];
+        let is_run = DOCUMENTS.contains(&&*name) || elsewhere.contains(&&*name);
         let has_commands = std::fs::read_to_string(file.path())?.contains("```sh");
         ensure!(is_run || !has_commands, "no test runs the commands of {name}");
     }
