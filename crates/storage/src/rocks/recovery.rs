@@ -269,8 +269,8 @@ pub(crate) fn list_partitions(layout: &Layout, db: &Db) -> Result<Tails, OpenErr
         let start = reader::offset_of(db, local, StateKind::LogStart)
             .map_err(|error| layout.store_error_in(partition, error))?;
         // If the last batch is damaged, end the log before it, so that the rest stays readable.
-        let end = match reader::last_batch(db, local, Offset::MAX) {
-            Ok(last) => last.map_or(start, |batch| batch.end),
+        let end = match log_end(db, local, start) {
+            Ok(end) => end,
             Err(StoreError::Corrupt { offset, .. }) => offset,
             Err(error) => return Err(layout.store_error_in(partition, error)),
         };
@@ -309,11 +309,30 @@ fn registered(layout: &Layout, db: &Db) -> Result<Vec<(LocalPartition, TopicIdPa
     Ok(found)
 }
 
+/// Returns the offset after the last stored batch. If that batch is damaged but below the
+/// checkpoint, it ends there, and can be repaired like any other.
+fn log_end(db: &Db, local: LocalPartition, start: Offset) -> Result<Offset, StoreError> {
+    match reader::last_batch(db, local, Offset::MAX) {
+        Err(StoreError::Corrupt { offset, what, .. }) => {
+            let checkpoint = reader::offset_of(db, local, StateKind::HighWatermark)?;
+            let from = keys::record_key(local, checkpoint);
+            let mut later = db.range(Family::Records, &from, &keys::partition_end(local));
+            later.seek_to_first();
+            if checkpoint > start && !later.valid() && later.status().is_ok() {
+                return Ok(checkpoint);
+            }
+            // RocksDB does not give the key of a value that it cannot read.
+            let offset = if offset == Offset::MAX { checkpoint } else { offset };
+            Err(reader::corrupt_at(local, offset, what))
+        }
+        last => Ok(last?.map_or(start, |batch| batch.end.max(start))),
+    }
+}
+
 fn recover_log(db: &Db, local: LocalPartition) -> Result<LogTail, StoreError> {
     let start = reader::offset_of(db, local, StateKind::LogStart)?;
     let checkpoint = reader::offset_of(db, local, StateKind::HighWatermark)?;
-    let last = reader::last_batch(db, local, Offset::MAX)?;
-    let end = last.map_or(start, |batch| batch.end.max(start));
+    let end = log_end(db, local, start)?;
     if checkpoint > end {
         let what = format!("the log ends at this offset, but the high watermark is {checkpoint}");
         return Err(StoreError::Corrupt {

@@ -406,6 +406,34 @@ fn batches_after_unreadable_batch_stay_inspectable() {
 }
 
 #[test]
+fn unreadable_last_batch_blocks_the_start_only_if_uncommitted() {
+    for checkpoint in [40, 50] {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), Format::Wal);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 5, 24 * KIB);
+        store.checkpoint(local, Offset(checkpoint));
+        store.close().unwrap();
+        drop(store);
+        let blob = files_of(dir.path(), Kind::BlobFile, Format::Wal).remove(0);
+        let mut bytes = std::fs::read(&blob).unwrap();
+        let in_last = bytes.len() / 10 * 9;
+        bytes[in_last] ^= 1;
+        std::fs::write(&blob, bytes).unwrap();
+        if checkpoint == 40 {
+            let error = refusal(dir.path(), options());
+            assert!(error.to_string().contains("at offset 40"), "{error}");
+            continue;
+        }
+        let (store, recorder) = open_as(dir.path(), Format::Wal);
+        fill(&store, &recorder, local, 50, 1, KIB);
+        let found = store.verify(local, Offset::ZERO, usize::MAX).unwrap();
+        assert_eq!(found.hole, Some(Offset(40)..Offset(50)));
+        assert_eq!(read_bases(&store, local, 50), [50]);
+    }
+}
+
+#[test]
 fn undamaged_copy_is_intact() {
     for template in FORMATS.map(Template::make) {
         let mut outcomes = Outcomes::default();
