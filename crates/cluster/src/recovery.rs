@@ -93,11 +93,12 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
         registration
             .elr
             .retain(|broker| is_complete(known, *broker) && has_survived(broker));
+        if registration.elr.is_empty() {
+            losses.push((partition, make_do(&mut registration, survivors)));
+        }
         if old.deleted_topic(partition.topic_id).is_some() {
             // A restored topic gets its leaders from its ISRs.
             registration.isr = std::mem::take(&mut registration.elr);
-        } else if registration.elr.is_empty() {
-            losses.push((partition, make_do(&mut registration, survivors)));
         }
         changes.push(Change::Partition {
             partition,

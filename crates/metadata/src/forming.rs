@@ -21,7 +21,7 @@
 //!    registered data directories. Otherwise the node waits and logs the reason, because data that
 //!    only the lost directories held must not be dropped silently.
 //! 4. If every configured voter is pristine too, the voter with the lowest id forms the cluster,
-//!    and the others wait.
+//!    and the others wait. None does if one of them is to join a recovered cluster.
 //! 5. In any other case, for example if a voter does not respond, retry.
 //!
 //! If the membership also contains an older data directory of a member's broker, the member keeps
@@ -555,6 +555,13 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
             )),
             (None, None) => Step::Wait("a metadata leader to be elected".to_owned()),
         };
+    }
+    let mut hellos = answers.values().filter_map(HelloResult::hello);
+    if config.cluster.is_some() || hellos.any(|answer| !answer.cluster_id.is_empty()) {
+        // Only `tidelog recover --join` leaves a node with a cluster id and no log.
+        return Step::Wait(
+            "the broker that founded the recovered cluster, which must be in cluster.voters".to_owned(),
+        );
     }
     if !config.voters.contains_key(&config.broker) {
         return Step::Wait("the brokers in cluster.voters to form the cluster".to_owned());

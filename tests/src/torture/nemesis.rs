@@ -269,7 +269,7 @@ impl Nemesis {
         if fault == Fault::ChangeVoters {
             reshape::choose_voters(client, &(1..=BROKERS).collect::<Vec<_>>()).await?;
             tokio::time::sleep(Duration::from_millis(random.random_range(VOTER_CHANGE_MS))).await;
-            self.kill(&[other])?;
+            self.cluster.broker(other).kill()?;
             self.heal().await?;
         }
         self.recovery.start();

@@ -342,8 +342,8 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     }
     if problems > 0 {
         let text = format!(
-            "found {} in {batches} batches of {}; replace the data directory (steps in \
-             docs/troubleshooting.md)",
+            "found {} in {batches} batches of {}; if its broker does not repair them, replace the \
+             data directory (steps in docs/troubleshooting.md)",
             plural(problems, "problem"),
             plural(partitions, "partition")
         );

@@ -52,6 +52,21 @@ fn formed(broker: u32, members: &[u64], leader: u32) -> (BrokerId, HelloResult) 
 }
 
 #[test]
+fn r19_survivor_forms_no_cluster_with_empty_brokers() {
+    let waits = |step| matches!(step, Step::Wait(what) if what.contains("recovered cluster"));
+    let survivor = MetadataConfig {
+        cluster: tidelog_types::ClusterId::from_slice(&[7; 16]),
+        ..config(1)
+    };
+    assert!(waits(decide(&survivor, &[pristine(2), pristine(3)].into())));
+    let mut other = pristine(2);
+    if let HelloResult::Hello(hello) = &mut other.1 {
+        hello.cluster_id = vec![7; 16].into();
+    }
+    assert!(waits(decide(&config(1), &[other, pristine(3)].into())));
+}
+
+#[test]
 fn m30_lowest_id_forms_cluster_if_all_pristine() {
     let all = [pristine(2), pristine(3)].into();
     let Step::Initialize(nodes) = decide(&config(1), &all) else {

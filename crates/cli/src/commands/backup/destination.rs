@@ -73,11 +73,12 @@ impl Destination {
         }
         let number = match std::fs::read_link(folder.join(LATEST)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0),
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
             name => number_of(&name.with_context(what)?),
         };
         let moved = || {
             format!(
-                "{} points to no backup; name a new folder",
+                "{} is not a symbolic link to a backup; name a new folder",
                 folder.join(LATEST).display()
             )
         };

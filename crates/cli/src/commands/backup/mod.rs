@@ -80,7 +80,12 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     let cluster = owner
         .cluster
         .context("the broker has not joined a cluster yet, so it has nothing to back up")?;
-    if std::path::absolute(&flags.destination)?.starts_with(std::path::absolute(&flags.dir)?) {
+    let wanted = std::path::absolute(&flags.destination)?;
+    let existing = wanted.ancestors().find_map(|folder| folder.canonicalize().ok());
+    if existing
+        .unwrap_or_default()
+        .starts_with(flags.dir.canonicalize()?)
+    {
         return Err(Failure::usage(
             "the destination lies inside the data directory; name a folder on another disk",
         )

@@ -70,7 +70,7 @@ impl StoreListener for Deaf {
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     super::keep_files_private();
     let dir = flags.dir.as_path();
-    if !flags.dry_run && is_in_destination(dir) {
+    if is_in_destination(dir) && !(flags.dry_run && dir.join(SAVED_FILE).exists()) {
         let text = format!(
             "{} is the backup itself; copy its folder `latest`, and recover the copy",
             dir.display()
@@ -124,7 +124,8 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
     shown.cluster_id = Some(cluster.to_string());
     let sentence = format!(
         "founded cluster {cluster}. Run `tidelog recover DIR --join {cluster}` on each other survivor, then start \
-         all brokers, the rest on empty directories"
+         all brokers, the rest on empty directories. Each must have broker {} in its --cluster",
+        owner.broker
     );
     output::done(flags.output.output, &shown, &sentence)
 }

@@ -35,8 +35,10 @@ impl Preview {
         Recovery { image, losses }: &Recovery,
         gaps: &Gaps,
     ) -> Self {
-        let name =
-            |id: &TopicIdPartition| Some(format!("{}-{}", image.topic(id.topic_id)?.name, id.partition));
+        let name = |id: &TopicIdPartition| match image.deleted_topic(id.topic_id) {
+            Some(topic) => Some(format!("{}-{} (deleted)", topic.name, id.partition)),
+            None => Some(format!("{}-{}", image.topic(id.topic_id)?.name, id.partition)),
+        };
         let with_loss = |is_whole: bool| {
             let chosen = losses
                 .iter()

@@ -35,6 +35,21 @@ fn r19_only_a_complete_survivor_leads_and_no_number_returns() {
 }
 
 #[test]
+fn r19_deleted_topic_can_still_be_restored() {
+    let mut log = Log::with_topic(3, &[]);
+    let topic_id = log.image.topics().next().unwrap().id;
+    log.apply(Command::DeleteTopic(DeleteTopic {
+        topic_id,
+        now_ms: 0,
+        at_once: false,
+    }))
+    .unwrap();
+    assert_eq!(log.recover(4, &[]), [Loss::Everything]);
+    let kept = &log.image.deleted_topic(topic_id).unwrap().partitions[0];
+    assert_eq!(kept.isr, [id(4)]);
+}
+
+#[test]
 fn r19_partition_without_a_complete_survivor_is_named() {
     for (founder, loss) in [(3, Loss::Behind(id(3))), (4, Loss::Everything)] {
         let mut log = Log::with_topic(3, &[]);
