@@ -26,7 +26,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 70] = [
     (Mutant::AnswerDuplicateEarly, 1, By(Invariant::P24)),
     (Mutant::SkipProducerRebuild, 1, By(Invariant::P25)),
     (Mutant::AdvanceUnderMinIsr, 0, By(Invariant::P18)),
-    (Mutant::ServeLatestEarly, 7, By(Invariant::C8)),
+    (Mutant::ServeLatestEarly, 9, By(Invariant::C8)),
     (Mutant::ReadAboveHighWatermark, 0, By(Invariant::C10)),
     (Mutant::StaleMinInsyncReplicas, 10, By(Invariant::P18)),
     (Mutant::AcceptOldMemberEpoch, 4, By(Invariant::G13)),
