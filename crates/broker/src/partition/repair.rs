@@ -1,4 +1,4 @@
-//! One replica's side of a [repair](tidelog_replica::repair). `replication` calls the others.
+//! One replica's side of a [repair]. `replication` calls the others.
 
 use std::ops::Range;
 use std::sync::Arc;
