@@ -148,8 +148,8 @@ impl Partition {
     }
 
     /// Answers a query from the replication link, which asks what this follower needs to send to
-    /// its leader.
-    pub fn link_reply(&self, query: LinkQuery) -> LinkReply {
+    /// `leader`.
+    pub fn link_reply(&self, leader: BrokerId, query: LinkQuery) -> LinkReply {
         let mut state = self.state.lock();
         if state.is_deleted() {
             return LinkReply::default();
@@ -158,7 +158,9 @@ impl Partition {
             state.set_subscribed(false);
             state.resume_fetching();
         }
-        let may_fetch = query.fetch && self.may_fetch(&mut state);
+        // The link to a former leader must not use up a copy's turn.
+        let is_own_link = state.replica().follows() == Some(leader);
+        let may_fetch = query.fetch && is_own_link && self.may_fetch(&mut state);
         let link_reply = state.replica().link_reply(query);
         LinkReply {
             fetch: link_reply.fetch.filter(|_| may_fetch),

@@ -261,7 +261,7 @@ fn fetch_on(partition: &Partition, is_new: bool) -> Option<FetchPosition> {
         durable: false,
         is_new,
     };
-    partition.link_reply(query).fetch
+    partition.link_reply(partition.status().leader?, query).fetch
 }
 
 /// Fetches, and applies a response with these batches from a leader whose log starts at

@@ -216,7 +216,7 @@ impl Link {
         let queries = self.machine.lock().take_queries();
         let reply = |query: LinkQuery| {
             let partition = self.partition(query.partition);
-            let link_reply = partition.map(|partition| partition.link_reply(query));
+            let link_reply = partition.map(|partition| partition.link_reply(self.leader, query));
             (query.partition, link_reply.unwrap_or_default())
         };
         let replies = queries.into_iter().map(reply).collect();

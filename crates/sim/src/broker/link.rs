@@ -118,7 +118,9 @@ impl Process {
             let partition = replicas.get(&query.partition);
             let link_reply = partition.map(|partition| partition.replica.link_reply(query));
             let mut link_reply = link_reply.unwrap_or_default();
-            if link_reply.fetch.is_some() && !copier.may_fetch(query.partition, context.now) {
+            // The link to a former leader must not use up a copy's turn.
+            let would_fetch = link_reply.fetch.is_some() && link_reply.follows == Some(leader);
+            if would_fetch && !copier.may_fetch(query.partition, context.now) {
                 link_reply.fetch = None;
                 context.history.stats.held_copies += 1;
             }
