@@ -153,6 +153,12 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
         self.written.remove(&partition);
         self.durable.remove(&partition);
         self.requested_starts.remove(&partition);
+        // They must not reach a later log of the same partition. This write changes nothing, but
+        // keeps their place in the sequence.
+        let pending = self.queued.iter_mut().chain(&mut self.unsynced);
+        for (_, write) in pending.filter(|(other, _)| *other == partition) {
+            *write = Write::Replace(Vec::new());
+        }
     }
 
     /// Returns the state of a partition's written log, or `None` if the partition does not exist.
@@ -376,11 +382,12 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
             let progress = perform(&mut self.durable, partition, &write)
                 .expect("the operation already succeeded on the written state");
             if write.is_barrier() {
-                self.is_blocked = false;
                 written = progress;
             }
             durable.extend(progress);
         }
+        // The write that blocks is the last one.
+        self.is_blocked &= !self.unsynced.is_empty();
         SyncProgress {
             written,
             durable: Progress::merged(durable),
