@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use tidelog_cluster::sessions::SESSION_TIMEOUT;
-use tidelog_cluster::{DiskPace, FeatureLevel};
+use tidelog_cluster::{Command, DiskPace, FeatureLevel};
 use tidelog_history::Invariant;
 use tidelog_types::{BrokerId, TopicIdPartition};
 
@@ -158,6 +158,7 @@ pub(crate) struct Nemesis {
     /// True once the operator has proposed a change of the voters or a retirement. A proposal may
     /// be committed at any later time.
     has_changed_voters: bool,
+    has_set_move_rate: bool,
     /// Until this time, the metadata leader may still remember the wrong time of a wall clock that
     /// has since been corrected.
     clock_in_doubt_until: Duration,
@@ -193,6 +194,7 @@ impl Nemesis {
             lost: None,
             retiring: None,
             has_changed_voters: false,
+            has_set_move_rate: false,
             clock_in_doubt_until: Duration::ZERO,
         }
     }
@@ -329,6 +331,9 @@ impl World {
             .map_or(Duration::ZERO, |_| retirement::TIMEOUT);
         let until = self.context.now + HEAL_TIMEOUT + copying;
         while !self.is_healthy() && self.context.now < until {
+            if self.has_low_move_rate() {
+                self.submit_command(Command::SetMoveRate(None));
+            }
             let next = self.context.now + CHECK_INTERVAL;
             if !self.run_until(next) {
                 return;
@@ -347,6 +352,7 @@ impl World {
     /// True if every broker is running, and none is paused, stopping or retiring.
     fn is_healthy(&self) -> bool {
         self.nemesis.retiring.is_none()
+            && !self.has_low_move_rate()
             && self.hosts.iter().all(|host| {
                 let stays = |process: &Process| !process.is_stopping();
                 !host.is_paused && host.process.as_ref().is_some_and(stays)

@@ -33,7 +33,14 @@ fn check(world: &World, partition: TopicIdPartition) -> Verdict {
     if deleted.is_empty() {
         return Ok(());
     }
-    for (broker, replica) in &known.replicas {
+    // A replica that a move has removed can no longer lead, and is about to be deleted (P40).
+    let is_removed = |broker| {
+        known
+            .registration
+            .as_ref()
+            .is_some_and(|now| now.has_removed(broker))
+    };
+    for (broker, replica) in known.replicas.iter().filter(|(broker, _)| !is_removed(**broker)) {
         for record in newest(replica)
             .values()
             .filter(|record| !record.value.deletes_key())

@@ -23,6 +23,10 @@ impl Check for MovesEndSafely {
         else {
             return Ok(());
         };
+        if before.leader.is_none() && now.leader.is_none() {
+            // A deleted topic has lost the replica of a removed broker.
+            return Ok(());
+        }
         let (old, new) = (before.origin(), now.origin());
         let mut added = new.iter().filter(|broker| !old.contains(broker));
         if let Some(broker) = added.find(|broker| !now.isr.contains(broker)) {

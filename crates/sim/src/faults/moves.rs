@@ -14,6 +14,7 @@ impl World {
         };
         if self.context.random.per_mille(200) {
             let rate = self.context.random.pick(&[None, Some(8_000), Some(30_000)]);
+            self.nemesis.has_set_move_rate = true;
             self.submit_command(Command::SetMoveRate(rate.flatten()));
         }
         let mut moves = PartitionMoves::new();
@@ -35,6 +36,11 @@ impl World {
             }
         }
         !moves.is_empty() && self.submit_command(Command::MovePartitions(moves))
+    }
+
+    /// True while a rate is set that may be below the producers', so that no move would end.
+    pub(super) fn has_low_move_rate(&self) -> bool {
+        self.nemesis.has_set_move_rate && self.newest_image().is_none_or(|image| image.move_rate.is_some())
     }
 
     pub(super) fn draw_brokers(&mut self, count: usize) -> Vec<BrokerId> {
