@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
@@ -11,6 +12,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tidelog_client::{Client, Consumer, NewTopic, OffsetAt, Record, TopicId};
 use tokio::runtime::Handle;
+use tokio::sync::Mutex;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -63,8 +65,12 @@ impl Change {
     }
 }
 
+/// The topic stays as it is while this lock is held.
+pub type Pause = Arc<Mutex<()>>;
+
 /// Changes the topic until it is stopped.
 pub struct Changes {
+    pub pause: Pause,
     task: JoinHandle<Result<Operator>>,
 }
 
@@ -82,10 +88,11 @@ impl Changes {
             deleted: Vec::new(),
             counts: BTreeMap::new(),
         };
-        let stop = stop.clone();
+        let (stop, pause) = (stop.clone(), Pause::default());
+        let turns = Arc::clone(&pause);
         // The compiler cannot prove that the future of `wait::until` is `Send`.
-        let task = spawn_blocking(move || Handle::current().block_on(operator.run(stop)));
-        Ok(Self { task })
+        let task = spawn_blocking(move || Handle::current().block_on(operator.run(turns, stop)));
+        Ok(Self { pause, task })
     }
 
     /// Waits until the task fails, and returns the error.
@@ -137,11 +144,12 @@ struct Operator {
 }
 
 impl Operator {
-    async fn run(mut self, stop: CancellationToken) -> Result<Self> {
+    async fn run(mut self, pause: Pause, stop: CancellationToken) -> Result<Self> {
         let mut pace = interval(PACE);
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !stop.is_cancelled() {
             pace.tick().await;
+            let _turn = pause.lock().await;
             let change = Change::ALL[self.random.random_range(0..Change::ALL.len())];
             self.turn(change)
                 .await

@@ -24,7 +24,7 @@ const NOTICED: Duration = Duration::from_secs(30);
 const COPIED: Duration = Duration::from_mins(5);
 /// The exit codes of a broker that has failed, and that refuses its data directory.
 const FAILED: i32 = 1;
-const UNUSABLE: i32 = 7;
+pub(super) const UNUSABLE: i32 = 7;
 /// The topic that is read while log files are unreadable.
 const WITNESS: &str = "unreadable";
 /// The topic whose bits flip.
@@ -202,7 +202,7 @@ pub(super) async fn mend_unreadable(broker: &mut Broker, client: &Client) -> Res
 
 /// Starts a stopped broker on an empty directory. The directory may be a mount point, so it is
 /// emptied and not moved.
-async fn replace_directory(broker: &mut Broker) -> Result<()> {
+pub(super) async fn replace_directory(broker: &mut Broker) -> Result<()> {
     for entry in std::fs::read_dir(broker.data_dir())? {
         let path = entry?.path();
         if path.is_dir() {

@@ -12,7 +12,7 @@
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
 //!    unreadable, flips bits in them, and rolls back the metadata leader's disk. It also kills
-//!    brokers while partitions move or the voters change.
+//!    brokers while partitions move, the voters change, or a broker is removed.
 //! 4. [`settle`] heals all faults, waits until the cluster recovers, reads every partition to its
 //!    end, lets the group finish, and compares the replicas byte by byte.
 //!
@@ -193,7 +193,8 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let mut members = Members::start(&clients, &topic, &recorder);
     let mut churn = Churn::start(plan.security, &cluster, &client, &stop).await?;
     let recovery = Arc::clone(senders.recovery());
-    let mut nemesis = Nemesis::new(cluster, links, (disk, syncs), recovery, plan.security);
+    let pause = Arc::clone(&changes.pause);
+    let mut nemesis = Nemesis::new(cluster, links, (disk, syncs), recovery, plan.security, pause);
     let end = Instant::now() + plan.faults_for;
     while Instant::now() < end {
         tokio::select! {

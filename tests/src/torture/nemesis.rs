@@ -14,6 +14,7 @@ use tidelog_client::Client;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::BROKERS;
+use super::changes::Pause;
 use super::log_files::{self, Harm};
 use super::reshape;
 use super::rollback::Rollback;
@@ -104,10 +105,12 @@ pub enum Fault {
     Move,
     /// SIGKILL of one broker while the voters become one, and again while they become three.
     ChangeVoters,
+    /// SIGKILL of one broker while one is removed from the cluster. That one returns empty.
+    Retire,
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 23] = [
+    const ALL: [(Self, u32); 24] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -131,6 +134,7 @@ impl Fault {
         (Self::FlipBits, 2),
         (Self::Move, 4),
         (Self::ChangeVoters, 3),
+        (Self::Retire, 3),
     ];
 
     const fn name(self) -> &'static str {
@@ -158,6 +162,7 @@ impl Fault {
             Self::FlipBits => "flip bits in log files",
             Self::Move => "kill while partitions move",
             Self::ChangeVoters => "kill while the voters change",
+            Self::Retire => "kill while a broker is removed",
         }
     }
 
@@ -189,6 +194,7 @@ pub struct Nemesis {
     counts: BTreeMap<Fault, usize>,
     syncs: SlowDisks,
     security: Security,
+    topic_changes: Pause,
 }
 
 impl Nemesis {
@@ -200,6 +206,7 @@ impl Nemesis {
         (disk, syncs): (SmallDisk, SlowDisks),
         recovery: Arc<Recovery>,
         security: Security,
+        topic_changes: Pause,
     ) -> Self {
         Self {
             cluster,
@@ -209,6 +216,7 @@ impl Nemesis {
             disk,
             syncs,
             security,
+            topic_changes,
         }
     }
 
@@ -232,7 +240,14 @@ impl Nemesis {
             // A directory may be replaced only while the other replicas are whole.
             log_files::wait_replicated(client).await?;
         }
+        // No topic with three replicas can be created on two brokers.
+        let _paused = match fault {
+            Fault::Retire => Some(self.topic_changes.clone().lock_owned().await),
+            _ => None,
+        };
+        let retired = random.random_range(1..=BROKERS);
         match fault {
+            Fault::Retire => reshape::retire(client, retired).await?,
             Fault::FlipBits => log_files::flip_bits(&self.cluster, client, random).await?,
             Fault::Move => reshape::move_away_and_back(client, random.random_range(1..=BROKERS)).await?,
             Fault::ChangeVoters => {
@@ -261,6 +276,9 @@ impl Nemesis {
         tokio::time::sleep(away).await;
         self.security.choose_modes(&mut self.cluster, random);
         self.mend_files(fault, one, client).await?;
+        if fault == Fault::Retire {
+            self.take_back(retired, one, client).await?;
+        }
         let attack = match &thief {
             Some(thief) => Some(self.wake_for(thief, one).await?),
             None => None,
@@ -273,7 +291,7 @@ impl Nemesis {
             self.heal().await?;
         }
         self.recovery.start();
-        if matches!(fault, Fault::Move | Fault::ChangeVoters) {
+        if matches!(fault, Fault::Move | Fault::ChangeVoters | Fault::Retire) {
             reshape::wait_settled(client).await?;
         }
         drop(attack);
@@ -292,7 +310,9 @@ impl Nemesis {
         let to = |broker: u32| all_except(broker).map(move |id| -> Direction { (id, broker) });
         let from = |broker: u32| all_except(broker).map(move |id| -> Direction { (broker, id) });
         match fault {
-            Fault::Kill | Fault::RevokeWhileDown | Fault::Move | Fault::ChangeVoters => self.kill(&[one]),
+            Fault::Kill | Fault::RevokeWhileDown | Fault::Move | Fault::ChangeVoters | Fault::Retire => {
+                self.kill(&[one])
+            }
             Fault::KillTwo => self.kill(&[one, other]),
             Fault::KillAll | Fault::RollBack => self.kill(&(1..=BROKERS).collect::<Vec<_>>()),
             Fault::Pause | Fault::RevokeWhilePaused => self.cluster.broker(one).signal(Signal::STOP),
@@ -347,6 +367,15 @@ impl Nemesis {
         }
         tokio::time::sleep(OLD_METADATA).await;
         Ok(attack)
+    }
+
+    /// Restarts the killed broker, waits until the retired one is removed, and adds that one again.
+    async fn take_back(&mut self, retired: u32, killed: u32, client: &Client) -> Result<()> {
+        self.links.open(killed)?;
+        self.cluster.broker(killed).start()?;
+        reshape::wait_removed(self.cluster.broker(retired), client).await?;
+        log_files::replace_directory(self.cluster.broker(retired)).await?;
+        reshape::restore(client).await
     }
 
     async fn harm_file(&mut self, harm: Harm, broker: u32, random: &mut StdRng) -> Result<()> {
