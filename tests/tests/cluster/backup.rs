@@ -12,19 +12,32 @@ use serde_json::{Value, json};
 use tidelog_client::{Client, NewQueue, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, READY, binary};
 use tidelog_tests::program::{Program, refused};
+use tidelog_tests::secure::{self, ADMIN};
 use tidelog_tests::wait;
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 const UNUSABLE: i32 = 7;
 
+fn is_secure(cluster: &Cluster) -> bool {
+    secure::certs(cluster).exists()
+}
+
+fn program(cluster: &Cluster) -> Program {
+    if is_secure(cluster) {
+        secure::admin(cluster)
+    } else {
+        Program::of(cluster)
+    }
+}
+
 fn attempt(cluster: &Cluster, line: &str) -> Result<std::process::Output> {
     let words: Vec<_> = line.split(' ').collect();
-    tokio::task::block_in_place(|| Program::of(cluster).run(&words))
+    tokio::task::block_in_place(|| program(cluster).run(&words))
 }
 
 fn run(cluster: &Cluster, line: &str) -> Result<String> {
     let words: Vec<_> = line.split(' ').collect();
-    tokio::task::block_in_place(|| Program::of(cluster).ok(&words))
+    tokio::task::block_in_place(|| program(cluster).ok(&words))
 }
 
 fn run_json(cluster: &Cluster, line: &str) -> Result<Value> {
@@ -36,7 +49,12 @@ fn dir(cluster: &Cluster, id: usize) -> String {
 }
 
 async fn connect(cluster: &Cluster) -> Result<Client> {
-    Ok(Client::builder(cluster.bootstrap()).connect().await?)
+    let builder = if is_secure(cluster) {
+        secure::client(cluster, ADMIN)
+    } else {
+        Client::builder(cluster.bootstrap())
+    };
+    Ok(builder.connect().await?)
 }
 
 /// The values are large enough to be stored in log files.
@@ -146,11 +164,12 @@ fn copy(from: &Path, to: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_under_load_founds_a_cluster_on_empty_machines() -> Result<()> {
-    let mut old = Cluster::start(3).await?;
+    let mut old = secure::start(3, &[]).await?;
     let client = connect(&old).await?;
     create(&old, &client, "orders", "1,2,3").await?;
     send(&client, "orders", 0..20).await?;
     take_both(&client, "orders", 0..20).await?;
+    let password = secure::create_user(&old, "shop", &[("write", "topic:orders")])?;
     run(&old, "quota set shop --produce 1MiB")?;
     let (producer, acknowledged) = (client.producer().build().await?, Arc::new(AtomicU64::new(20)));
     let next = Arc::clone(&acknowledged);
@@ -191,7 +210,9 @@ async fn backup_under_load_founds_a_cluster_on_empty_machines() -> Result<()> {
         &["the backup itself"],
     )?;
 
+    // The new machines also have a new certificate authority.
     let mut new = Cluster::prepare(3, false, &[])?;
+    secure::configure(&mut new)?;
     copy(&place.join("latest"), &dir(&new, 2))?;
     new.broker(2).start()?;
     assert_eq!(new.broker(2).wait_ended(READY).await?, Some(UNUSABLE));
@@ -205,7 +226,11 @@ async fn backup_under_load_founds_a_cluster_on_empty_machines() -> Result<()> {
     let restored = count(&new, "orders")?;
     assert!(restored >= before, "{restored} of {before}");
     assert!(run(&new, "quota list")?.contains("shop"));
-    send(&client, "orders", 100_000..100_005).await?;
+    let shop = Client::builder(new.bootstrap()).password("shop", password);
+    let shop = shop.connect().await?;
+    send(&shop, "orders", 100_000..100_005).await?;
+    let denied = shop.admin().delete_topic("orders").await.err();
+    assert!(denied.is_some_and(|error| error.is_denied()));
     take_both(&client, "orders", (20..restored).chain(100_000..100_005)).await?;
     new.broker(2).kill()?;
     send(&client, "orders", 100_005..100_006).await
