@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use inventory::{Inventory, StoredTopic, topic};
 pub use write::{PASSWORD, READER, write};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Layout};
 
 /// Number of brokers of a stored cluster.
 pub const BROKERS: u32 = 3;
@@ -41,7 +41,15 @@ pub fn archive(revision: &str) -> PathBuf {
 
 /// Lays out a cluster on the data that a revision stored, without starting it.
 pub fn unpack(revision: &str) -> Result<(Cluster, Manifest)> {
-    let cluster = Cluster::prepare(BROKERS, false, &[])?;
+    unpack_with_spares(revision, 0)
+}
+
+/// Like [`unpack`], with further brokers that have empty directories and do not vote.
+pub fn unpack_with_spares(revision: &str, spares: u32) -> Result<(Cluster, Manifest)> {
+    let cluster = Cluster::lay_out(&Layout {
+        voters: BROKERS,
+        ..Layout::of(BROKERS + spares)
+    })?;
     let mut unpacking = Command::new("tar");
     unpacking.args(["--no-same-owner", "-xzf"]).arg(archive(revision));
     run_in(cluster.folder(), unpacking)?;

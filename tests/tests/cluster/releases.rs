@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_client::{Client, ErrorCode, Record};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::secure::{self, ADMIN, Mode};
 use tidelog_tests::stored::{self, BROKERS, Inventory, Manifest, PASSWORD, READER};
@@ -123,4 +124,43 @@ async fn cluster_of_2e4b1f9_opens_whole() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_of_6babdd0_opens_whole() -> Result<()> {
     opens_whole("6babdd0", 3).await
+}
+
+/// Follows the recipe of `docs/operations.md`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn broker_that_died_at_level_3_can_be_removed() -> Result<()> {
+    let (mut cluster, manifest) = stored::unpack_with_spares("6babdd0", 1)?;
+    let dead = BROKERS;
+    std::fs::remove_dir_all(cluster.broker(dead).data_dir())?;
+    let clocks = WrongClocks::under(&mut cluster)?;
+    let stopped = SystemTime::UNIX_EPOCH + Duration::from_secs(manifest.stopped_seconds);
+    for id in 1..=BROKERS + 1 {
+        clocks.set(cluster.broker(id), stopped + Duration::from_mins(1))?;
+        if id != dead {
+            cluster.broker(id).start()?;
+        }
+    }
+    cluster.wait_ready(READY).await?;
+    let (tidelog, id) = (Program::of(&cluster), dead.to_string());
+    // One of its partitions had no other replica.
+    tidelog.ok(&["topic", "delete", "single", "--now"])?;
+    let decommission = ["cluster", "decommission", &id];
+    refused(&tidelog.run(&decommission)?, 1, &["level 4"])?;
+    let blocker = format!("broker {dead}");
+    refused(&tidelog.run(&["cluster", "finalize"])?, 1, &[&blocker])?;
+
+    cluster.broker(dead).start()?;
+    cluster.wait_ready(READY).await?;
+    tidelog.ok(&["cluster", "finalize"])?;
+    tidelog.ok(&decommission)?;
+    tidelog.ok(&["cluster", "moves", "--wait"])?;
+    assert_eq!(cluster.broker(dead).wait_ended(READY).await?, Some(7));
+    tidelog.ok(&["cluster", "health", "--wait", "2m"])?;
+    let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
+    let found = stored::topic(&admin, "orders").await?.partitions;
+    for (found, stored) in found.iter().zip(&manifest.inventory.topics["orders"].partitions) {
+        assert_eq!(found.records, stored.records);
+        assert!(found.replicas.len() == 3 && !found.replicas.contains(&dead));
+    }
+    Ok(())
 }
