@@ -41,7 +41,7 @@ fn check(world: &World, partition: TopicIdPartition) -> Verdict {
             .is_some_and(|now| now.has_removed(broker))
     };
     for (broker, replica) in known.replicas.iter().filter(|(broker, _)| !is_removed(**broker)) {
-        for record in newest(replica)
+        for record in newest(replica, &deleted)
             .values()
             .filter(|record| !record.value.deletes_key())
         {
@@ -61,17 +61,21 @@ fn check(world: &World, partition: TopicIdPartition) -> Verdict {
 /// Returns the keys whose newest committed record is a tombstone that some replica has removed.
 fn deleted_keys(known: &Partition) -> BTreeMap<u64, ReadRecord> {
     let committed = known.committed.entries_from(known.log_start).iter();
-    let mut newest = by_key(committed.flat_map(|entry| entry.records()));
-    newest.retain(|_, record| record.value.deletes_key() && known.compacted.get(record.offset.0).is_some());
-    newest
+    let mut deleted = BTreeMap::new();
+    for record in committed.flat_map(|entry| entry.records()) {
+        if record.value.deletes_key() && known.compacted.get(record.offset.0).is_some() {
+            deleted.insert(record.value.key(), record);
+        } else {
+            deleted.remove(&record.value.key());
+        }
+    }
+    deleted
 }
 
-/// The newest record of each key that a replica has.
-fn newest(replica: &Replica) -> BTreeMap<u64, ReadRecord> {
+/// Returns the newest record that a replica has of each deleted key.
+fn newest(replica: &Replica, deleted: &BTreeMap<u64, ReadRecord>) -> BTreeMap<u64, ReadRecord> {
     let entries = replica.entries_from(replica.log_start);
-    by_key(entries.flat_map(|entry| entry.records()))
-}
-
-fn by_key(records: impl Iterator<Item = ReadRecord>) -> BTreeMap<u64, ReadRecord> {
+    let records = entries.flat_map(|entry| entry.records());
+    let records = records.filter(|record| deleted.contains_key(&record.value.key()));
     records.map(|record| (record.value.key(), record)).collect()
 }
