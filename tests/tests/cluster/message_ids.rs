@@ -46,6 +46,8 @@ async fn send_all(producer: &Producer, numbers: std::ops::Range<u64>) -> Result<
     }
     producer.flush().await?;
     for sent in pending {
+        // A task that has used up its budget would find even a finished future pending.
+        let sent = tokio::task::unconstrained(sent);
         let sent = futures::FutureExt::now_or_never(sent).context("flush left a record pending")??;
         places.push((sent.stored.offset, sent.is_duplicate));
     }

@@ -207,38 +207,37 @@ impl OnceSender {
     fn succeed(&mut self, places: &[RecordOffset]) {
         (self.in_flight, self.failures) = (None, None);
         self.max_records = MAX_IDS_PER_BATCH.min(self.max_records * 2);
-        for (pending, place) in self.take(places.len()).into_iter().zip(places) {
+        self.settle(places.len(), |index, pending| {
             let stored = RecordMetadata {
                 topic: self.partition.topic.clone(),
                 partition: self.partition.partition.0,
-                offset: place.offset.0,
+                offset: places[index].offset.0,
                 timestamp_ms: pending.record.timestamp_ms.unwrap_or_default(),
             };
-            let is_duplicate = place.is_duplicate;
-            let _ = pending.settle.send(Ok(OnceMetadata { stored, is_duplicate }));
-        }
+            let is_duplicate = places[index].is_duplicate;
+            Ok(OnceMetadata { stored, is_duplicate })
+        });
     }
 
     fn fail(&self, count: usize, error: &Error) {
         let error = error.clone().context(&self.partition);
-        for pending in self.take(count) {
-            let maybe_written = pending.in_doubt_since.is_some();
-            let _ = pending
-                .settle
-                .send(Err(error.clone().with_maybe_written(maybe_written)));
-        }
+        self.settle(count, |_, pending| {
+            Err(error.clone().with_maybe_written(pending.in_doubt_since.is_some()))
+        });
     }
 
-    /// Removes the oldest records, and frees their buffer memory.
-    fn take(&self, count: usize) -> Vec<PendingRecord> {
-        let taken: Vec<_> = self
-            .shared
-            .lanes
-            .with(self.queue, |lane| lane.drain(..count.min(lane.len())).collect());
-        self.shared
-            .room
-            .add_permits(taken.iter().map(|pending| pending.charge).sum());
-        taken
+    /// Gives the oldest records their outcomes, and frees their buffer memory. The lane stays locked
+    /// meanwhile, so that a flush misses no record that has no outcome yet.
+    fn settle(&self, count: usize, outcome: impl Fn(usize, &PendingRecord) -> Result<OnceMetadata>) {
+        self.shared.lanes.with(self.queue, |lane| {
+            let count = count.min(lane.len());
+            let charge = lane.range(..count).map(|pending| pending.charge).sum();
+            self.shared.room.add_permits(charge);
+            for (index, pending) in lane.drain(..count).enumerate() {
+                let outcome = outcome(index, &pending);
+                let _ = pending.settle.send(outcome);
+            }
+        });
     }
 
     /// Notes that the running request may have stored its records.
