@@ -11,7 +11,7 @@ use serde_json::Value;
 use tidelog_client::{NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::http_get;
 use tidelog_tests::secure::{self, ADMIN};
-use tidelog_tests::{ports, python, wait};
+use tidelog_tests::{ports, wait};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -21,7 +21,7 @@ fn deployed(path: &str) -> PathBuf {
 
 /// Returns a program of Debian's package. It is only unpacked, because installing starts a server.
 fn program(name: &str) -> Result<Command> {
-    let folder = python::scratch()?.join("prometheus");
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("prometheus");
     std::fs::create_dir_all(&folder)?;
     let one_at_a_time = std::fs::File::create(folder.join("lock"))?;
     one_at_a_time.lock()?;
