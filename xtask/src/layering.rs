@@ -69,6 +69,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-replica", &["types"]),
     ("tidelog-history", &["types"]),
     ("tidelog-log", &["types"]),
+    // Only tests use it.
     ("tidelog-ports", &[]),
     // Its tests enable its own features.
     ("tidelog-tls", &["types", "tls"]),
@@ -94,7 +95,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-metadata",
-        &["types", "cluster", "storage", "proto", "tls"],
+        &["types", "cluster", "storage", "proto", "tls", "ports"],
     ),
     (
         "tidelog-broker",
@@ -168,7 +169,6 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "broker-sqs",
         ],
     ),
-    // This crate and the next use `ports` for their tests.
     (
         "tidelog-client",
         &["types", "producer", "record", "proto", "tls", "ports"],

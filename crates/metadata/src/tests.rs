@@ -55,6 +55,8 @@ async fn bind(address: String) -> TcpListener {
 /// Addresses, disks and running nodes of a group.
 struct Group {
     addresses: BTreeMap<BrokerId, String>,
+    /// No other test gets a node's port while the node is down.
+    _ports: Vec<tidelog_ports::ReservedPort>,
     voters: Vec<BrokerId>,
     disks: BTreeMap<BrokerId, Disk>,
     nodes: BTreeMap<BrokerId, Node>,
@@ -83,16 +85,11 @@ impl Disk {
 
 impl Group {
     async fn new(brokers: u32, voters: u32) -> Self {
-        let mut addresses = BTreeMap::new();
-        let mut held = Vec::new();
-        for broker in 1..=brokers {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            addresses.insert(id(broker), listener.local_addr().unwrap().to_string());
-            held.push(listener);
-        }
-        drop(held);
+        let ports: Vec<_> = (0..brokers).map(|_| tidelog_ports::reserve().unwrap()).collect();
+        let addresses = ports.iter().map(|port| format!("127.0.0.1:{}", port.get()));
         Self {
-            addresses,
+            addresses: (1..).map(id).zip(addresses).collect(),
+            _ports: ports,
             voters: (1..=voters).map(id).collect(),
             disks: (1..=brokers).map(|broker| (id(broker), Disk::new())).collect(),
             nodes: BTreeMap::new(),
@@ -170,7 +167,11 @@ impl Group {
         let wait = watch.wait_for(|leader| leader.is_some_and(|leader| alive(leader.broker)));
         let leader = tokio::time::timeout(DEADLINE, wait)
             .await
-            .expect("a leader is elected")
+            .unwrap_or_else(|_| {
+                let nodes = self.nodes.values().map(|node| &node.metadata);
+                let states = nodes.map(|node| (node.formation(), node.leader(), node.failure()));
+                panic!("no leader is elected: {:?}", states.collect::<Vec<_>>())
+            })
             .unwrap();
         leader.unwrap().broker.get()
     }
