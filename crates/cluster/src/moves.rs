@@ -45,6 +45,12 @@ pub fn copies(image: &ClusterImage, broker: BrokerId) -> Vec<TopicIdPartition> {
     copies.into_iter().map(|(id, _)| id).collect()
 }
 
+/// Returns the replicas that moves are about to take from a broker.
+pub fn leaving(image: &ClusterImage, broker: BrokerId) -> impl Iterator<Item = TopicIdPartition> {
+    let partitions = image.topics().flat_map(|topic| topic.iter());
+    partitions.filter_map(move |(id, known)| known.removing().any(|other| other == broker).then_some(id))
+}
+
 /// Returns the partition on its way to a new target. `before` is the index of the image that holds
 /// `old`.
 pub(crate) fn begun(

@@ -174,6 +174,10 @@ pub trait LogStore: Send + Sync + 'static {
     /// no effect if compaction has filled the hole meanwhile.
     fn repair(&self, _repair: Repair) {}
 
+    /// Names the logs that moves are about to take away, in place of those named before. A store
+    /// may put off work that their deletion would make pointless. Never waits for the disk.
+    fn expect_deletions(&self, _partitions: &[LocalPartition]) {}
+
     /// Returns how much of the removed records is still to be erased. Never waits for the disk.
     fn pending_erasure(&self) -> PendingErasure {
         PendingErasure::default()

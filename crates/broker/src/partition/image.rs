@@ -64,6 +64,9 @@ impl ReplicaManager {
         for partition in gone {
             self.context.store.delete(partition.local)?;
         }
+        let leaving = moves::leaving(image, context.local).filter_map(|id| self.partition(id));
+        let leaving: Vec<_> = leaving.map(|partition| partition.local).collect();
+        context.store.expect_deletions(&leaving);
         self.purged.reached(image.index);
         drop(applied);
         if is_first {

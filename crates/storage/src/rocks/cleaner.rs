@@ -4,7 +4,8 @@
 //!
 //! 1. The cleaner chooses every log file without live batches (`spans.rs`). While the garbage in
 //!    all log files is above the limit (`disk_space.rs`), it also chooses the files with the
-//!    smallest share of live data.
+//!    smallest share of live data. Unless space is short, it leaves files whose live data is
+//!    mostly about to be deleted by moves.
 //! 2. The cleaner copies the live batches of the chosen files into RocksDB, which sorts them into
 //!    blob files.
 //! 3. The cleaner flushes the index. Only after that flush does nothing on disk refer to the chosen
@@ -150,6 +151,9 @@ impl Cleaner {
         let end = journal.syncer.end();
         let mut firsts = HashMap::new();
         let mut usages = Vec::new();
+        let leaving = shared.cleaning.leaving();
+        let mut staying = (!leaving.is_empty() && !shared.room.is_short())
+            .then(|| leaving.into_iter().map(|local| (local, Offset::MAX)).collect());
         for file in log_files::list(db.files.folder()).map_err(unread)? {
             if file > applied.file {
                 break;
@@ -167,6 +171,12 @@ impl Cleaner {
             let live_bytes = spans::live_bytes(db, file, &mut firsts)?.min(size_bytes);
             #[cfg(test)]
             let live_bytes = live_bytes * u64::from(!shared.engine.faults.moves_all_batches());
+            // A log that begins at `Offset::MAX` has no live bytes.
+            if let Some(firsts) = &mut staying
+                && 2 * spans::live_bytes(db, file, firsts)? < live_bytes
+            {
+                continue;
+            }
             if live_bytes == 0 || !self.damaged.contains(&file) {
                 usages.push(Usage {
                     file,

@@ -1,8 +1,10 @@
 //! Wakes the cleaner thread (`cleaner.rs`).
 
+use std::collections::HashSet;
 use std::sync::mpsc;
 
 use parking_lot::{Condvar, Mutex};
+use tidelog_types::LocalPartition;
 
 /// Triggers the cleaner's rounds, and stops the thread.
 pub(crate) struct CleanerSignal {
@@ -18,6 +20,8 @@ struct State {
     written_bytes: u64,
     /// Senders that are dropped when the next round is done.
     requests: Vec<mpsc::SyncSender<()>>,
+    /// The logs that are about to be deleted.
+    leaving: HashSet<LocalPartition>,
     stopped: bool,
 }
 
@@ -47,6 +51,21 @@ impl CleanerSignal {
         }
         self.changed.notify_all();
         finished
+    }
+
+    pub(crate) fn set_leaving(&self, partitions: &[LocalPartition]) {
+        let before = std::mem::replace(
+            &mut self.state.lock().leaving,
+            partitions.iter().copied().collect(),
+        );
+        if before.len() > partitions.len() {
+            // A cancelled move leaves files that were passed over.
+            drop(self.request());
+        }
+    }
+
+    pub(crate) fn leaving(&self) -> HashSet<LocalPartition> {
+        self.state.lock().leaving.clone()
     }
 
     /// Stops the cleaner thread.

@@ -746,6 +746,10 @@ impl LogStore for RocksStore {
         self.push(Command::Repair(repair));
     }
 
+    fn expect_deletions(&self, partitions: &[LocalPartition]) {
+        self.shared.cleaning.set_leaving(partitions);
+    }
+
     fn pending_erasure(&self) -> PendingErasure {
         self.shared.erasures.pending()
     }

@@ -277,6 +277,24 @@ fn reader_pins_files_while_batches_move() {
 }
 
 #[test]
+fn batches_of_a_leaving_log_are_moved_only_if_it_stays() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let [gone, leaving] = [0, 1].map(|index| store.create(partition(index)).unwrap());
+    for round in 0..30 {
+        fill(&store, &recorder, gone, round * 100, 10, LARGE);
+        fill(&store, &recorder, leaving, round * 10, 1, LARGE);
+    }
+    store.expect_deletions(&[leaving]);
+    store.delete(gone).unwrap();
+    store.reclaim().unwrap();
+    assert_eq!(extents(&store, leaving).len(), 30);
+    store.expect_deletions(&[]);
+    wait_until("a batch is moved", || extents(&store, leaving).len() < 30);
+    assert_eq!(read_bases(&store, leaving, 0).len(), 30);
+}
+
+#[test]
 fn file_with_damaged_live_batch_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
