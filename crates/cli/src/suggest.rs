@@ -7,6 +7,7 @@ pub(crate) use tidelog_toolkit::suggest::near;
 use tidelog_types::advice::without_advice;
 
 use crate::exit::{self, Exit, Failure};
+use crate::staleness::stale;
 
 /// Timeout for the search for similar names. The error message is delayed meanwhile.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +35,17 @@ pub(crate) async fn topic_error(admin: &Admin, name: &str, error: Error) -> anyh
 /// Builds the failure for a topic that does not exist.
 pub(crate) async fn no_topic(admin: &Admin, name: &str) -> Failure {
     let admin = admin.clone().timeout(LOOKUP_TIMEOUT);
-    let names: Vec<String> = admin.list_topics(true).await.map_or_else(
+    let listed = admin.list_topics(true).await;
+    if let Some(why) = listed
+        .as_ref()
+        .ok()
+        .and_then(|listed| stale(listed.answered_by.as_ref()))
+    {
+        let text =
+            format!("topic {name:?} was not found, but it may exist: {why}; check `tidelog cluster health`");
+        return Failure::new(Exit::Unhealthy, text);
+    }
+    let names: Vec<String> = listed.map_or_else(
         |_| Vec::new(),
         |listed| listed.topics.into_iter().map(|topic| topic.name).collect(),
     );

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tidelog_tests::cluster::{Cluster, http_get};
-use tidelog_tests::program::Program;
+use tidelog_tests::program::{Program, refused};
 use tidelog_tests::wait;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -26,6 +26,18 @@ async fn topic_list_waits_for_cluster_to_form() -> Result<()> {
     let rest: Vec<_> = errors.collect();
     ensure!(list.wait()?.success() && waits, "{rest:?}");
     Ok(())
+}
+
+#[tokio::test]
+async fn broker_without_a_cluster_denies_no_topic() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster.broker(1).start()?;
+    let program = Program::at(&cluster.broker(1).client_address());
+    wait::until("the broker's response", TIMEOUT, async || {
+        let output = program.run(&["topic", "describe", "orders", "--timeout", "2"])?;
+        refused(&output, 5, &["may exist", "has not formed"])
+    })
+    .await
 }
 
 #[tokio::test]
