@@ -3,10 +3,13 @@
 //! network that drops packets, and delivers them when it is healed.
 //!
 //! Each broker gets its own addresses for the other brokers ([`proxies_of`]), so the address at
-//! which a connection arrives identifies the broker that opened it.
+//! which a connection arrives identifies the broker that opened it. A broker that was removed and
+//! has returned is dialled at its advertised address instead, so there the dialler is looked up.
+
+mod dialler;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -109,14 +112,15 @@ impl Links {
         }
         let closed = CancellationToken::new();
         let mut task = JoinSet::new();
-        for dialler in diallers {
-            let address = (proxies_of(dialler), proxy.port.get());
+        for dialler in diallers.into_iter().map(Some).chain([None]) {
+            let address = (dialler.map_or(Ipv4Addr::LOCALHOST, proxies_of), proxy.port.get());
             let listener = std::net::TcpListener::bind(address)
                 .with_context(|| format!("listening on {address:?} for broker {broker}"))?;
             listener.set_nonblocking(true)?;
             let listener = TcpListener::from_std(listener)?;
             let route = Route {
-                opened: (dialler, broker),
+                dialler,
+                broker,
                 target: proxy.target,
                 cuts: self.cuts.subscribe(),
             };
@@ -162,7 +166,9 @@ impl Links {
 /// The route for connections that one broker opens to another.
 #[derive(Clone)]
 struct Route {
-    opened: Direction,
+    /// `None` at the broker's advertised address.
+    dialler: Option<u32>,
+    broker: u32,
     target: SocketAddr,
     cuts: watch::Receiver<Cuts>,
 }
@@ -184,10 +190,18 @@ async fn accept(listener: TcpListener, route: Route, closed: CancellationToken) 
 
 async fn forward_connection(stream: TcpStream, route: Route) {
     let Route {
-        opened,
+        dialler,
+        broker,
         target,
         mut cuts,
     } = route;
+    let dialler = match dialler {
+        None => look_up(&stream).await,
+        known => known,
+    };
+    let Some(opened) = dialler.map(|dialler| (dialler, broker)) else {
+        return;
+    };
     let (there, back) = (opened, (opened.1, opened.0));
     // A TCP handshake needs both directions.
     let healed = |cuts: &Cuts| cuts.passes(opened, there) && cuts.passes(opened, back);
@@ -205,6 +219,13 @@ async fn forward_connection(stream: TcpStream, route: Route) {
         () = pass(ours_in, theirs_out, passes(there), cuts.clone()) => {}
         () = pass(theirs_in, ours_out, passes(back), cuts.clone()) => {}
     }
+}
+
+async fn look_up(stream: &TcpStream) -> Option<u32> {
+    let (from, to) = (stream.peer_addr().ok()?.port(), stream.local_addr().ok()?.port());
+    tokio::task::spawn_blocking(move || dialler::find(from, to))
+        .await
+        .ok()?
 }
 
 /// Returns true if the dialler has already closed the connection. Without the proxy, such a
