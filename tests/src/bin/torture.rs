@@ -38,7 +38,12 @@ fn minutes(text: &str) -> Result<f64, String> {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    tidelog_tests::report(run().await)
+    let code = tidelog_tests::report(run().await);
+    if code != ExitCode::SUCCESS {
+        // The runtime's end would wait for tasks that still retry at brokers that have stopped.
+        std::process::exit(1);
+    }
+    code
 }
 
 async fn run() -> Result<()> {
