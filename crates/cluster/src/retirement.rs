@@ -12,7 +12,7 @@ use std::fmt;
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicName, plural};
 
 use crate::broker::BrokerImage;
-use crate::image::ClusterImage;
+use crate::image::{ClusterImage, TopicImage};
 
 /// Maximum number of ids of removed brokers. None may be forgotten (rule 4).
 pub const MAX_REMOVED_BROKERS: usize = 10_000;
@@ -28,6 +28,8 @@ pub enum Obstacle {
     Deletions,
     /// A deleted topic could not be restored without it.
     LastCopy(TopicName),
+    /// A deleted topic would be restored with fewer replicas than its `min.insync.replicas`.
+    MinimumCopy(TopicName),
     /// It votes, and no other voters were chosen.
     Vote,
     /// It votes until the chosen voters have taken over.
@@ -37,7 +39,10 @@ pub enum Obstacle {
 impl Obstacle {
     /// True if it stays until an operator acts.
     pub const fn needs_operator(&self) -> bool {
-        matches!(self, Self::Replicas(_) | Self::LastCopy(_) | Self::Vote)
+        matches!(
+            self,
+            Self::Replicas(_) | Self::LastCopy(_) | Self::MinimumCopy(_) | Self::Vote
+        )
     }
 }
 
@@ -45,14 +50,15 @@ impl Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const AGAIN: &str = "decommission it to change that";
+        const RESTORE: &str = "restore the topic and move it, or delete it permanently";
         match self {
             Self::Replicas(count) => write!(f, "has {} with no move; {AGAIN}", plural(*count, "replica")),
             Self::Moves(count) => write!(f, "waits for {} to move", plural(*count, "replica")),
             Self::Deletions => f.write_str("is deleting its former replicas"),
-            Self::LastCopy(name) => write!(
+            Self::LastCopy(name) => write!(f, "has the last copy of the deleted topic {name}; {RESTORE}"),
+            Self::MinimumCopy(name) => write!(
                 f,
-                "has the last copy of the deleted topic {name}; restore the topic and move it, or delete it \
-                 permanently"
+                "has a copy that the deleted topic {name} needs for its min.insync.replicas; {RESTORE}"
             ),
             Self::Vote => write!(f, "is a metadata voter; {AGAIN}"),
             Self::VoterChange => f.write_str("waits for the new metadata voters to take over"),
@@ -71,6 +77,16 @@ pub fn obstacle(image: &ClusterImage, broker: &BrokerImage, voters: &[BrokerId])
         let mut complete = known.isr.iter().chain(&known.elr).peekable();
         known.replicas == [id] || (complete.peek().is_some() && complete.all(|member| *member == id))
     };
+    let falls_short = |topic: &TopicImage| {
+        let sets = topic
+            .partitions
+            .iter()
+            .flat_map(|known| [known.origin(), known.target()]);
+        let mut left = sets
+            .filter(|set| set.contains(&id))
+            .map(|set| set.len() as u32 - 1);
+        left.any(|count| topic.configs.check_replicas(count).is_err())
+    };
     let mut deleted = image.deleted_topics();
     let shall_vote = match &image.voters {
         Some(chosen) => chosen.contains(&id),
@@ -84,6 +100,8 @@ pub fn obstacle(image: &ClusterImage, broker: &BrokerImage, voters: &[BrokerId])
         Some(Obstacle::Moves(moving.len()))
     } else if let Some(topic) = deleted.find(|topic| topic.partitions.iter().any(is_needed)) {
         Some(Obstacle::LastCopy(topic.name.clone()))
+    } else if let Some(topic) = image.deleted_topics().find(|topic| falls_short(topic)) {
+        Some(Obstacle::MinimumCopy(topic.name.clone()))
     } else if !broker.fenced && image.kept_partitions().any(|(_, known)| known.has_removed(id)) {
         Some(Obstacle::Deletions)
     } else {

@@ -81,7 +81,8 @@ pub(super) fn remove(image: &ClusterImage, id: BrokerId) -> Decision {
 }
 
 /// Returns a partition without any trace of a broker. Only a deleted topic still has a replica
-/// there, and is restored with one fewer.
+/// there, and is restored with one fewer. If it was moving there, it keeps a replica that it would
+/// have given up.
 fn without(old: &PartitionRegistration, gone: BrokerId) -> PartitionRegistration {
     let others = |brokers: &[BrokerId]| {
         brokers
@@ -98,9 +99,10 @@ fn without(old: &PartitionRegistration, gone: BrokerId) -> PartitionRegistration
             brokers
         }
     };
+    let kept = old.removing().next().filter(|_| old.target().contains(&gone));
     let reassignment = old.reassignment.as_deref().map(|it| Reassignment {
         from: or_all(others(&it.from)),
-        to: or_all(others(&it.to)),
+        to: or_all(others(&it.to).into_iter().chain(kept).collect()),
         ..*it
     });
     let removed = old.removed.iter().filter(|removed| removed.broker != gone);

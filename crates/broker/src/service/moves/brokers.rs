@@ -139,8 +139,10 @@ impl Placements {
 
 fn describe(obstacle: &Obstacle, caller: &Caller) -> String {
     match obstacle {
-        Obstacle::LastCopy(topic) if !caller.may(Operation::Describe, topic) => {
-            "has the last copy of a deleted topic that you may not describe".to_owned()
+        Obstacle::LastCopy(topic) | Obstacle::MinimumCopy(topic)
+            if !caller.may(Operation::Describe, topic) =>
+        {
+            "has a needed copy of a deleted topic that you may not describe".to_owned()
         }
         _ => obstacle.to_string(),
     }

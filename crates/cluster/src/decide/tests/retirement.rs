@@ -88,6 +88,38 @@ fn r16_deleted_topic_stays_restorable() {
 }
 
 #[test]
+fn r16_deleted_topic_keeps_the_replicas_of_its_minimum() {
+    let mut log = Log::with_topic(3, &[("min.insync.replicas", "2")]);
+    log.apply(delete(1)).unwrap();
+    for broker in [1, 2] {
+        log.apply(retire(broker, true)).unwrap();
+    }
+    log.apply(Command::RemoveBroker(id(1))).unwrap();
+    assert_eq!(
+        log.obstacle(2, &[]),
+        Some(Obstacle::MinimumCopy("t".parse().unwrap()))
+    );
+    assert_eq!(log.code(Command::RemoveBroker(id(2))), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn r16_deleted_topic_gives_up_no_replica_for_a_removed_broker() {
+    let mut log = Log::with_topic(2, &[]);
+    assert_eq!(log.move_to(&[1, 4]), None);
+    log.apply(delete(1)).unwrap();
+    log.apply(retire(4, true)).unwrap();
+    log.apply(Command::RemoveBroker(id(4))).unwrap();
+    let (topic_id, name) = (topic_id(1), None);
+    log.apply(Command::RestoreTopic(RestoreTopic { topic_id, name }))
+        .unwrap();
+    let restored = log.partition();
+    assert_eq!(
+        (&restored.replicas, &restored.reassignment),
+        (&ids(&[1, 2]), &None)
+    );
+}
+
+#[test]
 fn r17_voters_are_odd_known_and_mostly_alive() {
     let mut log = Log::with_brokers(5);
     log.apply(retire(5, true)).unwrap();
