@@ -214,8 +214,12 @@ impl Survey {
 
     fn state(&self, one: &Placement, to: Option<u32>, earlier: Option<&Self>) -> (TransferState, String) {
         let Some(leader) = one.leader else {
-            let text = "waits for a leader; start the brokers that hold the partition";
-            return (TransferState::NoLeader, text.to_owned());
+            let down = self.cluster.brokers.iter().filter(|broker| !broker.alive);
+            let down = down.map(|broker| broker.broker_id);
+            let holders = down.filter(|broker| one.from.contains(broker) || one.to.contains(broker));
+            let advice = holders.map(|broker| format!("; start broker {broker}"));
+            let text = format!("waits for a leader{}", advice.collect::<Vec<_>>().concat());
+            return (TransferState::NoLeader, text);
         };
         let Some(to) = to else {
             let behind = one.to.iter().filter(|broker| !one.isr.contains(broker));

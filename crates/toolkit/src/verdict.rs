@@ -359,6 +359,19 @@ fn rounded(since: Duration) -> String {
     }
 }
 
+/// Returns a warning if one broker's failure stops a cluster that could have three voters.
+pub fn lone_voter(cluster: &ClusterDescription) -> Option<String> {
+    let voters: Vec<_> = cluster.brokers.iter().filter(|broker| broker.voter).collect();
+    let is_lone = voters.len() + cluster.missing_voters.len() == 1 && cluster.brokers.len() >= 3;
+    voters.first().filter(|_| is_lone).map(|voter| {
+        format!(
+            "only broker {} votes on the metadata, so the cluster stops if it fails; choose three voters with \
+             `tidelog cluster voters`",
+            voter.broker_id
+        )
+    })
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use tidelog_client::BrokerDescription;
@@ -390,6 +403,16 @@ pub(crate) mod tests {
             missing_voters: Vec::new(),
             feature_level: 3,
         }
+    }
+
+    #[test]
+    fn one_voter_is_too_few_for_three_brokers() {
+        let mut cluster = cluster();
+        assert_eq!(lone_voter(&cluster), None);
+        (cluster.brokers[0].voter, cluster.brokers[2].voter) = (false, false);
+        assert!(lone_voter(&cluster).unwrap().starts_with("only broker 2 votes"));
+        cluster.brokers.pop();
+        assert_eq!(lone_voter(&cluster), None);
     }
 
     #[test]

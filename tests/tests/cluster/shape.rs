@@ -251,6 +251,14 @@ async fn dead_broker_is_removed_and_returns_only_empty() -> Result<()> {
     refused(&attempt("cluster decommission 9")?, 4, &["no broker 9"])?;
     refused(&attempt("cluster decommission 1,2,3")?, 1, &["no running broker"])?;
     refused(&attempt("cluster voters 1,2")?, 1, &["name 1, 3, 5, 7 or 9"])?;
+    refused(
+        &attempt("cluster decommission 2 --undo")?,
+        1,
+        &["is not retiring"],
+    )?;
+    run(&tidelog, "topic alter orders -c min.insync.replicas=2")?;
+    let fewer = attempt("topic alter orders --replication-factor 1 --dry-run")?;
+    refused(&fewer, 1, &["min.insync.replicas"])?;
 
     start(&mut cluster, [4]).await?;
     run(

@@ -5,10 +5,11 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_cluster::balance::{BrokerState, Goal};
 use tidelog_cluster::decide::DEFAULT_REPLICATION_FACTOR;
+use tidelog_toolkit::verdict::lone_voter;
 
 use super::plan::{self, Plan};
 use crate::args::ConnectFlags;
-use crate::commands::confirm::{self, ConfirmFlag};
+use crate::commands::confirm::ConfirmFlag;
 use crate::output::{self, OutputFlag, OutputFormat};
 
 /// Flags of `tidelog cluster balance`.
@@ -44,6 +45,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             down.spot.id
         );
     }
+    if let Some(warning) = lone_voter(&survey.cluster) {
+        crate::report!("tidelog: warning: {warning}");
+    }
     let up = brokers
         .iter()
         .filter(|broker| broker.state == BrokerState::Up)
@@ -59,7 +63,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     let begun = !flags.dry_run && !plan.is_empty();
     if begun {
-        confirm::ask(flags.confirm, "Move them?")?;
+        plan.confirm(&admin, flags.confirm, "Move them?").await?;
         plan.start(&admin).await?;
     }
     let sentence = match (plan.is_empty(), begun) {

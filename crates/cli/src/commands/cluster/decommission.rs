@@ -1,6 +1,6 @@
 //! `tidelog cluster decommission`
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, PartitionMove};
@@ -66,32 +66,33 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     if flags.undo {
         return undo(&admin, &survey, flags).await;
     }
-    let (mut plan, before) = (plan_for(&survey, leaving)?, survey.chosen_voters());
-    let is_voting = before.iter().any(|voter| leaving.contains(voter));
-    let voters = if is_voting {
-        plan::voters(&survey, leaving)
-    } else {
-        before
-    };
+    let (mut plan, mut voters) = (plan_for(&survey, leaving)?, voters_for(&survey, leaving));
     if flags.output.output != OutputFormat::Json {
         plan.print()?;
-        if is_voting {
+        if voters != survey.chosen_voters() {
             crate::report!("the metadata voters become {}", join(&voters));
         }
     }
+    warn(&admin, &survey, &voters).await;
     let names = confirm::several("broker", &leaving.iter().map(u32::to_string).collect::<Vec<_>>());
     let mut sentence = "nothing was changed (dry run)".to_owned();
     if !flags.dry_run {
         confirm::ask(flags.confirm, &format!("Remove {names} permanently?"))?;
-        if is_voting {
-            admin.set_voters(&voters).await?;
-        }
-        for broker in leaving {
-            admin.set_retiring(*broker, true).await?;
-        }
-        // Topics may have been created on these brokers meanwhile. From now on none is.
-        plan = plan_for(&plan::survey(&admin).await?, leaving)?;
-        plan.start(&admin).await?;
+        (plan, voters) = match mark(&admin, leaving).await {
+            Ok(marked) => marked,
+            Err(error) => {
+                for broker in leaving.iter().filter(|broker| !is_retiring(&survey, **broker)) {
+                    admin
+                        .set_retiring(*broker, false)
+                        .await
+                        .with_context(|| format!("{error:#}"))?;
+                }
+                return Err(error);
+            }
+        };
+        plan.start(&admin).await.with_context(|| {
+            format!("the removal of {names} is incomplete, until you run this command again or with --undo")
+        })?;
         sentence = format!(
             "{names} will be removed once empty, also without this command; follow it with `tidelog cluster moves \
              --wait`"
@@ -104,6 +105,56 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         plan: Some(plan),
     };
     output::done(flags.output.output, &shown, &sentence)
+}
+
+fn is_retiring(survey: &Survey, id: u32) -> bool {
+    let mut brokers = survey.newest.brokers.iter();
+    brokers.any(|broker| broker.broker_id == id && broker.retirement.is_some())
+}
+
+fn voters_for(survey: &Survey, leaving: &[u32]) -> Vec<u32> {
+    let chosen = survey.chosen_voters();
+    if chosen.iter().any(|voter| leaving.contains(voter)) {
+        plan::voters(survey, leaving)
+    } else {
+        chosen
+    }
+}
+
+/// Warns of what the cluster loses with these brokers.
+async fn warn(admin: &Admin, survey: &Survey, voters: &[u32]) {
+    let before = survey.chosen_voters().len();
+    if voters.len() < before {
+        crate::report!(
+            "tidelog: warning: with {} in place of {before}, fewer brokers may fail; once you have added a broker, \
+             choose more with `tidelog cluster voters`",
+            plural(voters.len(), "voter")
+        );
+    }
+    if let Ok(deleted) = admin.list_deleted_topics().await
+        && let Some(first) = deleted.first()
+    {
+        crate::report!(
+            "tidelog: warning: deleted topics such as {} do not move, and may lose replicas or delay the removal; \
+             first restore those that you need",
+            first.name
+        );
+    }
+}
+
+/// Marks the brokers as retiring, and hands their votes on. Returns the moves that empty them, and
+/// the voters.
+async fn mark(admin: &Admin, leaving: &[u32]) -> Result<(Plan, Vec<u32>)> {
+    for broker in leaving {
+        admin.set_retiring(*broker, true).await?;
+    }
+    // Topics may have been created on these brokers meanwhile. From now on none is.
+    let survey = plan::survey(admin).await?;
+    let (plan, voters) = (plan_for(&survey, leaving)?, voters_for(&survey, leaving));
+    if voters != survey.chosen_voters() {
+        admin.set_voters(&voters).await?;
+    }
+    Ok((plan, voters))
 }
 
 fn plan_for(survey: &Survey, leaving: &[u32]) -> Result<Plan> {
@@ -130,8 +181,8 @@ fn plan_for(survey: &Survey, leaving: &[u32]) -> Result<Plan> {
 }
 
 async fn undo(admin: &Admin, survey: &Survey, flags: &Flags) -> Result<()> {
-    for broker in &flags.brokers {
-        admin.set_retiring(*broker, false).await?;
+    if let Some(broker) = flags.brokers.iter().find(|broker| !is_retiring(survey, **broker)) {
+        bail!("broker {broker} is not retiring, so there is nothing to undo; see `tidelog cluster moves`");
     }
     let away = survey.newest.placements.iter().filter(|one| {
         let is_leaving = |broker: &u32| one.from.contains(broker) && !one.to.contains(broker);
@@ -141,6 +192,10 @@ async fn undo(admin: &Admin, survey: &Survey, flags: &Flags) -> Result<()> {
         .map(|one| PartitionMove::cancel(&one.topic, one.partition))
         .collect();
     let cancelled = plural(cancel_all(admin, &moves).await?, "move");
+    // This comes last, so that an interrupted command can be repeated.
+    for broker in &flags.brokers {
+        admin.set_retiring(*broker, false).await?;
+    }
     let voters = survey.chosen_voters();
     let shown = DecommissionOutput {
         brokers: &flags.brokers,

@@ -80,6 +80,7 @@ async fn check(flags: &Flags) -> Result<Check> {
     let cluster = admin.describe_cluster().await?;
     let figures = figures(&admin, &cluster).await?;
     let (mut troubles, mut warnings) = (troubles(&cluster, &figures), Vec::new());
+    warnings.extend(tidelog_toolkit::verdict::lone_voter(&cluster));
     for finding in listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await) {
         match finding.severity {
             Severity::Error => troubles.push(finding.brief),

@@ -14,6 +14,7 @@ use tidelog_toolkit::moves::{Survey, time_to_copy};
 use tidelog_toolkit::units::rough_duration;
 use tidelog_types::{BrokerId, plural};
 
+use crate::commands::confirm::{self, ConfirmFlag};
 use crate::output::{Columns, or_dash};
 use crate::staleness::refuse_stale;
 
@@ -29,6 +30,9 @@ pub(crate) struct Plan {
     bytes_per_second: u64,
     #[serde(skip)]
     moves: Vec<PartitionMove>,
+    /// The partitions that move, as they were when the plan was made.
+    #[serde(skip)]
+    premises: Vec<Placement>,
 }
 
 /// The replicas that go from one broker to another. One side is missing if a replication factor
@@ -109,6 +113,7 @@ impl Plan {
         let planned = balance::plan(&brokers, &partitions, goal)
             .map_err(|shortage| anyhow::anyhow!(explain(shortage, &brokers, placements, &partitions)))?;
         let (mut routes, mut moves, mut reordered) = (BTreeMap::<_, (usize, u64)>::new(), Vec::new(), 0);
+        let mut premises = Vec::new();
         for (one, target) in placements.iter().zip(planned) {
             let target: Vec<_> = target.into_iter().map(BrokerId::get).collect();
             if target == one.to {
@@ -132,6 +137,7 @@ impl Plan {
                 (*replicas, *bytes) = (*replicas + 1, *bytes + survey.size_bytes(one));
             }
             moves.push(PartitionMove::to(&one.topic, one.partition, target));
+            premises.push(one.clone());
         }
         let bytes_per_second = survey.newest.bytes_per_second;
         let copies = routes
@@ -151,6 +157,7 @@ impl Plan {
             reordered,
             bytes_per_second,
             moves,
+            premises,
         })
     }
 
@@ -199,6 +206,16 @@ impl Plan {
         Ok(())
     }
 
+    /// Asks for confirmation. The answer may take long, so this fails if another operator has moved
+    /// one of the partitions meanwhile.
+    pub(crate) async fn confirm(&self, admin: &Admin, flag: ConfirmFlag, question: &str) -> Result<()> {
+        if confirm::would_ask(flag) {
+            confirm::ask(flag, question)?;
+            check_unchanged(&self.premises, &survey(admin).await?.newest.placements)?;
+        }
+        Ok(())
+    }
+
     /// Begins the moves. Fails with the first refusal, after the others have begun.
     pub(crate) async fn start(&self, admin: &Admin) -> Result<()> {
         let results = admin.move_partitions(&self.moves).await?;
@@ -209,6 +226,23 @@ impl Plan {
         let (refused, all) = (refusals.count() + 1, plural(self.moves.len(), "move"));
         Err(anyhow::Error::new(first).context(format!("the cluster refused {refused} of {all}")))
     }
+}
+
+fn check_unchanged(before: &[Placement], now: &[Placement]) -> Result<()> {
+    let targets: BTreeMap<_, _> = now
+        .iter()
+        .map(|one| ((&one.topic, one.partition), &one.to))
+        .collect();
+    for one in before {
+        if targets.get(&(&one.topic, one.partition)) != Some(&&one.to) {
+            bail!(
+                "{}-{} has changed since the plan was made, so nothing was moved; run the command again",
+                one.topic,
+                one.partition
+            );
+        }
+    }
+    Ok(())
 }
 
 fn explain(
@@ -225,9 +259,19 @@ fn explain(
                 BrokerState::Down => one.replicas.contains(&broker.spot.id),
                 BrokerState::Retiring => false,
             };
+            let is_down = |broker: &&Broker<'_>| broker.state == BrokerState::Down && !can_hold(broker);
+            let advice = match brokers.iter().find(is_down) {
+                Some(down) => format!(
+                    "start broker {}, which is down, or decommission it too",
+                    down.spot.id
+                ),
+                None => {
+                    "start another broker, or choose a lower replication factor with `tidelog topic alter`"
+                        .to_owned()
+                }
+            };
             format!(
-                "topic {} needs {}, but only {} could hold one; start another broker, or choose a lower \
-                 replication factor with `tidelog topic alter`",
+                "topic {} needs {}, but only {} could hold one; {advice}",
                 one.topic,
                 plural(one.factor.unwrap_or(0), "replica"),
                 plural(brokers.iter().filter(can_hold).count(), "broker")
@@ -239,5 +283,26 @@ fn explain(
             placements[at].topic,
             placements[at].partition
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn placed(partition: u32, to: &[u32]) -> Placement {
+        let mut one = Placement::default();
+        (one.topic, one.partition, one.to) = ("t".to_owned(), partition, to.to_vec());
+        one
+    }
+
+    #[test]
+    fn plan_holds_only_while_its_partitions_stay() {
+        let before = [placed(0, &[1])];
+        check_unchanged(&before, &[placed(0, &[1]), placed(1, &[2, 3])]).unwrap();
+        for now in [placed(0, &[1, 2, 3]), placed(1, &[1])] {
+            let error = check_unchanged(&before, &[now]).unwrap_err();
+            assert!(error.to_string().starts_with("t-0 has changed"), "{error}");
+        }
     }
 }

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ConfigChange};
 use tidelog_cluster::balance::Goal;
+use tidelog_cluster::configs::TopicConfigs;
 use tidelog_types::plural;
 
 use super::configs::{name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
 use crate::commands::cluster::plan::{self, Plan};
-use crate::commands::confirm::{self, ConfirmFlag};
+use crate::commands::confirm::ConfirmFlag;
 use crate::output::{self, OutputFlag, OutputFormat};
 use crate::suggest;
 
@@ -117,9 +118,15 @@ struct FactorOutput<'a> {
 
 async fn set_factor(flags: &Flags, factor: usize) -> Result<()> {
     let (admin, name) = (flags.connect.admin().await?, &flags.name);
-    if let Err(error) = admin.describe_topic(name).await {
-        return Err(suggest::topic_error(&admin, name, error).await);
-    }
+    let configs = match admin.describe_topic(name).await {
+        Ok(topic) => TopicConfigs::trusted(topic.configs),
+        Err(error) => return Err(suggest::topic_error(&admin, name, error).await),
+    };
+    ensure!(
+        configs.check_replicas(factor as u32).is_ok(),
+        "topic {name} needs more than {} for its min.insync.replicas; lower that config first",
+        plural(factor, "replica")
+    );
     let survey = plan::survey(&admin).await?;
     let plan = Plan::of(&survey, &[], Goal::Fill, |one| {
         (one.topic == *name).then_some(factor)
@@ -135,7 +142,8 @@ async fn set_factor(flags: &Flags, factor: usize) -> Result<()> {
             .iter()
             .any(|one| one.topic == *name && one.to.len() > factor)
         {
-            confirm::ask(flags.confirm, &format!("Keep only {replicas} of topic {name}?"))?;
+            let question = format!("Keep only {replicas} of topic {name}?");
+            plan.confirm(&admin, flags.confirm, &question).await?;
         }
         plan.start(&admin).await?;
     }
