@@ -180,8 +180,8 @@ async fn others_are_gone(
              stop that process, or correct the address in --cluster"
         ))),
         Err(why) => Err(Status::failed_precondition(format!(
-            "the metadata leader cannot reach this broker (id {broker}) at {place} ({why}); check that \
-             address in --cluster"
+            "the metadata leader cannot reach this broker (id {broker}) at {place} ({why}); it dials the address \
+             in its own --cluster, so give this broker that address, or join under a new id"
         ))),
     }
 }

@@ -37,7 +37,9 @@ async fn broker_without_a_cluster_denies_no_topic() -> Result<()> {
         let output = program.run(&["topic", "describe", "orders", "--timeout", "2"])?;
         refused(&output, 5, &["may exist", "has not formed"])
     })
-    .await
+    .await?;
+    let output = program.run(&["cluster", "balance", "--timeout", "2"])?;
+    refused(&output, 5, &["has not formed"])
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ pub(super) async fn follow(metadata: Metadata, rack: Option<String>, mut configu
             tracing::warn!(
                 voters = ?chosen.iter().map(|id| id.get()).collect::<Vec<_>>(),
                 "this broker's cluster.voters is out of date; list the current voters there before its next \
-                 start, or it may not find its cluster after the loss of its disk"
+                 start, or after the loss of its disk it may not find its cluster, or form a new one"
             );
             reported = Some(chosen.clone());
         }

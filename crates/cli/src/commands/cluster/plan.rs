@@ -47,7 +47,10 @@ struct Route {
 
 /// Asks the brokers where all partitions are. Fails if the cluster cannot move any.
 pub(crate) async fn survey(admin: &Admin) -> Result<Survey> {
-    let level = admin.describe_cluster().await?.feature_level;
+    let cluster = admin.describe_cluster().await?;
+    // A broker that has not joined knows no level.
+    refuse_stale(cluster.answered_by.as_ref())?;
+    let level = cluster.feature_level;
     if level < FOURTH.0 {
         bail!(
             "changing a cluster's shape needs feature level {FOURTH}, but this cluster is at level {level}; \

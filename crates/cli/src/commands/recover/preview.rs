@@ -78,7 +78,10 @@ impl Preview {
                 &self.behind,
                 "out of sync, so acknowledged records may be missing",
             ),
-            (&self.lost, "on no surviving broker, so all records are lost"),
+            (
+                &self.lost,
+                "neither here nor on a broker of --with, so all records are lost",
+            ),
             (
                 &self.gaps,
                 "without some records that readers had got, whose offsets stay unused",
