@@ -1,6 +1,6 @@
 # Prometheus with Tidelog's alerts, and Grafana with its dashboard, beside the three open brokers.
 #
-#   docker-compose -f deploy/docker-compose.yml -f deploy/observe.yml up -d
+#   docker-compose -f docker-compose.yml -f deploy/observe.yml up -d
 #
 # The dashboard is at http://localhost:13000, and the alerts are at http://localhost:19090/alerts.
 # Neither needs a login, so the ports are open to this host alone.
@@ -11,7 +11,7 @@ services:
     image: prom/prometheus:v2.53.0
     restart: unless-stopped
     ports: ["127.0.0.1:19090:9090"]
-    volumes: ["./prometheus:/etc/prometheus:ro", "prometheus:/prometheus"]
+    volumes: ["./deploy/prometheus:/etc/prometheus:ro", "prometheus:/prometheus"]
 
   grafana:
     image: grafana/grafana:11.1.0
@@ -23,8 +23,8 @@ services:
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/tidelog-dashboards/tidelog.json
     ports: ["127.0.0.1:13000:3000"]
     volumes:
-      - ./grafana/provisioning:/etc/grafana/provisioning:ro
-      - ./grafana/tidelog.json:/etc/tidelog-dashboards/tidelog.json:ro
+      - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
+      - ./deploy/grafana/tidelog.json:/etc/tidelog-dashboards/tidelog.json:ro
 
 volumes:
   prometheus:
