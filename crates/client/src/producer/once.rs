@@ -226,8 +226,8 @@ impl OnceSender {
         });
     }
 
-    /// Gives the oldest records their outcomes, and frees their buffer memory. The lane stays locked
-    /// meanwhile, so that a flush misses no record that has no outcome yet.
+    /// Gives the oldest records their outcomes, and frees their buffer memory. The lane stays
+    /// locked meanwhile, so that a flush misses no record that has no outcome yet.
     fn settle(&self, count: usize, outcome: impl Fn(usize, &PendingRecord) -> Result<OnceMetadata>) {
         self.shared.lanes.with(self.queue, |lane| {
             let count = count.min(lane.len());
