@@ -53,6 +53,8 @@ pub(crate) struct Connection {
     pub(crate) shows_coordinator_error: AtomicBool,
     /// True once the connection has carried a group member's request or a commit.
     pub(crate) serves_member: AtomicBool,
+    /// Number of FindCoordinator requests that wait for their turn.
+    pub(crate) queued_lookups: tokio::sync::watch::Sender<usize>,
 }
 
 /// The context of a request: everything except its body.

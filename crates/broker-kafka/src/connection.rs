@@ -5,7 +5,8 @@
 //! and only their responses wait in the queue. Every other request starts when it reaches the front
 //! of the queue. This has two consequences:
 //!
-//! - As in Kafka, a fetch that waits for records delays the requests behind it.
+//! - As in Kafka, a fetch that waits for records delays the requests behind it. Only a
+//!   FindCoordinator request ends that wait.
 //! - A commit can take effect before an earlier request of the same client, such as DeleteGroups,
 //!   that is still queued.
 

@@ -46,7 +46,10 @@ async fn route(call: Call, request: Request, held: &mut MemoryGuard) -> PendingR
         ApiKey::ApiVersions => handle(call, request, api_versions),
         ApiKey::Metadata => handle(call, request, cluster::metadata),
         ApiKey::DescribeCluster => handle(call, request, cluster::describe),
-        ApiKey::FindCoordinator => handle(call, request, cluster::find_coordinator),
+        ApiKey::FindCoordinator => {
+            let connection = Arc::clone(&call.connection);
+            fetch::ahead_of(connection, handle(call, request, cluster::find_coordinator))
+        }
         ApiKey::JoinGroup => handle(call, request, members::join),
         ApiKey::SyncGroup => handle(call, request, members::sync),
         ApiKey::Heartbeat => handle(call, request, members::heartbeat),

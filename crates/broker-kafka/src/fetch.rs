@@ -1,6 +1,8 @@
 //! Fetch: a long poll over several partitions. Batches are sent without copying.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use tidelog_broker::service::access::authorizer::Direction;
 use tidelog_broker::service::log::fetch::PartitionRef;
@@ -13,10 +15,10 @@ use tidelog_kafka::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use tidelog_kafka::{Request, messages};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 
-use crate::call::Call;
+use crate::call::{Call, Connection};
 use crate::cluster::{node_id, nodes};
 use crate::convert::{millis, partition_index, topic_ref};
-use crate::response::Response;
+use crate::response::{PendingResponse, Response};
 
 /// A requested topic and its partition indexes, to be echoed in the response.
 struct TopicKey {
@@ -25,8 +27,31 @@ struct TopicKey {
     partitions: Vec<i32>,
 }
 
-/// Handles a fetch, waiting until enough data is available.
+/// Keeps the fetches ahead of a coordinator lookup from waiting for records.
+///
+/// librdkafka retries a commit after 100 ms. If it learns of its coordinator later than that, it
+/// fails the commit and forgets the coordinator again, without end and without heartbeats.
+pub(crate) fn ahead_of(connection: Arc<Connection>, lookup: PendingResponse) -> PendingResponse {
+    connection.queued_lookups.send_modify(|count| *count += 1);
+    Box::pin(async move {
+        connection.queued_lookups.send_modify(|count| *count -= 1);
+        lookup.await
+    })
+}
+
+/// Handles a fetch, waiting until enough data is available or a lookup is queued behind it.
 pub(crate) async fn handle(call: Call, request: Request) -> Response {
+    let mut lookups = call.connection.queued_lookups.subscribe();
+    let is_queued = async move { lookups.wait_for(|count| *count > 0).await.is_ok() };
+    tokio::select! {
+        biased;
+        true = is_queued => {}
+        response = read(&call, request.clone(), Duration::MAX) => return response,
+    }
+    Box::pin(read(&call, request, Duration::ZERO)).await
+}
+
+async fn read(call: &Call, request: Request, max_wait: Duration) -> Response {
     let message = match call.read::<FetchRequest>(request) {
         Ok(message) => message,
         Err(ended) => return ended,
@@ -42,14 +67,15 @@ pub(crate) async fn handle(call: Call, request: Request) -> Response {
             permit: None,
         };
     }
-    let (keys, fetch) = decode(message);
+    let (keys, mut fetch) = decode(message);
+    fetch.max_wait = fetch.max_wait.min(max_wait);
     let reading = call.api.log.fetch(&call.caller, fetch);
     let (partitions, permit) = match call.api.stop.run_until_cancelled(reading).await {
         Some(read) => (read.partitions, Some(read.permit)),
         None => (stopping(&keys), None),
     };
     Response::Frame {
-        pieces: fetch_response::encode(&call.info, encode(&call, keys, partitions)),
+        pieces: fetch_response::encode(&call.info, encode(call, keys, partitions)),
         permit,
     }
 }

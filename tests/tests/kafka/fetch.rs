@@ -7,7 +7,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest};
+use kafka_protocol::messages::{FetchRequest, FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest};
 use tidelog_record::{Compression, split};
 use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::program::Program;
@@ -104,6 +104,26 @@ async fn kafka_w11_w13_long_poll_times_out_listing_partitions() -> Result<()> {
     let codes: Vec<_> = found.iter().map(|partition| partition.error_code).collect();
     ensure!(codes == [1, 3, 0], "{codes:?}");
     ensure!(began.elapsed().as_secs() < 5, "{:?}", began.elapsed());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn coordinator_lookup_ends_the_wait_of_the_fetch_before_it() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let mut client = KafkaClient::connect(&address).await?;
+    let (idle, began) = (fetch(&[(0, 0, 1000)]), Instant::now());
+    let fetching = client.send(12, &idle.clone().with_max_wait_ms(30_000)).await?;
+    let lookup = FindCoordinatorRequest::default().with_key("group".into());
+    let looking = client.send(2, &lookup).await?;
+    let fetched = client.response::<FetchRequest>(fetching).await?;
+    let partition = &fetched.responses[0].partitions[0];
+    ensure!(partition.error_code == 0 && offsets(partition)?.is_empty());
+    ensure!(began.elapsed().as_secs() < 30);
+    client.response::<FindCoordinatorRequest>(looking).await?;
+
+    let began = Instant::now();
+    read(&mut client, &idle.with_max_wait_ms(300)).await?;
+    ensure!(began.elapsed().as_millis() >= 300, "later fetches wait again");
     Ok(())
 }
 
