@@ -6,6 +6,9 @@
 //!    new set does. A joint configuration that cannot commit would stop the metadata log.
 //! 2. One change runs at a time. A leader that finds one unfinished completes it first.
 //! 3. A leader that no longer votes steps down once that is committed.
+//! 4. A node that has lost its vote in an entry that is not committed yet cannot campaign, but
+//!    candidates that lack this entry still need its vote. So it gives that vote although its log
+//!    is longer ([`Handover`]).
 
 use std::collections::BTreeSet;
 
@@ -23,6 +26,24 @@ pub trait Members {
 
     /// Returns the broker's node if it has the committed log, and has just responded.
     fn ready_node(&self, broker: BrokerId) -> Option<u64>;
+}
+
+/// The end of a change, as seen by a node that it takes the vote from. A position in the log is a
+/// term and an index.
+#[derive(Debug, Clone, Copy)]
+pub struct Handover<Term> {
+    /// The position of the joint configuration. It is committed, or the next would not exist.
+    pub joint: (Term, u64),
+    /// The term of the configuration after it, which the node does not know to be committed.
+    pub last_term: Term,
+}
+
+impl<Term: Ord + Copy> Handover<Term> {
+    /// True if a log that ends at `last` has the joint configuration. Its candidate then also needs
+    /// a majority of the new voters, who have all that was committed since.
+    pub fn admits(&self, (term, index): (Term, u64)) -> bool {
+        index >= self.joint.1 && (term == self.joint.0 || term >= self.last_term)
+    }
 }
 
 /// Returns the voters to change to, if a change is due. Call this only while the newest membership
@@ -46,6 +67,21 @@ pub fn next(members: &impl Members, chosen: &BTreeSet<BrokerId>) -> Option<Vec<u
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn r17_former_voter_admits_only_logs_that_have_the_joint_configuration() {
+        let handover = Handover {
+            joint: (5, 20),
+            last_term: 7,
+        };
+        for last in [(5, 20), (5, 23), (7, 21), (8, 21)] {
+            assert!(handover.admits(last), "{last:?}");
+        }
+        // The leader of term 6 may have been elected without it.
+        for last in [(5, 19), (4, 25), (6, 21), (7, 19)] {
+            assert!(!handover.admits(last), "{last:?}");
+        }
+    }
 
     /// A node's tens are its broker.
     struct Nodes(Vec<Vec<u64>>, Vec<u64>);

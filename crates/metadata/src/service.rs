@@ -204,9 +204,10 @@ impl RaftCalls {
             peers.call_back(broker, DIAL_BACK_TIMEOUT),
             self.probe_leader(broker)
         );
+        let hands_over = membership::hands_over_to(&self.raft, self.node, last).await;
         PreVote::by(VoterView {
             has_leader: self.has_leader(broker),
-            is_log_current: last >= self.raft.data_metrics().borrow().last_log,
+            is_log_current: hands_over || last >= self.raft.data_metrics().borrow().last_log,
             is_reached: dial == Dial::Connected,
             is_indispensable: self.is_indispensable(broker),
         })
@@ -349,10 +350,16 @@ impl raft_server::Raft for RaftCalls {
         let from = PeerRequest::of(&request)?.from;
         let message = request.into_inner();
         self.check_target(message.to_node)?;
-        let request = rpc::vote_request_from(&message).map_err(undecodable)?;
+        let mut request = rpc::vote_request_from(&message).map_err(undecodable)?;
         check_caller(from, &request.vote)?;
         if let Some(refusal) = self.refuse_while_led(from) {
             return Ok(Response::new(rpc::voted_to(&refusal)));
+        }
+        if membership::hands_over_to(&self.raft, self.node, request.last_log_id).await {
+            // openraft compares the logs itself.
+            request.last_log_id = request
+                .last_log_id
+                .max(self.raft.data_metrics().borrow().last_log);
         }
         let _ballot = self.contact.ballot.lock().await;
         let begun = tokio::time::Instant::now();

@@ -148,6 +148,42 @@ async fn r17_change_ends_whenever_its_leader_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn r17_former_voter_elects_the_new_one_that_lacks_the_last_entry() {
+    let mut group = Group::serving(3, 3).await;
+    let leader = group.leader().await;
+    let (heir, former) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let known = group.node(leader).raft().metrics().borrow().clone();
+    let last = known.last_applied.unwrap();
+    let has_all = |broker| group.node(broker).raft().metrics().borrow().last_applied == Some(last);
+    group.until(|| has_all(heir) && has_all(former)).await;
+
+    // These are the leader's last messages: the joint configuration, and for one node its end.
+    let membership = known.membership_config.membership();
+    let nodes: BTreeMap<_, _> = membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
+    let (old, new) = (membership.voter_ids().collect(), [group.node(heir).node_id().0]);
+    let sets = [vec![old, new.into()], vec![new.into()]];
+    let entry = |(sets, step): (&Vec<_>, u64)| crate::raft_types::Entry {
+        log_id: openraft::LogId::new(last.leader_id, last.index + step),
+        payload: openraft::EntryPayload::Membership(openraft::Membership::new(sets.clone(), nodes.clone())),
+    };
+    for (broker, count) in [(heir, 1), (former, 2)] {
+        let entries: Vec<_> = sets.iter().zip(1..=count).map(entry).collect();
+        let request = openraft::raft::AppendEntriesRequest {
+            vote: known.vote,
+            prev_log_id: Some(last),
+            leader_commit: Some(entries[0].log_id),
+            entries,
+        };
+        let response = group.node(broker).raft().append_entries(request).await;
+        assert!(response.unwrap().is_success());
+    }
+    group.stop(leader).await;
+    group.choose(heir, &[heir]).await;
+    group.until_voting(&[heir]).await;
+    group.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn r17_change_waits_for_a_voter_that_is_down() {
     let mut group = Group::serving(3, 1).await;
     group.stop(3).await;

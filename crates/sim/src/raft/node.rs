@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::voters::Handover;
 use tidelog_cluster::voting::{MAX_TERMS_SKIPPED, is_majority, term_after_start};
 use tidelog_history::EventKind;
 use tidelog_types::BrokerId;
@@ -364,6 +365,28 @@ impl Raft {
         self.when_durable(AfterSync::RequestVotes(self.term), context);
     }
 
+    /// True if this node may vote for a log that ends with this index and term.
+    pub(super) fn is_log_current(&self, (index, term): (u64, u64)) -> bool {
+        let (own_index, own_term) = self.last();
+        (term, index) >= (own_term, own_index) || self.handover().is_some_and(|it| it.admits((term, index)))
+    }
+
+    /// Returns the change that takes this node's vote, until the node knows it to be committed.
+    fn handover(&self) -> Option<Handover<u64>> {
+        let entries = self.log.iter().enumerate().rev();
+        let mut memberships = entries.filter_map(|(at, entry)| match &entry.payload {
+            Payload::Membership(sets) => Some((entry.term, at as u64 + 1, sets)),
+            Payload::Blank | Payload::Command(..) => None,
+        });
+        let ((last_term, last_index, now), (term, index, before)) =
+            (memberships.next()?, memberships.next()?);
+        let votes = now.iter().any(|set| set.contains(&self.node));
+        (!votes && before.len() > 1 && last_index > self.commit).then_some(Handover {
+            joint: (term, index),
+            last_term,
+        })
+    }
+
     fn on_vote_request(
         &mut self,
         from: Address,
@@ -379,8 +402,7 @@ impl Raft {
             self.check_vote(candidate, context);
         }
         self.see_term(term, context);
-        let (index, last_term) = self.last();
-        let is_current = (last.1, last.0) >= (last_term, index);
+        let is_current = self.is_log_current(last);
         let granted = term == self.term && is_current && self.vote.is_none_or(|vote| vote == candidate);
         if granted && self.vote.is_none() {
             self.vote = Some(candidate);

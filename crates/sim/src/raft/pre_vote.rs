@@ -220,13 +220,11 @@ impl Raft {
     }
 
     fn send_pre_vote(&self, request: &PreVoteRequest, is_reached: bool, context: &mut Context) {
-        let (index, term) = request.last;
-        let (own_index, own_term) = self.last();
         let sets = self.voters().into_iter();
         let voters: Vec<Vec<_>> = sets.map(|set| set.into_iter().map(broker_of).collect()).collect();
         let pre_vote = PreVote::by(VoterView {
             has_leader: self.has_leader(context),
-            is_log_current: (term, index) >= (own_term, own_index),
+            is_log_current: self.is_log_current(request.last),
             is_reached,
             is_indispensable: is_indispensable(&voters, &request.from.broker()),
         });
