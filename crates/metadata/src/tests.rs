@@ -160,6 +160,15 @@ impl Group {
         &self.nodes[&id(broker)].metadata
     }
 
+    /// Describes each running node on a line of its own.
+    fn states(&self) -> String {
+        let state = |Node { metadata, .. }: &Node| {
+            let raft = metadata.raft().metrics().borrow().to_string();
+            format!("\n{:?}, {:?}, {raft}", metadata.formation(), metadata.failure())
+        };
+        self.nodes.values().map(state).collect::<Vec<_>>().concat()
+    }
+
     async fn leader(&self) -> u32 {
         let any = self.nodes.values().next().unwrap();
         let mut watch = any.metadata.leader_watch();
@@ -167,11 +176,7 @@ impl Group {
         let wait = watch.wait_for(|leader| leader.is_some_and(|leader| alive(leader.broker)));
         let leader = tokio::time::timeout(DEADLINE, wait)
             .await
-            .unwrap_or_else(|_| {
-                let nodes = self.nodes.values().map(|node| &node.metadata);
-                let states = nodes.map(|node| (node.formation(), node.leader(), node.failure()));
-                panic!("no leader is elected: {:?}", states.collect::<Vec<_>>())
-            })
+            .unwrap_or_else(|_| panic!("no leader is elected:{}", self.states()))
             .unwrap();
         leader.unwrap().broker.get()
     }
@@ -245,7 +250,7 @@ impl Group {
 async fn formed(group: &Group, broker: u32) -> Result<(), FormError> {
     tokio::time::timeout(DEADLINE, group.node(broker).formed())
         .await
-        .expect("the cluster forms")
+        .unwrap_or_else(|_| panic!("node {broker} finds no cluster:{}", group.states()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
