@@ -251,6 +251,8 @@ impl raft_server::Raft for RaftCalls {
             .await
             .map_err(|error| stopped(&error))?;
         let cluster_id = self.metadata.peers().cluster_id();
+        // The borrow must end here. A second one beside it deadlocks with a waiting writer.
+        let term = self.raft.metrics().borrow().current_term;
         Ok(Response::new(pb::HelloResponse {
             node_id: self.node.0,
             pristine: !initialized,
@@ -261,7 +263,7 @@ impl raft_server::Raft for RaftCalls {
             voter_node_ids: self.voters().into_iter().collect(),
             leader: self.leader(),
             membership_index: self.membership_index(),
-            term: self.raft.metrics().borrow().current_term,
+            term,
             unreached,
             voter_addresses: membership::voters(&self.raft, self.metadata.peers())
                 .into_iter()

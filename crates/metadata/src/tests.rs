@@ -333,6 +333,31 @@ async fn state_survives_restart_of_all_nodes() {
     group.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn hellos_do_not_stop_a_busy_leader() {
+    let mut group = Group::new(2, 1).await;
+    group.start(1).await;
+    group.register(1, 10).await;
+    let config = group.config(2);
+    let peers = PeerPool::new(config.broker, config.voters.clone());
+    let greet = async {
+        for _ in 0..2000 {
+            let _ = crate::forming::find_leader(&config, group.node(1).raft(), &peers).await;
+        }
+    };
+    let work = async {
+        for broker in (11..20).cycle() {
+            group.register(1, broker).await;
+        }
+    };
+    tokio::select! {
+        () = greet => {}
+        () = work => {}
+    }
+    group.register(1, 20).await;
+    group.shutdown().await;
+}
+
 async fn refusal(config: MetadataConfig) -> DbError {
     let peers = PeerPool::new(config.broker, config.voters.clone());
     match Metadata::start(config, peers).await {
