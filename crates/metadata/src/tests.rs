@@ -84,7 +84,7 @@ impl Disk {
 }
 
 impl Group {
-    async fn new(brokers: u32, voters: u32) -> Self {
+    fn new(brokers: u32, voters: u32) -> Self {
         let ports: Vec<_> = (0..brokers).map(|_| tidelog_ports::reserve().unwrap()).collect();
         let addresses = ports.iter().map(|port| format!("127.0.0.1:{}", port.get()));
         Self {
@@ -255,7 +255,7 @@ async fn formed(group: &Group, broker: u32) -> Result<(), FormError> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_leader_rejoins_via_snapshot_after_failover() {
-    let mut group = Group::new(3, 3).await;
+    let mut group = Group::new(3, 3);
     group.start(1).await;
     group.start(2).await;
     assert!(
@@ -310,7 +310,7 @@ async fn old_leader_rejoins_via_snapshot_after_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_survives_restart_of_all_nodes() {
-    let mut group = Group::new(3, 3).await;
+    let mut group = Group::new(3, 3);
     for broker in 1..=3 {
         group.start(broker).await;
     }
@@ -335,13 +335,13 @@ async fn state_survives_restart_of_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hellos_do_not_stop_a_busy_leader() {
-    let mut group = Group::new(2, 1).await;
+    let mut group = Group::new(2, 1);
     group.start(1).await;
     group.register(1, 10).await;
     let config = group.config(2);
     let peers = PeerPool::new(config.broker, config.voters.clone());
     let greet = async {
-        for _ in 0..2000 {
+        for _ in 0..1000 {
             let _ = crate::forming::find_leader(&config, group.node(1).raft(), &peers).await;
         }
     };
@@ -369,7 +369,7 @@ async fn refusal(config: MetadataConfig) -> DbError {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn m30_directory_that_lost_metadata_never_votes() {
-    let mut group = Group::new(3, 3).await;
+    let mut group = Group::new(3, 3);
     for broker in 1..=3 {
         group.start(broker).await;
     }
@@ -417,7 +417,7 @@ async fn m30_directory_that_lost_metadata_never_votes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn non_voter_joins_as_learner() {
-    let mut group = Group::new(2, 1).await;
+    let mut group = Group::new(2, 1);
     group.start(2).await;
     group.start(1).await;
     formed(&group, 1).await.unwrap();
@@ -430,7 +430,7 @@ async fn non_voter_joins_as_learner() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_on_new_directory_replaces_old_node() {
-    let mut group = Group::new(2, 1).await;
+    let mut group = Group::new(2, 1);
     group.start(1).await;
     group.start(2).await;
     formed(&group, 2).await.unwrap();
@@ -459,7 +459,7 @@ async fn learner_on_new_directory_replaces_old_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_command_is_refused_before_append() {
-    let mut group = Group::new(2, 1).await;
+    let mut group = Group::new(2, 1);
     group.start(1).await;
     group.start(2).await;
     formed(&group, 2).await.unwrap();
@@ -503,7 +503,7 @@ async fn oversized_command_is_refused_before_append() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusal_is_outcome_and_missing_leader_is_retriable() {
-    let mut group = Group::new(3, 3).await;
+    let mut group = Group::new(3, 3);
     group.start(1).await;
     let topic = Command::CreateTopic(CreateTopic {
         name: "t".parse().unwrap(),

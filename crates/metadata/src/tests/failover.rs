@@ -10,7 +10,7 @@ use super::*;
 async fn wait_ends_on_response_fencing_or_timeout() {
     const FOR_EVER: Duration = Duration::from_hours(1);
     const A_MOMENT: Duration = Duration::from_millis(200);
-    let mut group = Group::new(2, 1).await;
+    let mut group = Group::new(2, 1);
     group.start(1).await;
     group.start(2).await;
     formed(&group, 2).await.unwrap();

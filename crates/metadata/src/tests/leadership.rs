@@ -13,7 +13,7 @@ use crate::raft_types::LogId;
 
 /// Starts three nodes. Returns the group, its leader and the leader's term.
 async fn led() -> (Group, u32, u64) {
-    let mut group = Group::new(3, 3).await;
+    let mut group = Group::new(3, 3);
     for broker in 1..=3 {
         group.start(broker).await;
     }
@@ -83,7 +83,7 @@ async fn unreachable_node_is_not_elected_but_learns_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_voter_keeps_leading() {
-    let mut group = Group::new(1, 1).await;
+    let mut group = Group::new(1, 1);
     group.start(1).await;
     group.register(1, 10).await;
     group.node(1).abdicate("a test wants it to");

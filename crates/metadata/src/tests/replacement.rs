@@ -11,7 +11,7 @@ use crate::Formation;
 
 impl Group {
     async fn of_three() -> Self {
-        let mut group = Self::new(3, 3).await;
+        let mut group = Self::new(3, 3);
         for broker in 1..=3 {
             group.start(broker).await;
         }
@@ -199,7 +199,7 @@ async fn m30_two_wiped_voters_form_no_cluster() {
 
 /// Starts a second process for a running broker, with its own directory and address.
 async fn second_process(group: &Group, broker: u32) -> Group {
-    let mut second = Group::new(1, 1).await;
+    let mut second = Group::new(1, 1);
     let disk = second.disks.remove(&id(1)).unwrap();
     let address = second.addresses.remove(&id(1)).unwrap();
     second.disks.insert(id(broker), disk);

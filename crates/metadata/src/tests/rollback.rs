@@ -46,7 +46,7 @@ impl Group {
 }
 
 async fn led() -> (Group, u32) {
-    let mut group = Group::new(3, 3).await;
+    let mut group = Group::new(3, 3);
     // Avoid snapshots, which would overwrite a node's whole state.
     group.raft = RaftConfig::default();
     group.start_all().await;

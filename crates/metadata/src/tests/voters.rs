@@ -8,7 +8,7 @@ use super::*;
 impl Group {
     /// Starts all brokers, and makes each register and serve.
     async fn serving(brokers: u32, voters: u32) -> Self {
-        let mut group = Self::new(brokers, voters).await;
+        let mut group = Self::new(brokers, voters);
         for broker in 1..=brokers {
             group.start(broker).await;
         }
