@@ -17,6 +17,15 @@ impl Log {
     fn obstacle(&self, broker: u32, voters: &[u32]) -> Option<Obstacle> {
         obstacle(&self.image, self.image.broker(id(broker)).unwrap(), &ids(voters))
     }
+
+    /// Broker 1 is removed afterwards, and broker 2 is retiring.
+    fn delete_topic_and_retire_two(&mut self) {
+        self.apply(delete(1)).unwrap();
+        for broker in [1, 2] {
+            self.apply(retire(broker, true)).unwrap();
+        }
+        self.apply(Command::RemoveBroker(id(1))).unwrap();
+    }
 }
 
 #[test]
@@ -69,11 +78,7 @@ fn r16_retiring_broker_gets_no_replica_until_that_is_undone() {
 #[test]
 fn r16_deleted_topic_stays_restorable() {
     let mut log = Log::with_topic(2, &[]);
-    log.apply(delete(1)).unwrap();
-    for broker in [1, 2] {
-        log.apply(retire(broker, true)).unwrap();
-    }
-    log.apply(Command::RemoveBroker(id(1))).unwrap();
+    log.delete_topic_and_retire_two();
     assert_eq!(
         log.obstacle(2, &[]),
         Some(Obstacle::LastCopy("t".parse().unwrap()))
@@ -90,11 +95,7 @@ fn r16_deleted_topic_stays_restorable() {
 #[test]
 fn r16_deleted_topic_keeps_the_replicas_of_its_minimum() {
     let mut log = Log::with_topic(3, &[("min.insync.replicas", "2")]);
-    log.apply(delete(1)).unwrap();
-    for broker in [1, 2] {
-        log.apply(retire(broker, true)).unwrap();
-    }
-    log.apply(Command::RemoveBroker(id(1))).unwrap();
+    log.delete_topic_and_retire_two();
     assert_eq!(
         log.obstacle(2, &[]),
         Some(Obstacle::MinimumCopy("t".parse().unwrap()))
