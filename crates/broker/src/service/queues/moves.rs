@@ -14,6 +14,7 @@ use tidelog_cluster::proposal;
 use tidelog_cluster::queue::{MoveState, MoveTask, QueueImage};
 use tidelog_share::Span;
 use tidelog_share::command::Outcome;
+use tidelog_share::report::Counts;
 use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
@@ -230,7 +231,7 @@ impl Mover {
             return Err(Refusal::new(ErrorCode::RequestTimedOut, obstacle.message));
         }
         if delivery.messages.is_empty() {
-            return self.check_nothing_waits(&delivery.image).await.map(|()| false);
+            return self.check_nothing_waits().await.map(|()| false);
         }
         let (messages, mut failure) = (delivery.messages, None);
         let targets: Vec<_> = messages
@@ -267,17 +268,21 @@ impl Mover {
         refused.or(failure).map_or(Ok(true), Err)
     }
 
-    /// With order per key, an empty receive is not the end while records wait behind a locked one.
-    async fn check_nothing_waits(&self, image: &ClusterImage) -> Result<(), Refusal> {
-        if !self.source.settings.ranking.orders_by_key || self.task.moved >= self.task.to_move {
+    /// Fails with a retriable error if an empty receive was not the end.
+    async fn check_nothing_waits(&self) -> Result<(), Refusal> {
+        if self.task.moved >= self.task.to_move {
             return Ok(());
         }
-        let readable = self.service.all_readable(image, &self.source).await?;
-        let counts = self.service.counts(&self.source, &readable, PATIENCE).await?;
-        if counts.available == 0 || counts.acquired + counts.delayed == 0 {
+        let report = self.service.report(&self.source, PATIENCE).await?;
+        let is_ordered = self.source.settings.ranking.orders_by_key;
+        let waits = |(id, span): &(TopicIdPartition, Span)| {
+            let own = report.partitions.iter().find(|one| one.partition == *id);
+            own.is_some_and(|own| has_waiting(own.offsets, own.counts, span.last, is_ordered))
+        };
+        if !self.spans.iter().any(waits) {
             return Ok(());
         }
-        let text = "messages wait behind one of their group that is in flight or delayed; start the task again later";
+        let text = "messages wait behind others that are in flight or delayed; start the task again later";
         Err(Refusal::new(ErrorCode::RequestTimedOut, text))
     }
 
@@ -310,5 +315,44 @@ impl Mover {
         records.iter_mut().for_each(dead_letters::strip);
         // The destination may still remember the original's id, and would drop the copy.
         self.service.send(&self.caller, queue, records, false).await
+    }
+}
+
+/// True if a partition may have records up to `last` that nobody holds. `offsets` and `counts` are
+/// from its report. They are newer than the empty receive, so the lock that held a record back may
+/// have ended since.
+fn has_waiting(offsets: Option<(Offset, Offset)>, counts: Counts, last: Offset, is_ordered: bool) -> bool {
+    let Some((unfinished, unscanned)) = offsets else {
+        return true;
+    };
+    let is_any_held = counts.acquired + counts.delayed > 0;
+    unscanned <= last || (unfinished <= last && counts.available > 0 && (is_ordered || !is_any_held))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn task_goes_on_while_one_of_its_records_waits() {
+        let waits = |unfinished, unscanned, (available, acquired), is_ordered| {
+            let counts = Counts {
+                available,
+                acquired,
+                ..Counts::default()
+            };
+            has_waiting(
+                Some((Offset(unfinished), Offset(unscanned))),
+                counts,
+                Offset(1),
+                is_ordered,
+            )
+        };
+        assert!(waits(0, 2, (1, 1), true), "behind a locked record");
+        assert!(waits(1, 2, (1, 0), true), "that lock has just ended");
+        assert!(waits(1, 1, (0, 0), false), "not scanned yet");
+        assert!(!waits(1, 2, (0, 1), true), "another worker has it");
+        assert!(!waits(1, 3, (1, 1), false), "so too, and a newer one waits");
+        assert!(!waits(2, 3, (1, 0), true), "only a newer one waits");
     }
 }
