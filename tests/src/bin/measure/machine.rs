@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -56,4 +56,18 @@ pub(crate) fn synced_mb_per_second() -> Result<f64> {
         file.sync_data()?;
     }
     Ok((DISK_MIB * MIB) as f64 / 1e6 / began.elapsed().as_secs_f64())
+}
+
+/// Writes and syncs 1 MiB at a time at this rate, which is the least that a durable copy must do.
+/// Returns the file, because freeing it disturbs syncs too.
+pub(crate) fn write_paced(rate_mib: u64, time: Duration) -> Result<File> {
+    let (mut file, chunk) = (tempfile::tempfile()?, payload(MIB));
+    let began = Instant::now();
+    for number in 0..rate_mib * time.as_secs() {
+        let due = Duration::from_secs_f64(number as f64 / rate_mib as f64);
+        std::thread::sleep(due.saturating_sub(began.elapsed()));
+        file.write_all(&chunk)?;
+        file.sync_data()?;
+    }
+    Ok(file)
 }

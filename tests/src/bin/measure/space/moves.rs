@@ -1,5 +1,5 @@
 //! Moves a large topic to another broker under load. Measures the speed, and the effect on other
-//! producers.
+//! producers. A plain writer of the same rate shows how much of that effect any copy would have.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
 
 use super::{MIB, at_rest, load, topic_bytes_on};
-use crate::pace;
+use crate::{machine, pace};
 
 const TOPIC: &str = "large";
 const PARTITIONS: u32 = 6;
@@ -27,6 +27,9 @@ pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
     at_rest(&cluster).await?;
     client.admin().set_move_rate(Some(rate_mib * MIB)).await?;
     let before = pace::run(client.clone(), LATENCY_WINDOW).await?;
+    let writing = tokio::task::spawn_blocking(move || machine::write_paced(rate_mib, LATENCY_WINDOW));
+    let control = pace::p99(&pace::run(client.clone(), LATENCY_WINDOW).await?);
+    let _written = writing.await??;
 
     let mib = topic_bytes_on(&cluster.brokers()[0], TOPIC)? / MIB;
     let planned = Duration::from_secs_f64(mib as f64 / rate_mib as f64);
@@ -37,8 +40,10 @@ pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
     let (before, during) = (pace::p99(&before), pace::p99(&during.await??));
     println!(
         "{mib} MiB moved in {took:.0} s: {:.1} MiB/s at a rate of {rate_mib}; p99 of 1,000 records a second: \
-         {before:.1} ms in the minute before, {during:.1} ms meanwhile ({:.2} times)",
+         {before:.1} ms before, {control:.1} ms beside a plain writer of that rate ({:.2} times), {during:.1} ms \
+         beside the move ({:.2} times)",
         mib as f64 / took,
+        control / before,
         during / before
     );
     Ok(())
