@@ -215,6 +215,17 @@ impl ClusterImage {
             .is_some_and(|known| known.epoch == incarnation.epoch && !known.fenced)
     }
 
+    /// True if the broker has registered again since `incarnation`, or was removed since.
+    pub fn has_replaced(&self, incarnation: BrokerIncarnation) -> bool {
+        match self.broker(incarnation.broker) {
+            Some(known) => known.epoch > incarnation.epoch,
+            // A broker epoch is the index of its registration.
+            None => {
+                self.removed_brokers.contains_key(&incarnation.broker) && self.index.0 > incarnation.epoch.0
+            }
+        }
+    }
+
     /// True if some partition is not led by its preferred leader, although that replica is in sync
     /// and should lead.
     pub fn is_unbalanced(&self) -> bool {

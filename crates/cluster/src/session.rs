@@ -44,7 +44,7 @@ pub enum Step {
 /// Reason for losing a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LossReason {
-    /// A newer registration of the broker is known.
+    /// A newer registration of the broker is known, or the broker was removed.
     Superseded,
     /// The metadata shows the broker as fenced.
     Fenced,
@@ -60,7 +60,7 @@ pub enum LossReason {
 impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Superseded => "the broker has a newer registration",
+            Self::Superseded => "the broker has a newer registration, or was removed",
             Self::Fenced => "the broker was fenced",
             Self::NotUnfenced => "the request to unfence the broker was rejected",
             Self::Silence => "heartbeats timed out, or other brokers could not reach this broker",
@@ -308,8 +308,7 @@ impl BrokerSession {
 impl Registration {
     /// Updates the state from an image. Returns the reason if the image ends the registration.
     fn observe(&mut self, image: &ClusterImage, incarnation: BrokerIncarnation) -> Option<LossReason> {
-        let known = image.broker(incarnation.broker);
-        if known.is_some_and(|broker| broker.epoch > self.epoch) {
+        if image.has_replaced(incarnation) {
             return Some(LossReason::Superseded);
         }
         self.is_unfenced = image.is_unfenced_as(incarnation);

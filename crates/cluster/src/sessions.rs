@@ -64,7 +64,8 @@ pub fn is_stale(since_contact: Option<Duration>, heartbeat_interval: Duration) -
 /// The response to a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeartbeatReply {
-    /// True if the broker has a newer registration, so the sender must register again.
+    /// True if the broker has a newer registration or was removed, so the sender must register
+    /// again.
     pub stale_epoch: bool,
     /// True unless the broker is registered and unfenced under the epoch that it sent.
     pub fenced: bool,
@@ -86,9 +87,8 @@ impl HeartbeatReply {
         is_reached: bool,
         since_quorum_ack: Duration,
     ) -> Self {
-        let known = image.broker(incarnation.broker);
         Self {
-            stale_epoch: known.is_some_and(|broker| broker.epoch > incarnation.epoch),
+            stale_epoch: image.has_replaced(incarnation),
             fenced: !image.is_unfenced_as(incarnation),
             is_reached: is_reached || mutant::is_on(Mutant::OneWaySession),
             since_quorum_ack,
@@ -278,6 +278,18 @@ mod tests {
         // The leader has not applied the newest registration yet, or has applied none.
         assert_eq!(answer(&[(old, false)], new), (false, true));
         assert_eq!(answer(&[], new), (false, true));
+    }
+
+    #[test]
+    fn heartbeat_of_removed_broker_is_stale() {
+        let removed = incarnation(1, 5);
+        let is_stale = |index| {
+            let image = crate::testing::without(index, removed.broker);
+            HeartbeatReply::of(&image, removed, false, Duration::ZERO).stale_epoch
+        };
+        assert!(is_stale(6));
+        // The id was removed before, and the leader has not applied this registration yet.
+        assert!(!is_stale(4));
     }
 
     #[test]

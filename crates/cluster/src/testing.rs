@@ -39,3 +39,14 @@ pub(crate) fn image(index: u64, brokers: &[(BrokerIncarnation, bool)]) -> Cluste
     image.replay(MetadataIndex(index), &changes);
     image
 }
+
+/// Returns an image at `index` from which this broker was removed.
+pub(crate) fn without(index: u64, broker: BrokerId) -> ClusterImage {
+    let directory = DirectoryId::from_slice(&[7; 16]).unwrap();
+    let mut image = ClusterImage::default();
+    image.replay(
+        MetadataIndex(index),
+        &[Change::BrokerRemoved { broker, directory }],
+    );
+    image
+}

@@ -237,6 +237,17 @@ fn newer_registration_in_image_or_response_ends_session() {
 }
 
 #[test]
+fn removal_ends_registration_that_was_never_unfenced() {
+    let mut session = just_registered();
+    session.heartbeat_answered(ms(0), unreached(true));
+    assert_eq!(session.advance(ms(1), &testing::without(6, me())), None);
+    assert_eq!(
+        session.advance(ms(2), &testing::without(8, me())),
+        Some(lost(LossReason::Superseded))
+    );
+}
+
+#[test]
 fn fenced_response_extends_session_only_before_unfencing() {
     let mut session = serving();
     session.heartbeat_answered(ms(3_000), answer(false, true));
