@@ -20,8 +20,9 @@ pub trait StateLog: Send + Sync + 'static {
     /// Returns the timestamp for data that expires by age, in milliseconds since the Unix epoch.
     fn stamp_ms(&self) -> i64;
 
-    /// True once [`Self::stamp_ms`] is the cluster's time, and not only this machine's.
-    fn has_cluster_time(&self) -> bool;
+    /// Returns a time that the cluster's time has reached for certain, or `None` while only this
+    /// machine's time is known.
+    fn expiry_ms(&self) -> Option<i64>;
 
     /// Appends a batch atomically and returns the new log end offset. Batches are stored in call
     /// order, so the caller must await one call before making the next. Waits only for buffer

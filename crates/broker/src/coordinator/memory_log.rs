@@ -131,8 +131,8 @@ impl StateLog for MemoryLog {
         self.led(partition, epoch, |_| Ok(()))
     }
 
-    fn has_cluster_time(&self) -> bool {
-        true
+    fn expiry_ms(&self) -> Option<i64> {
+        Some(self.stamp_ms())
     }
 
     fn stamp_ms(&self) -> i64 {

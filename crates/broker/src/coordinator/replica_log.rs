@@ -63,9 +63,8 @@ impl StateLog for ReplicaLog {
         self.partition(partition)?.high_watermark(epoch).map(drop)
     }
 
-    fn has_cluster_time(&self) -> bool {
-        self.replicas()
-            .is_ok_and(|replicas| replicas.clock().expiry_ms().is_some())
+    fn expiry_ms(&self) -> Option<i64> {
+        self.replicas().ok()?.clock().expiry_ms()
     }
 
     fn stamp_ms(&self) -> i64 {

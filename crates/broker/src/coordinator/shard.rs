@@ -151,7 +151,10 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
 
     async fn serve(&mut self, machine: K::Machine, replayed_bytes: Option<usize>, started: Instant) -> Next {
         let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
-        let clock = Clock { started };
+        let clock = Clock {
+            started,
+            ends_waits: K::NEEDS_CLUSTER_TIME,
+        };
         self.leadership.loaded();
         let coordinated = K::coordinated_count(&machine);
         let elapsed_ms = started.elapsed().as_millis() as u64;
@@ -223,7 +226,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
 
 async fn await_cluster_time(log: &impl StateLog, noun: &str) {
     let mut warn_at = Some(Instant::now() + LONG_CLOCK_WAIT);
-    while !log.has_cluster_time() {
+    while log.expiry_ms().is_none() {
         if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!(
                 "this broker cannot coordinate {noun}s, because the brokers' clocks disagree; check time \
@@ -440,13 +443,16 @@ fn batch<K: Kind>(
 #[derive(Clone, Copy)]
 struct Clock {
     started: Instant,
+    /// True if the wall clock ends waits. It must then err towards an earlier time.
+    ends_waits: bool,
 }
 
 impl Clock {
     fn now(self, log: &impl StateLog) -> Now {
+        let reached_ms = self.ends_waits.then(|| log.expiry_ms()).flatten();
         Now {
             monotonic: self.started.elapsed(),
-            wall_ms: log.stamp_ms(),
+            wall_ms: reached_ms.unwrap_or_else(|| log.stamp_ms()),
         }
     }
 

@@ -48,8 +48,10 @@ impl Opener {
         self.readers.acquire().await
     }
 
+    /// Returns the time by which delays end. It errs towards an earlier time (Q6).
     pub(super) fn now_ms(&self) -> i64 {
-        self.replicas.clock().stamp_ms()
+        let clock = self.replicas.clock();
+        clock.expiry_ms().unwrap_or_else(|| clock.stamp_ms())
     }
 
     pub(super) async fn run<T: Send + 'static>(

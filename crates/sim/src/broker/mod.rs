@@ -408,6 +408,11 @@ impl Process {
         clock.expiry_ms(self.wall_ms(context), self.local(context))
     }
 
+    /// Returns the time by which waits end. It errs towards an earlier time (Q6).
+    fn reached_ms(&self, context: &Context) -> i64 {
+        self.expiry_ms(context).unwrap_or_else(|| self.stamp_ms(context))
+    }
+
     fn tick(&mut self, context: &mut Context) {
         self.raft.tick(context);
         self.tick_proposals(context);

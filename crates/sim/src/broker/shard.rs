@@ -688,9 +688,14 @@ impl Process {
     }
 
     fn coordinator_now<K: Kind>(&self, context: &Context) -> Now {
+        let wall_ms = if K::NEEDS_CLUSTER_TIME {
+            self.reached_ms(context)
+        } else {
+            self.stamp_ms(context)
+        };
         Now {
             monotonic: self.local(context),
-            wall_ms: self.stamp_ms(context) + K::skew_ms(self.broker, &context.config),
+            wall_ms: wall_ms + K::skew_ms(self.broker, &context.config),
         }
     }
 }

@@ -138,7 +138,7 @@ impl Process {
             Plan::Wait => None,
             Plan::Respond(result) => Some(result),
             Plan::Read => {
-                let now_ms = self.stamp_ms(context) + context.config.queues().skew_ms(self.broker);
+                let now_ms = self.reached_ms(context) + context.config.queues().skew_ms(self.broker);
                 let (mut runs, mut until) = (Runs::new(scan.clone(), from, log, now_ms), from);
                 let (labels, mut digest) = (context.config.queues().work.labels, Digest::new(from));
                 for batch in self
