@@ -37,6 +37,8 @@ LOGIN = json.loads(os.environ.get("KAFKA_LOGIN", "{}"))
 NUMBER_BYTES = 8
 # librdkafka does not repeat a fetch of committed offsets that fails with one of these.
 COORDINATOR_MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE)
+# A request to a frozen or unreachable broker ends with one of these, and is reported.
+TIMED_OUT = (KafkaError._TIMED_OUT, KafkaError._TIMED_OUT_QUEUE, KafkaError.REQUEST_TIMED_OUT)
 
 
 class Told:
@@ -122,8 +124,10 @@ def records_of(consumer, without_offsets=None):
         error = record.error()
         if not error:
             yield record
-        elif without_offsets and error.code() in COORDINATOR_MOVED:
+        elif without_offsets and error.code() in COORDINATOR_MOVED + TIMED_OUT:
             without_offsets(error)
+        elif error.code() in TIMED_OUT:
+            print(f"reading on: {error}", file=sys.stderr)
         else:
             sys.exit(f"librdkafka cannot read on: {error}")
 

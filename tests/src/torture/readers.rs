@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tidelog_client::{Consumer, ErrorKind, OffsetAt};
+use tidelog_client::{Client, Consumer, ErrorKind, OffsetAt};
 use tidelog_history::EventKind;
 use tidelog_history::event::{ReadRecord, Reader, Value};
-use tidelog_types::{LeaderEpoch, Offset};
+use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -59,6 +59,43 @@ impl Readers {
             done??;
         }
         Ok(())
+    }
+}
+
+/// Reads two records of every partition. The running readers start at random offsets, so they may
+/// need longer than L31 allows to reach each partition of a long run.
+pub async fn visit_partitions(client: &Client, topic: &Topic, recorder: &Recorder) -> Result<()> {
+    for partition in &topic.partitions {
+        let number = partition.partition.0;
+        let start = [(partition.clone(), OffsetAt::Earliest)];
+        let mut consumer = client.consumer().assign(start).build().await?;
+        let mut from = 0;
+        for _ in 0..2 {
+            let record = consumer.recv().await?;
+            let read = (from, record.offset, number_of(record.value.as_ref())?);
+            recorder.note(read_event(Reader(u32::MAX - number), topic.named(number), read));
+            from = record.offset + 1;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the event of a reader at `from` that got the record at `offset`.
+fn read_event(
+    reader: Reader,
+    partition: TopicIdPartition,
+    (from, offset, value): (u64, u64, Value),
+) -> EventKind {
+    EventKind::Read {
+        reader,
+        partition,
+        from: Offset(from),
+        next: Offset(offset + 1),
+        records: vec![ReadRecord {
+            offset: Offset(offset),
+            value,
+        }],
+        log_start: Offset::ZERO,
     }
 }
 
@@ -128,17 +165,8 @@ impl ReaderTask {
         loop {
             let (partition, offset, value) = source.next().await?;
             let from = next.insert(partition, offset + 1).unwrap_or(offset);
-            self.recorder.note(EventKind::Read {
-                reader,
-                partition: self.topic.named(partition),
-                from: Offset(from),
-                next: Offset(offset + 1),
-                records: vec![ReadRecord {
-                    offset: Offset(offset),
-                    value,
-                }],
-                log_start: Offset::ZERO,
-            });
+            let event = read_event(reader, self.topic.named(partition), (from, offset, value));
+            self.recorder.note(event);
             let furthest = self.furthest.entry(partition).or_default();
             *furthest = (*furthest).max(offset);
         }

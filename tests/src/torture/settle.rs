@@ -17,7 +17,7 @@ use super::keys::Keys;
 use super::members::{GROUP, Members, record_committed_offsets};
 use super::nemesis::Nemesis;
 use super::ordered::OrderedQueues;
-use super::readers::Readers;
+use super::readers::{Readers, visit_partitions};
 use super::recorder::Recorder;
 use super::security::Churn;
 use super::senders::{Recovery, Senders, number_of};
@@ -90,6 +90,9 @@ impl ActiveRun {
             owed: self.topic.all_named().into_iter().map(owed).collect(),
         });
         self.wait_for_recovery(&recovery).await?;
+        let visit = visit_partitions(&self.client, &self.topic, &self.recorder);
+        let visited = tokio::time::timeout(RECOVERY_TIMEOUT, visit).await;
+        visited.context("a partition cannot be read after healing")??;
         self.stop.cancel();
         self.senders.done().await?;
         self.readers.done().await?;
