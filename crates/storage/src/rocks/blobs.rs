@@ -17,10 +17,10 @@ use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rocksdb::{AsColumnFamilyRef, DB};
 use tidelog_types::LocalPartition;
 
-use super::compaction::compact;
+use super::compaction::{MAX_COMPACTION_BYTES, compact};
 use super::db::Family;
-use super::keys;
 use super::shared::SharedState;
+use super::{database_files, keys};
 
 /// Maximum amount of blob data that one compaction rewrites, as a multiple of the memtable size.
 /// `BLOBS_PER_KEYS` may raise the limit. About this many memtables are flushed during the
@@ -60,7 +60,7 @@ impl BlobGc {
         let records = shared.engine.db.family(Family::Records);
         let began = Instant::now();
         let mut left = match self.left {
-            0 => BlobFiles::read(db, &records)?.count,
+            0 => BlobFiles::read(db, &records)?.count(),
             left => left,
         };
         // An error ends the collection.
@@ -143,9 +143,10 @@ fn collect(shared: &SharedState, part: f64) -> Result<(), rocksdb::Error> {
 }
 
 /// Statistics of the blob files.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct BlobFiles {
-    count: u64,
+    /// Size of each file, oldest first.
+    sizes: Vec<u64>,
     total_bytes: u64,
     garbage_bytes: u64,
     /// Size of the SST files that hold the keys.
@@ -155,8 +156,9 @@ struct BlobFiles {
 impl BlobFiles {
     fn read(db: &DB, records: &impl AsColumnFamilyRef) -> Result<Self, rocksdb::Error> {
         let value = |name: &str| Ok(db.property_int_value_cf(records, name)?.unwrap_or(0));
+        let files = database_files::blob_files(db)?;
         Ok(Self {
-            count: value("rocksdb.num-blob-files")?,
+            sizes: files.iter().map(|file| file.bytes).collect(),
             total_bytes: value("rocksdb.live-blob-file-size")?,
             garbage_bytes: value("rocksdb.live-blob-file-garbage-size")?,
             key_bytes: db
@@ -165,28 +167,37 @@ impl BlobFiles {
         })
     }
 
+    fn count(&self) -> u64 {
+        self.sizes.len() as u64
+    }
+
     /// Returns how many of the oldest blob files to collect in one pass, given the free disk space.
-    /// Plans to use only three quarters of that space, and assumes that each file is fully live.
-    /// The margin is needed because other writes continue meanwhile, and a compaction that runs out
-    /// of space would fail the store.
+    /// Plans to use only three quarters of that space, for the copies of the keys and of the files,
+    /// and assumes that each file is fully live. The margin is needed because other writes continue
+    /// meanwhile, and a compaction that runs out of space would fail the store.
     fn files_for_a_pass(&self, free_bytes: u64, pass_bytes: u64) -> Option<u64> {
-        let file_bytes = (self.total_bytes / self.count.max(1)).max(1);
-        let max_bytes = pass_bytes.max(BLOBS_PER_KEYS * self.key_bytes).max(file_bytes);
-        let room = (free_bytes / 4 * 3).min(max_bytes);
-        if self.total_bytes - self.garbage_bytes <= room {
-            return Some(self.count);
+        let oldest_bytes = self.sizes.first().copied().unwrap_or(0);
+        let max_bytes = pass_bytes.max(BLOBS_PER_KEYS * self.key_bytes).max(oldest_bytes);
+        let beside_keys = (free_bytes / 4 * 3).checked_sub(self.key_bytes.min(MAX_COMPACTION_BYTES))?;
+        let mut room = beside_keys.min(max_bytes);
+        if self.total_bytes.saturating_sub(self.garbage_bytes) <= room {
+            return Some(self.count());
         }
-        let files = (room / file_bytes).min(self.count - 1);
+        let fitting = self.sizes.iter().map_while(|bytes| {
+            room = room.checked_sub(*bytes)?;
+            Some(())
+        });
+        let files = fitting.count() as u64;
         (files > 0).then_some(files)
     }
 
     /// Returns `files` as a fraction of all blob files.
     fn part(&self, files: u64) -> f64 {
-        if files == self.count {
+        if files == self.count() {
             return 1.0;
         }
         // Add half a file, because RocksDB rounds down.
-        (files as f64 + 0.5) / self.count as f64
+        (files as f64 + 0.5) / self.count() as f64
     }
 }
 
@@ -199,23 +210,36 @@ mod tests {
     #[test]
     fn pass_size_is_limited_by_free_space() {
         let blobs = BlobFiles {
-            count: 100,
+            sizes: vec![2 * MIB; 100],
             total_bytes: 200 * MIB,
             garbage_bytes: 120 * MIB,
             key_bytes: MIB,
         };
         let files = |free| blobs.files_for_a_pass(free * MIB, 1024 * MIB);
         assert_eq!(files(200), Some(100), "all that lives fits");
-        assert_eq!(files(40), Some(15), "30 MiB are counted on");
-        assert_eq!(files(3), Some(1));
-        assert_eq!(files(2), None, "not one file fits");
+        assert_eq!(files(40), Some(14), "30 MiB are counted on, one for the keys");
+        assert_eq!(files(4), Some(1));
+        assert_eq!(files(3), None, "not one file fits");
         assert_eq!((blobs.part(100), blobs.part(15)), (1.0, 0.155));
+    }
+
+    #[test]
+    fn pass_fits_with_its_keys_if_the_oldest_files_are_the_largest() {
+        let blobs = BlobFiles {
+            sizes: [[25 * MIB; 8], [MIB; 8]].concat(),
+            total_bytes: 208 * MIB,
+            garbage_bytes: MIB,
+            key_bytes: 27 * MIB,
+        };
+        let files = |free| blobs.files_for_a_pass(free * MIB, 1024 * MIB);
+        assert_eq!(files(136), Some(3));
+        assert_eq!(files(32), None, "the keys alone take more");
     }
 
     #[test]
     fn pass_is_short_unless_keys_are_large() {
         let blobs = |key_bytes| BlobFiles {
-            count: 1000,
+            sizes: vec![100 * MIB; 1000],
             total_bytes: 100_000 * MIB,
             garbage_bytes: 50_000 * MIB,
             key_bytes,

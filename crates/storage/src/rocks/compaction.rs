@@ -5,6 +5,9 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use super::db::Family;
 use super::shared::SharedState;
 
+/// The most that RocksDB rewrites in one compaction, in bytes.
+pub(crate) const MAX_COMPACTION_BYTES: u64 = 1600 * 1024 * 1024;
+
 /// Compacts a key range of `records`, unless the store is closing.
 pub(crate) fn compact(shared: &SharedState, from: &[u8], until: &[u8]) {
     #[cfg(test)]

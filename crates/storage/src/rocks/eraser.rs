@@ -43,8 +43,6 @@ const MIN_BYTES_PER_S: f64 = 8.0 * 1024.0 * 1024.0;
 const DELAY_PART: u32 = 10;
 /// Size of the blob files that one compaction rewrites, as a multiple of the memtable size.
 const MEMTABLES_PER_PASS: u64 = 2;
-/// The most that RocksDB rewrites in one compaction, in bytes.
-const MAX_COMPACTION_BYTES: u64 = 1600 * 1024 * 1024;
 /// Interval between checks of whether deleted files are gone.
 const POLL: Duration = Duration::from_millis(200);
 /// Longest wait for that. The round then fails, so that it is logged and later requests are served.
@@ -194,7 +192,7 @@ impl Eraser<'_> {
         let shared = self.shared;
         let key_bytes = deleted_ranges::key_bytes(&shared.engine.db);
         // A flush or a compaction that runs out of space would fail the store.
-        if !emptying::has_room_to_move(shared, key_bytes.clamp(1, MAX_COMPACTION_BYTES)) {
+        if !emptying::has_room_to_move(shared, key_bytes.clamp(1, compaction::MAX_COMPACTION_BYTES)) {
             return Err(no_room());
         }
         shared.engine.flush()?;
