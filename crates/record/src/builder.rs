@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tidelog_types::{Offset, ProducerStamp};
+use tidelog_types::{Marker, Offset, ProducerStamp};
 
 use crate::compress::compress;
 use crate::compression::Compression;
@@ -10,7 +10,7 @@ use crate::header::{ID_EXPIRY_MARK, seal};
 use crate::validate::NO_TIMESTAMP;
 use crate::varint::{len_i64, put_i64};
 use crate::{
-    Attributes, Batch, BatchHeader, BuildError, HEADER_BYTES, MAX_OPENED_BYTES, MAX_RECORDS_PER_BATCH,
+    Attributes, Batch, BatchHeader, BuildError, HEADER_BYTES, MAX_OPENED_BYTES, MAX_RECORDS_PER_BATCH, marker,
 };
 
 /// A borrowed record to append. The headers can be any cloneable iterator, such as a slice's
@@ -281,6 +281,23 @@ impl BatchBuilder {
         } else {
             timestamp_ms - self.first_timestamp_ms
         }
+    }
+}
+
+impl Batch {
+    /// Builds a marker. `timestamp_ms` is in milliseconds since 1970.
+    pub fn marker(marker: Marker, timestamp_ms: i64) -> Result<Self, BuildError> {
+        let (key, value) = (marker::key(marker), marker::value(marker));
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.append(NewRecord::new(timestamp_ms, Some(&key), Some(&value)))?;
+        let batch = builder.build(None)?;
+        let header = BatchHeader {
+            attributes: Attributes::MARKER,
+            producer_id: marker.producer.id.0.cast_signed(),
+            producer_epoch: marker.producer.epoch.0.cast_signed(),
+            ..*batch.header()
+        };
+        Ok(batch.with_header(header))
     }
 }
 

@@ -28,6 +28,9 @@ impl Batch {
         limit_bytes: usize,
         mut keep: impl FnMut(&RecordView<'_>) -> bool,
     ) -> Result<RetainOutcome, OpenError> {
+        if self.header().attributes.is_control() {
+            return Ok(RetainOutcome::All);
+        }
         let records = self.open(limit_bytes)?;
         let mut cursor = Cursor::new(self.header());
         let mut rest = &records.payload()[..];

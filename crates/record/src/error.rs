@@ -128,7 +128,7 @@ pub enum BatchError {
     /// Undefined attribute bits are set.
     #[error("record batch has unknown attribute bits {bits:#06x}; the producer is too new or faulty")]
     Attributes { bits: u16 },
-    /// The batch uses a feature that is reserved for brokers, or that Tidelog does not support yet.
+    /// The batch uses a feature that is reserved for brokers.
     #[error("the producer uses {what}, which Tidelog does not accept; turn that feature off in the producer")]
     NotForProducers { what: &'static str },
     /// The first timestamp is before 1970.

@@ -1,6 +1,6 @@
 //! Decodes the 61-byte batch header, and makes the checks that every reader needs.
 
-use tidelog_types::{BatchInfo, LeaderEpoch, Offset, ProducerStamp};
+use tidelog_types::{BatchInfo, BatchKind, LeaderEpoch, Offset, ProducerStamp};
 
 use crate::compression::MAX_OPENED_BYTES;
 use crate::{BatchError, Compression};
@@ -48,6 +48,7 @@ impl Attributes {
     const CONTROL: u16 = 1 << 5;
     const DELETE_HORIZON: u16 = 1 << 6;
     const KNOWN: u16 = 0b111_1111;
+    pub(crate) const MARKER: Self = Self(Self::TRANSACTIONAL | Self::CONTROL);
 
     /// Returns the compression codec, or `None` for a number that Kafka has not assigned.
     pub fn compression(self) -> Option<Compression> {
@@ -67,6 +68,11 @@ impl Attributes {
     /// Whether the batch belongs to a transaction.
     pub const fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
+    }
+
+    /// Returns these attributes with the transactional bit set or cleared.
+    pub(crate) const fn with_transactional(self, is_set: bool) -> Self {
+        Self(self.0 & !Self::TRANSACTIONAL | if is_set { Self::TRANSACTIONAL } else { 0 })
     }
 
     /// True if the records are control markers, meant for client libraries and not for
@@ -212,15 +218,22 @@ impl BatchHeader {
     }
 
     /// Converts the header to `BatchInfo`, the summary that other crates use. A batch without a
-    /// leader epoch gets epoch 0.
+    /// leader epoch gets epoch 0. A marker's fields are in its payload, so only
+    /// [`BatchView::info`](crate::BatchView::info) recognises one.
     pub fn info(&self) -> BatchInfo {
+        let producer = self.producer();
+        let kind = match producer {
+            Some(_) if self.attributes.is_transactional() => BatchKind::Transactional,
+            _ => BatchKind::Plain,
+        };
         BatchInfo {
             base_offset: self.base_offset,
             last_offset: self.last_offset(),
             leader_epoch: self.leader_epoch.unwrap_or_default(),
             max_timestamp_ms: self.max_timestamp_ms,
             size_bytes: self.size_bytes,
-            producer: self.producer(),
+            producer,
+            kind,
         }
     }
 

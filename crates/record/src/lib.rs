@@ -43,6 +43,7 @@
 //! | `validate` | validation of produced and stored batches |
 //! | `record_check` | validation of produced records |
 //! | `patch` | fields that a leader or a producer fills in later; header-only batches |
+//! | `marker` | the record that ends a transaction |
 //! | `compact` | removal of records from a batch |
 //! | `split` | splitting of concatenated batches |
 //! | `builder` | building a batch |
@@ -59,6 +60,7 @@ mod error;
 pub mod fuzz;
 mod header;
 mod iter;
+mod marker;
 mod patch;
 mod record_check;
 mod split;

@@ -44,6 +44,26 @@ impl Batch {
     #[must_use]
     pub fn stamped(self, producer: Option<ProducerStamp>) -> Self {
         let header = self.header().with_producer(producer);
+        self.with_header(header)
+    }
+
+    /// Like [`Batch::stamped`], and makes the batch part of its producer's transaction.
+    #[must_use]
+    pub fn stamped_in_transaction(self, producer: ProducerStamp) -> Self {
+        let mut header = self.header().with_producer(Some(producer));
+        header.attributes = header.attributes.with_transactional(true);
+        self.with_header(header)
+    }
+
+    /// Makes a batch of a committed transaction a plain one, which needs no marker.
+    #[must_use]
+    pub fn without_transaction(self) -> Self {
+        let mut header = *self.header();
+        header.attributes = header.attributes.with_transactional(false);
+        self.with_header(header)
+    }
+
+    pub(crate) fn with_header(self, header: BatchHeader) -> Self {
         let mut bytes = writable(self.into_bytes());
         let header = seal(&mut bytes, header);
         Self::sealed(header, bytes.freeze())
@@ -56,9 +76,18 @@ impl Batch {
             max_timestamp_ms,
             ..*self.header()
         };
-        let mut bytes = writable(self.into_bytes());
-        let header = seal(&mut bytes, header);
-        Self::sealed(header, bytes.freeze())
+        self.with_header(header)
+    }
+
+    /// Returns a stored batch's bare header, without its producer. It moves a reader past offsets
+    /// that it must not see.
+    #[must_use]
+    pub fn emptied(&self) -> Self {
+        let range = EmptiedRange {
+            producer: None,
+            ..self.info().into()
+        };
+        Self::header_only(range).expect("a framed batch has valid offsets")
     }
 
     /// Builds a batch without records that covers a range of offsets. Compaction writes one where

@@ -16,8 +16,8 @@ impl Batch {
     ///
     /// The checks run cheapest first: size, framing, base offset 0, record count (equal to last
     /// offset delta + 1, positive, and plausible for the payload), attribute bits, first timestamp,
-    /// producer fields, CRC. Transactions, control records and broker-set flags are refused,
-    /// because Tidelog does not support them yet. The payload is not parsed:
+    /// producer fields, CRC. Control records and the flags that only a broker sets are refused.
+    /// The payload is not parsed:
     /// [`Batch::record_check`] does that.
     pub fn from_producer(bytes: Bytes, max_bytes: u32) -> Result<Self, BatchError> {
         if bytes.len() > max_bytes as usize {
@@ -38,7 +38,7 @@ impl Batch {
     /// accepted.
     pub fn from_log(bytes: Bytes) -> Result<Self, BatchError> {
         let view = BatchView::new(&bytes)?;
-        check_stored(view.header())?;
+        check_stored(&view)?;
         view.check_crc()?;
         let header = *view.header();
         Ok(Self::sealed(header, bytes))
@@ -62,7 +62,10 @@ fn check_produced(header: &BatchHeader) -> Result<(), BatchError> {
     let attributes = header.attributes;
     let refused = [
         (attributes.is_control(), "control records"),
-        (attributes.is_transactional(), "transactions"),
+        (
+            attributes.is_transactional() && header.producer_id == -1,
+            "transactions without a producer id",
+        ),
         (attributes.is_log_append_time(), "the log-append-time flag"),
         (attributes.has_delete_horizon(), "the delete-horizon flag"),
     ];
@@ -76,13 +79,17 @@ fn check_produced(header: &BatchHeader) -> Result<(), BatchError> {
     check_producer(header)
 }
 
-fn check_stored(header: &BatchHeader) -> Result<(), BatchError> {
+fn check_stored(view: &BatchView<'_>) -> Result<(), BatchError> {
+    let header = view.header();
     if header.leader_epoch.is_none() {
         return Err(BatchError::NoLeaderEpoch {
             base_offset: header.base_offset,
         });
     }
     check_attributes(header)?;
+    if view.info().is_marker() {
+        return Ok(());
+    }
     check_producer(header)
 }
 

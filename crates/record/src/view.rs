@@ -1,12 +1,12 @@
 //! A framed batch: one header and exactly the payload that it declares.
 
 use bytes::Bytes;
-use tidelog_types::BatchInfo;
+use tidelog_types::{BatchInfo, BatchKind};
 
 use crate::compress::decompress;
 use crate::header::checksum;
 use crate::iter::{RecordIter, Records};
-use crate::{BatchError, BatchHeader, Compression, HEADER_BYTES, OpenError};
+use crate::{BatchError, BatchHeader, Compression, HEADER_BYTES, OpenError, marker};
 
 /// A borrowed batch. Its framing has been checked. The CRC is checked only on request.
 #[derive(Debug, Clone, Copy)]
@@ -30,7 +30,13 @@ impl<'a> BatchView<'a> {
 
     /// Converts the header to `BatchInfo`, the summary that other crates use.
     pub fn info(&self) -> BatchInfo {
-        self.header.info()
+        let mut info = self.header.info();
+        if self.header.attributes.is_control()
+            && let Some(marker) = marker::read(&self.header, self.payload())
+        {
+            (info.producer, info.kind) = (None, BatchKind::Marker(marker));
+        }
+        info
     }
 
     /// The whole batch.
@@ -94,7 +100,7 @@ impl Batch {
 
     /// Converts the header to `BatchInfo`, the summary that other crates use.
     pub fn info(&self) -> BatchInfo {
-        self.header.info()
+        self.view().info()
     }
 
     /// The whole batch.
@@ -118,8 +124,15 @@ impl Batch {
     /// Makes the records readable. An uncompressed payload is not copied. A compressed payload is
     /// decompressed to at most `limit_bytes`, capped at
     /// [`MAX_OPENED_BYTES`](crate::MAX_OPENED_BYTES). Decompression fails as soon as the output
-    /// exceeds that limit.
+    /// exceeds that limit. A marker has no records for readers.
     pub fn open(&self, limit_bytes: usize) -> Result<Records, OpenError> {
+        if self.header.attributes.is_control() {
+            let header = BatchHeader {
+                record_count: 0,
+                ..self.header
+            };
+            return Ok(Records::new(header, Bytes::new()));
+        }
         let compression = self
             .header
             .attributes

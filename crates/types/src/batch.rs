@@ -1,6 +1,6 @@
 //! Batch metadata that the broker can read without parsing the payload.
 
-use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use crate::{LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, ProducerIdentity, Sequence};
 
 /// The header of a record batch (RecordBatch v2), in domain types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,9 +18,36 @@ pub struct BatchInfo {
     pub size_bytes: u32,
     /// The producer stamp, if the batch is from an idempotent producer.
     pub producer: Option<ProducerStamp>,
+    /// The batch's part in a transaction.
+    pub kind: BatchKind,
+}
+
+/// A batch's part in a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum BatchKind {
+    /// Its records count as soon as they are replicated.
+    #[default]
+    Plain,
+    /// Its records count once its producer's next marker commits them.
+    Transactional,
+    /// It ends a transaction. It has no producer stamp, because it has no sequence.
+    Marker(Marker),
 }
 
 impl BatchInfo {
+    /// Returns the producer whose state the batch changes.
+    pub fn producer_id(&self) -> Option<ProducerId> {
+        match self.kind {
+            BatchKind::Marker(marker) => Some(marker.producer.id),
+            BatchKind::Plain | BatchKind::Transactional => self.producer.map(|stamp| stamp.id),
+        }
+    }
+
+    /// True if the batch is a marker.
+    pub const fn is_marker(&self) -> bool {
+        matches!(self.kind, BatchKind::Marker(_))
+    }
+
     /// Returns the offset after the batch's last offset.
     pub const fn end_offset(&self) -> Offset {
         self.last_offset.next()
@@ -54,6 +81,14 @@ pub struct ProducerStamp {
 }
 
 impl ProducerStamp {
+    /// Returns the producer's id and epoch.
+    pub const fn identity(self) -> ProducerIdentity {
+        ProducerIdentity {
+            id: self.id,
+            epoch: self.epoch,
+        }
+    }
+
     /// Creates a stamp from the three header fields. Returns `None` if any is negative.
     pub fn from_wire(id: i64, epoch: i16, base_sequence: i32) -> Option<Self> {
         Some(Self {

@@ -1,10 +1,10 @@
-//! Kafka's error codes by name and number, plus one code that is specific to Tidelog.
+//! Kafka's error codes by name and number, plus two codes that are specific to Tidelog.
 
 use std::fmt;
 
 use thiserror::Error;
 
-use crate::{BrokerId, LeaderEpoch};
+use crate::{BrokerId, InvalidTransactionalId, LeaderEpoch, Offset};
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal, $name:literal, $retriable:literal;)*) => {
@@ -125,9 +125,18 @@ error_codes! {
     DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER", false;
     /// A newer instance of the producer exists.
     InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH", false;
-    /// Transactions are not supported. This code is used because some clients retry forever after
-    /// any other error code.
+    /// The request does not fit the state of the producer's transaction.
+    InvalidTxnState = 48, "INVALID_TXN_STATE", false;
+    /// The transactional id is unknown, or belongs to another producer id.
+    InvalidProducerIdMapping = 49, "INVALID_PRODUCER_ID_MAPPING", false;
+    /// The transaction timeout is outside the range that the broker allows.
+    InvalidTransactionTimeout = 50, "INVALID_TRANSACTION_TIMEOUT", false;
+    /// The id's previous transaction is still ending.
+    ConcurrentTransactions = 51, "CONCURRENT_TRANSACTIONS", true;
+    /// The caller lacks a right on the transactional id.
     TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", false;
+    /// Another partition of the request was refused, so nothing was done.
+    OperationNotAttempted = 55, "OPERATION_NOT_ATTEMPTED", false;
     /// The broker's storage failed. Kafka calls it KAFKA_STORAGE_ERROR.
     StorageError = 56, "STORAGE_ERROR", true;
     /// The caller's credentials are missing, wrong or no longer valid.
@@ -166,8 +175,12 @@ error_codes! {
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false;
     /// The topic does not accept one of the records.
     InvalidRecord = 87, "INVALID_RECORD", false;
+    /// An open transaction may still change the committed offset.
+    UnstableOffsetCommit = 88, "UNSTABLE_OFFSET_COMMIT", true;
     /// The broker remembers as many message ids as it can. Nothing was appended.
     ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED", true;
+    /// A newer instance has taken over the transactional id.
+    ProducerFenced = 90, "PRODUCER_FENCED", false;
     /// The user or credential does not exist.
     ResourceNotFound = 91, "RESOURCE_NOT_FOUND", false;
     /// The request names the same user or credential twice, or the user exists already.
@@ -181,6 +194,8 @@ error_codes! {
     UnknownTopicId = 100, "UNKNOWN_TOPIC_ID", true;
     /// The cluster has no such broker, or has removed it.
     BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED", false;
+    /// No such transactional id.
+    TransactionalIdNotFound = 105, "TRANSACTIONAL_ID_NOT_FOUND", false;
     /// The replica may not join the ISR: its broker is fenced, unregistered, or has a different
     /// broker epoch.
     IneligibleReplica = 107, "INELIGIBLE_REPLICA", false;
@@ -192,6 +207,8 @@ error_codes! {
     UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", false;
     /// The member epoch is outdated. Retry with the new epoch.
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", true;
+    /// The transaction cannot commit. Abort it, and begin another.
+    TransactionAbortable = 120, "TRANSACTION_ABORTABLE", false;
     /// A queue's record is not in the state that the receipt needs.
     InvalidRecordState = 121, "INVALID_RECORD_STATE", false;
     /// The broker does not have this share session. Open a new one.
@@ -205,6 +222,9 @@ error_codes! {
     /// The broker's free disk space has fallen to its configured reserve. This code is specific to
     /// Tidelog.
     DiskFull = 1001, "DISK_FULL", true;
+    /// The log does not end at the expected offset, so nothing was appended. This code is specific
+    /// to Tidelog.
+    OffsetMismatch = 1002, "OFFSET_MISMATCH", false;
 }
 
 impl ErrorCode {
@@ -249,6 +269,14 @@ pub struct Refusal {
     /// Indices of a batch's invalid records, if removing those records would make the batch
     /// acceptable.
     pub records: Vec<u32>,
+    /// The log's end, with OFFSET_MISMATCH.
+    pub end_offset: Option<Offset>,
+}
+
+impl From<InvalidTransactionalId> for Refusal {
+    fn from(invalid: InvalidTransactionalId) -> Self {
+        Self::new(ErrorCode::InvalidRequest, invalid.to_string())
+    }
 }
 
 impl Refusal {
@@ -259,6 +287,7 @@ impl Refusal {
             message: message.into(),
             leader: None,
             records: Vec::new(),
+            end_offset: None,
         }
     }
 

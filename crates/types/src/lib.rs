@@ -12,6 +12,7 @@
 //! - [`names`]: topic names, group ids and user names, valid by construction
 //! - [`batch`]: batch metadata that is readable without parsing the payload
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
+//! - [`transaction`]: markers, outcomes, and a log's notes of aborts
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`plural()`], [`advice`]: counts and advice in messages
@@ -49,10 +50,11 @@ pub mod partition;
 mod plural;
 pub mod printable;
 mod topic_id_check;
+pub mod transaction;
 
 pub use access_key_id::{AccessKeyId, InvalidAccessKeyId};
 pub use acl_host::{AclHost, InvalidAclHost};
-pub use batch::{BatchInfo, ProducerStamp};
+pub use batch::{BatchInfo, BatchKind, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
 pub use host_port::{HostPort, InvalidHostPort};
 pub use ids::{
@@ -65,13 +67,20 @@ pub use log_state::{
     UNKNOWN_APPEND_MS,
 };
 pub use message_id::{MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, RecordOffset, message_id};
-pub use murmur2::{coordinator_partition, murmur2, partition_for_key, queue_partition};
+pub use murmur2::{
+    coordinator_partition, murmur2, partition_for_key, queue_partition, transaction_partition,
+};
 pub use mutant::Mutant;
-pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};
+pub use names::{
+    GroupId, InvalidName, InvalidTransactionalId, InvalidUserName, TopicName, TransactionalId, UserName,
+};
 pub use network::Network;
-pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
+pub use offset::{
+    BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence, TransactionNumber,
+};
 pub use operation::{AclOperation, UnknownOperation};
 pub use partition::{PartitionRegistration, Reassignment, RemovedReplica};
 pub use plural::plural;
 pub use printable::Printable;
 pub use topic_id_check::check_topic_id;
+pub use transaction::{Abort, Isolation, Marker, ProducerIdentity, TransactionOutcome, TransactionTrace};

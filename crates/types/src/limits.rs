@@ -30,6 +30,8 @@ pub const MAX_PAGE_SIZE: u32 = 1_000;
 pub const CONSUMER_OFFSETS_PARTITIONS: u32 = 16;
 /// Number of partitions of `__share_group_state`. Each queue's coordinator is derived from it.
 pub const SHARE_GROUP_STATE_PARTITIONS: u32 = 16;
+/// Number of partitions of `__transaction_state`. Each id's coordinator is derived from it.
+pub const TRANSACTION_STATE_PARTITIONS: u32 = 16;
 /// Maximum size of a committed offset's metadata, in bytes. Matches Kafka.
 pub const MAX_OFFSET_METADATA_BYTES: usize = 4096;
 /// Maximum total size of the metadata in one offset commit, in bytes.

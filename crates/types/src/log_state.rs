@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TransactionTrace};
 
 /// The state of a partition's log: bounds, leader epochs and producers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -18,6 +18,8 @@ pub struct PartitionLog {
     pub epochs: Vec<EpochEntry>,
     /// Idempotent producers, by id.
     pub producers: Vec<ProducerState>,
+    /// The offset after the newest marker that has an [`Abort`](crate::Abort) note, or 0.
+    pub aborts_end: Offset,
 }
 
 impl PartitionLog {
@@ -27,6 +29,9 @@ impl PartitionLog {
     /// begin at the log start.
     pub fn normalize(&mut self) {
         self.high_watermark = self.high_watermark.max(self.log_start).min(self.log_end);
+        if self.aborts_end <= self.log_start {
+            self.aborts_end = Offset::ZERO;
+        }
         let later = self
             .epochs
             .partition_point(|entry| entry.start_offset <= self.log_start);
@@ -98,12 +103,14 @@ pub struct ProducerState {
     pub id: ProducerId,
     /// The producer's newest epoch in the log.
     pub epoch: ProducerEpoch,
-    /// The producer's newest batches in that epoch, oldest first. Holds at least one and at most
-    /// [`ProducerState::REMEMBERED_BATCHES`].
+    /// The producer's newest batches in that epoch, oldest first. Holds at most
+    /// [`ProducerState::REMEMBERED_BATCHES`], and none if only a marker has that epoch.
     pub batches: VecDeque<RememberedBatch>,
     /// Largest timestamp of the newest batch, in milliseconds since 1970. It determines when this
     /// state may expire.
     pub last_timestamp_ms: i64,
+    /// The producer's transactions in this log.
+    pub transaction: TransactionTrace,
 }
 
 impl ProducerState {

@@ -1,7 +1,9 @@
 //! Kafka's murmur2 hash, which maps keys to partitions and groups to coordinators.
 
-use crate::limits::{CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS};
-use crate::{GroupId, PartitionIndex};
+use crate::limits::{
+    CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS, TRANSACTION_STATE_PARTITIONS,
+};
+use crate::{GroupId, PartitionIndex, TransactionalId};
 
 /// 32-bit murmur2 with Kafka's seed, as `org.apache.kafka.common.utils.Utils.murmur2` computes it.
 pub fn murmur2(data: &[u8]) -> u32 {
@@ -45,6 +47,12 @@ pub fn coordinator_partition(group: &GroupId) -> PartitionIndex {
 /// never changes.
 pub fn queue_partition(queue: &GroupId) -> PartitionIndex {
     partition_for_key(queue.as_str().as_bytes(), SHARE_GROUP_STATE_PARTITIONS)
+}
+
+/// Returns the partition of `__transaction_state` whose leader coordinates a transactional id. The
+/// mapping never changes.
+pub fn transaction_partition(id: &TransactionalId) -> PartitionIndex {
+    partition_for_key(id.as_str().as_bytes(), TRANSACTION_STATE_PARTITIONS)
 }
 
 #[cfg(test)]

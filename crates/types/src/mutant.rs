@@ -223,6 +223,36 @@ pub enum Mutant {
     HoldMembers,
     /// R16, P40: the directory of a removed broker registers again.
     TakeBackRetired,
+    /// R20, T7: a leader appends with a permit whose transaction has ended in its log.
+    TakeLateJoin,
+    /// R20, T1: a leader opens a transaction without asking its coordinator.
+    JoinWithoutAsking,
+    /// R21, T7: a marker is appended whatever its number.
+    WriteMarkerTwice,
+    /// R22, T2: committed readers read up to the high watermark.
+    ReadAboveStableOffset,
+    /// R23, T9: the notes of aborts outlive a truncation.
+    KeepCutAborts,
+    /// R22, T5: a producer is forgotten while its transaction is open.
+    ExpireOpenProducers,
+    /// R24, T1: compaction goes beyond the stable offset.
+    CompactOpenTransactions,
+    /// R24, P35: an aborted record counts as the newest of its key.
+    CountAbortedAsNewest,
+    /// R24, T9: compaction removes markers that a replica still needs.
+    DropMarkersEarly,
+    /// T4: a new instance begins while the last one's markers are owed.
+    StartBeforeEnded,
+    /// T3: a new instance gets the epoch of the last one.
+    KeepOldEpoch,
+    /// T5: a new coordinator sends no markers.
+    ForgetOwed,
+    /// T1: the markers of a deleted topic count as written.
+    PayForAbsentTopics,
+    /// T4: the offsets of a transaction count at once.
+    CommitOffsetsEarly,
+    /// T4: a new group coordinator has no pending offsets.
+    ForgetPendingOffsets,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -269,7 +299,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 98] = [
+        pub const ALL: [Self; 113] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -368,6 +398,21 @@ mod switched {
             Self::ForgetRemovedEarly,
             Self::HoldMembers,
             Self::TakeBackRetired,
+            Self::TakeLateJoin,
+            Self::JoinWithoutAsking,
+            Self::WriteMarkerTwice,
+            Self::ReadAboveStableOffset,
+            Self::KeepCutAborts,
+            Self::ExpireOpenProducers,
+            Self::CompactOpenTransactions,
+            Self::CountAbortedAsNewest,
+            Self::DropMarkersEarly,
+            Self::StartBeforeEnded,
+            Self::KeepOldEpoch,
+            Self::ForgetOwed,
+            Self::PayForAbsentTopics,
+            Self::CommitOffsetsEarly,
+            Self::ForgetPendingOffsets,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -472,6 +517,21 @@ mod switched {
                 Self::ForgetRemovedEarly => "mutant:forget-removed-early",
                 Self::HoldMembers => "mutant:hold-members",
                 Self::TakeBackRetired => "mutant:take-back-retired",
+                Self::TakeLateJoin => "mutant:take-late-join",
+                Self::JoinWithoutAsking => "mutant:join-without-asking",
+                Self::WriteMarkerTwice => "mutant:write-marker-twice",
+                Self::ReadAboveStableOffset => "mutant:read-above-stable-offset",
+                Self::KeepCutAborts => "mutant:keep-cut-aborts",
+                Self::ExpireOpenProducers => "mutant:expire-open-producers",
+                Self::CompactOpenTransactions => "mutant:compact-open-transactions",
+                Self::CountAbortedAsNewest => "mutant:count-aborted-as-newest",
+                Self::DropMarkersEarly => "mutant:drop-markers-early",
+                Self::StartBeforeEnded => "mutant:start-before-ended",
+                Self::KeepOldEpoch => "mutant:keep-old-epoch",
+                Self::ForgetOwed => "mutant:forget-owed",
+                Self::PayForAbsentTopics => "mutant:pay-for-absent-topics",
+                Self::CommitOffsetsEarly => "mutant:commit-offsets-early",
+                Self::ForgetPendingOffsets => "mutant:forget-pending-offsets",
             }
         }
 

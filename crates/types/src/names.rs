@@ -1,4 +1,4 @@
-//! Topic names, group ids and user names, valid by construction.
+//! Topic names, group ids, transactional ids and user names, valid by construction.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,9 +20,13 @@ pub enum InvalidName {
     Group(usize),
 }
 
-/// Reserved topic names: the cluster's own topic, and names that Kafka clients or a later release
+/// Reserved topic names: the cluster's own topics, and names that Kafka clients or a later release
 /// will treat as internal.
-const INTERNAL: [&str; 3] = [TopicName::CONSUMER_OFFSETS, "__transaction_state", "__audit"];
+const INTERNAL: [&str; 3] = [
+    TopicName::CONSUMER_OFFSETS,
+    TopicName::TRANSACTION_STATE,
+    "__audit",
+];
 
 /// A topic's name: 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..` (Kafka's rule).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -39,6 +43,14 @@ impl TopicName {
     /// [`Self::is_internal`] does not list it: two versions would decide a stored command
     /// differently.
     pub const SHARE_GROUP_STATE: &'static str = "__share_group_state";
+
+    /// The internal topic that holds the state of transactional ids.
+    pub const TRANSACTION_STATE: &'static str = "__transaction_state";
+
+    /// The name of the topic that holds the state of transactional ids.
+    pub fn transaction_state() -> Self {
+        Self(Self::TRANSACTION_STATE.into())
+    }
 
     /// The name of the topic that holds queues' state.
     pub fn share_group_state() -> Self {
@@ -107,6 +119,38 @@ impl FromStr for GroupId {
     }
 }
 
+/// The name of one running transactional producer: 1 to 1,024 bytes of UTF-8.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct TransactionalId(Arc<str>);
+
+/// An error from parsing a transactional id. Holds its length in bytes.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("transactional id of {0} bytes is not allowed: use 1 to 1024 bytes of UTF-8")]
+pub struct InvalidTransactionalId(usize);
+
+impl TransactionalId {
+    /// The longest id, in bytes.
+    pub const MAX_LEN: usize = 1024;
+
+    /// The id as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for TransactionalId {
+    type Err = InvalidTransactionalId;
+
+    fn from_str(id: &str) -> Result<Self, InvalidTransactionalId> {
+        if (1..=Self::MAX_LEN).contains(&id.len()) {
+            Ok(Self(id.into()))
+        } else {
+            Err(InvalidTransactionalId(id.len()))
+        }
+    }
+}
+
 /// A user's name: 1 to 128 of `[A-Za-z0-9._@-]`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -166,6 +210,7 @@ macro_rules! string_like {
 
 string_like!(TopicName, InvalidName);
 string_like!(GroupId, InvalidName);
+string_like!(TransactionalId, InvalidTransactionalId);
 string_like!(UserName, InvalidUserName);
 
 #[cfg(test)]

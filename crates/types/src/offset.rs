@@ -93,6 +93,10 @@ number! {
     /// A producer id's epoch. A producer with a newer epoch fences producers with older epochs.
     ProducerEpoch(u16)
 }
+number! {
+    /// Counts the transactions of a transactional id, from 1. No number is used twice.
+    TransactionNumber(u64)
+}
 
 /// A record's number within its producer id, epoch and partition. Counts from 0 and wraps after
 /// `i32::MAX` (KIP-98).

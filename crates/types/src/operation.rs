@@ -69,6 +69,8 @@ impl AclOperation {
         Self::DescribeConfigs,
         Self::AlterConfigs,
     ];
+    /// The operations that exist on a transactional id, apart from `All`.
+    pub const OF_TRANSACTIONAL_ID: &'static [Self] = &[Self::Write, Self::Describe];
     /// The operations that exist on a group, apart from `All`.
     pub const OF_GROUP: &'static [Self] = &[
         Self::Read,

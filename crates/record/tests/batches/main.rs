@@ -8,6 +8,7 @@ mod build;
 mod craft;
 mod fixtures;
 mod hostile;
+mod markers;
 mod oracle;
 mod record_check;
 mod refuse;
