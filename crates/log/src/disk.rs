@@ -17,9 +17,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::ops::Range;
 
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::transaction::aborts_below;
 use tidelog_types::{
-    BatchInfo, EpochEntry, LeaderEpoch, LogInterval, LogIntervals, LogTail, Offset, PartitionLog, ProducerId,
-    ProducerState,
+    Abort, BatchInfo, EpochEntry, LeaderEpoch, LogInterval, LogIntervals, LogTail, Offset, PartitionLog,
+    ProducerId, ProducerState,
 };
 
 use crate::{Progress, StoreError};
@@ -42,6 +44,8 @@ pub enum Write<B> {
         epochs: Vec<EpochEntry>,
         /// State of the changed producers after these batches.
         producers: Vec<ProducerState>,
+        /// The notes of these batches' abort markers.
+        aborts: Vec<Abort>,
         /// Wall-clock time, in milliseconds since 1970.
         append_ms: i64,
     },
@@ -186,6 +190,14 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
         let from = from.max(self.readable_start(partition));
         let log = self.written.get(&partition).filter(|_| from < until);
         log.into_iter().flat_map(move |log| log.read(from, until))
+    }
+
+    /// Returns the written notes of the aborts that overlap `from..until`.
+    pub fn aborts(&self, partition: P, from: Offset, until: Offset) -> Vec<Abort> {
+        let from = from.max(self.readable_start(partition));
+        let notes = self.written.get(&partition).into_iter();
+        let notes = notes.flat_map(|log| log.aborts.range(from..).map(|(_, note)| *note));
+        aborts_below(notes, until)
     }
 
     /// Every written batch of a partition, oldest first.
@@ -410,9 +422,11 @@ fn perform<P: Copy + Ord + Display, B: StoredBatch>(
             batches,
             epochs,
             producers,
+            aborts,
             append_ms,
         } => {
             log.append(partition, batches, *append_ms)?;
+            log.aborts.extend(aborts.iter().map(|note| (note.marker, *note)));
             let begun = epochs.iter().map(|entry| (entry.epoch, entry.start_offset));
             log.epochs.extend(begun);
             log.remember(producers);
@@ -470,6 +484,8 @@ struct Log<B> {
     batches: VecDeque<(B, i64)>,
     epochs: BTreeMap<LeaderEpoch, Offset>,
     producers: BTreeMap<ProducerId, ProducerState>,
+    /// The notes of aborts, by their markers' offsets.
+    aborts: BTreeMap<Offset, Abort>,
 }
 
 impl<B> Default for Log<B> {
@@ -481,6 +497,7 @@ impl<B> Default for Log<B> {
             batches: VecDeque::new(),
             epochs: BTreeMap::new(),
             producers: BTreeMap::new(),
+            aborts: BTreeMap::new(),
         }
     }
 }
@@ -523,12 +540,16 @@ impl<B: StoredBatch> Log<B> {
         }
         self.end = end.max(self.start);
         self.epochs.retain(|_, start| *start < self.end);
+        if !mutant::is_on(Mutant::KeepCutAborts) {
+            self.aborts.split_off(&self.end);
+        }
         self.high_watermark = self.high_watermark.min(self.end);
     }
 
     fn trim(&mut self, log_start: Offset) {
         self.start = log_start.clamp(self.start, self.end);
         let start = self.start;
+        self.aborts = self.aborts.split_off(&start);
         while self
             .batches
             .pop_front_if(|(batch, _)| batch.info().end_offset() <= start)
@@ -549,6 +570,8 @@ impl<B: StoredBatch> Log<B> {
             let append_ms = self.batches[place.start].1;
             self.batches.drain(place.start + 1..place.end);
             self.batches[place.start] = (batch.clone(), append_ms);
+            let offsets = batch.info().base_offset..batch.info().end_offset();
+            self.aborts.retain(|marker, _| !offsets.contains(marker));
         }
         Ok(())
     }
@@ -578,6 +601,11 @@ impl<B: StoredBatch> Log<B> {
             high_watermark: self.high_watermark,
             epochs: self.epochs.iter().map(entry).collect(),
             producers: self.producers.values().cloned().collect(),
+            aborts_end: self
+                .aborts
+                .keys()
+                .next_back()
+                .map_or(Offset::ZERO, |marker| marker.next()),
         };
         log.normalize();
         log

@@ -6,8 +6,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use tidelog_types::advice::{with_advice, with_default_advice};
 use tidelog_types::{
-    BatchInfo, EpochEntry, LocalPartition, LogIntervals, Offset, PartitionLog, ProducerId, ProducerState,
-    TopicIdPartition,
+    Abort, BatchInfo, EpochEntry, LocalPartition, LogIntervals, Offset, PartitionLog, ProducerId,
+    ProducerState, TopicIdPartition,
 };
 
 use crate::status::{Damage, PendingErasure, Verification};
@@ -116,6 +116,16 @@ pub trait LogStore: Send + Sync + 'static {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadBatches, StoreError>;
+
+    /// Returns the notes of the aborted transactions that overlap `from..until`, in the order of
+    /// their markers. It sees everything reported as written, and blocks. A note is removed with
+    /// its marker, by a truncation, a trim, a reset or a replacement.
+    fn aborts(
+        &self,
+        partition: LocalPartition,
+        from: Offset,
+        until: Offset,
+    ) -> Result<Vec<Abort>, StoreError>;
 
     /// Returns the base offset of the batch at which to start searching for the first record with a
     /// timestamp of at least `timestamp_ms`. No earlier batch holds such a record. Returns `None`
@@ -245,6 +255,8 @@ pub struct Append {
     pub epochs: Vec<EpochEntry>,
     /// State of the changed producers after these batches.
     pub producers: Vec<ProducerState>,
+    /// The notes of these batches' abort markers.
+    pub aborts: Vec<Abort>,
     /// Wall-clock time, in milliseconds since 1970. Retention of the batches counts from this time.
     pub append_ms: i64,
 }

@@ -218,6 +218,7 @@ fn flood(
             epochs: Vec::new(),
             producers: Vec::new(),
             append_ms: 0,
+            aborts: Vec::new(),
         });
     }
     watch.wait_total(already + batches);
@@ -274,6 +275,7 @@ fn small(
             epochs: Vec::new(),
             producers: Vec::new(),
             append_ms: 0,
+            aborts: Vec::new(),
         });
         watch.wait_total(target);
         latencies.push(begun.elapsed());
@@ -293,6 +295,7 @@ fn fill(store: &RocksStore, watch: &Watch, partition: LocalPartition) {
         epochs: Vec::new(),
         producers: Vec::new(),
         append_ms: 0,
+        aborts: Vec::new(),
     });
     watch.wait_total(target);
 }

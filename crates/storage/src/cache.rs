@@ -211,7 +211,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_types::{BatchInfo, LeaderEpoch};
+    use tidelog_types::{BatchInfo, BatchKind, LeaderEpoch};
 
     use super::*;
 
@@ -228,6 +228,7 @@ mod tests {
             max_timestamp_ms: 0,
             size_bytes: BATCH_BYTES as u32,
             producer: None,
+            kind: BatchKind::Plain,
         };
         let bytes = Bytes::from(vec![base as u8; BATCH_BYTES]);
         cache.insert(local, BatchToAppend { info, bytes }, 0);

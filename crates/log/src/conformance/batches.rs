@@ -2,7 +2,7 @@
 //! parses it.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tidelog_types::{BatchInfo, LeaderEpoch, Offset, ProducerStamp};
+use tidelog_types::{BatchInfo, BatchKind, LeaderEpoch, Offset, ProducerStamp};
 
 use crate::BatchToAppend;
 
@@ -52,6 +52,7 @@ impl BatchSpec {
             max_timestamp_ms: self.timestamp_ms,
             size_bytes: bytes.len() as u32,
             producer: self.producer,
+            kind: BatchKind::Plain,
         };
         BatchToAppend { info, bytes }
     }

@@ -225,6 +225,12 @@ pub(crate) fn compare(store: &dyn LogStore, state: &Reference) {
         log.check_size(size_bytes);
         check_intervals(store, local, log, size_bytes);
         check_read(store, local, log, (Offset::ZERO, Offset::MAX), usize::MAX);
+        let middle = Offset(log.start.0.midpoint(log.end.0));
+        for (from, until) in [(Offset::ZERO, middle), (middle, Offset::MAX)] {
+            let notes = log.aborts.iter().copied();
+            let notes = notes.filter(|note| note.marker >= from && note.from < until);
+            assert_eq!(store.aborts(local, from, until), Ok(notes.collect()), "{local}");
+        }
         for timestamp_ms in [i64::MIN, 0, 50, 150, i64::MAX] {
             assert_eq!(
                 store.offset_for_timestamp(local, timestamp_ms),

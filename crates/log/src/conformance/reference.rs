@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proptest::prelude::*;
 use tidelog_types::{
-    EpochEntry, LeaderEpoch, LocalPartition, LogIntervals, Offset, PartitionIndex, PartitionLog,
+    Abort, EpochEntry, LeaderEpoch, LocalPartition, LogIntervals, Offset, PartitionIndex, PartitionLog,
     ProducerEpoch, ProducerId, ProducerState, RememberedBatch, Sequence, TopicId, TopicIdPartition,
+    TransactionTrace,
 };
 use uuid::Uuid;
 
@@ -152,6 +153,8 @@ pub struct RefLog {
     merged: BTreeSet<Offset>,
     epochs: Vec<EpochEntry>,
     producers: BTreeMap<ProducerId, ProducerState>,
+    /// The notes whose markers are in the log, in the order of their markers.
+    pub aborts: Vec<Abort>,
 }
 
 impl Reference {
@@ -178,6 +181,10 @@ impl Reference {
             Step::Replace(replace) => self.log(replace.partition).replace(replace),
             Step::Checkpoint(local, offset) => self.log(*local).high_watermark = *offset,
             Step::Read { .. } | Step::Find(..) | Step::Restart { .. } => {}
+        }
+        for log in self.logs.values_mut() {
+            let offsets = log.start..log.end;
+            log.aborts.retain(|note| offsets.contains(&note.marker));
         }
     }
 
@@ -269,6 +276,7 @@ impl RefLog {
             merged: BTreeSet::new(),
             epochs: Vec::new(),
             producers: BTreeMap::new(),
+            aborts: Vec::new(),
         }
     }
 
@@ -318,11 +326,20 @@ impl RefLog {
             last_offset: last.last_offset,
             timestamp_ms: last.max_timestamp_ms,
         };
+        // A last batch of one record stands for an abort marker.
+        let is_marker = last.base_offset == last.last_offset && last.base_offset >= self.end;
+        let abort = producer.filter(|_| is_marker).map(|id| Abort {
+            producer: ProducerId(id),
+            from: made[0].info.base_offset,
+            marker: last.base_offset,
+            later_from: last.end_offset(),
+        });
         let producer = producer.map(|id| ProducerState {
             id: ProducerId(id),
             epoch: ProducerEpoch(2),
             batches: VecDeque::from([remembered]),
             last_timestamp_ms: last.max_timestamp_ms,
+            transaction: TransactionTrace::default(),
         });
         let begins = latest != Some(epoch);
         Append {
@@ -336,6 +353,7 @@ impl RefLog {
                 .into_iter()
                 .collect(),
             producers: producer.into_iter().collect(),
+            aborts: abort.into_iter().collect(),
             append_ms: append_ms(self.end),
         }
     }
@@ -410,10 +428,13 @@ impl RefLog {
                 .partition_point(|stored| stored.info.base_offset < base);
             let gone = place..place + replaced.len();
             self.batches.splice(gone, [batch.clone()]);
+            let offsets = base..batch.info.end_offset();
+            self.aborts.retain(|note| !offsets.contains(&note.marker));
         }
     }
 
     fn append(&mut self, append: &Append) {
+        self.aborts.extend(&append.aborts);
         self.end = append.batches.last().expect("at least one").info.end_offset();
         for base in append.batches.iter().map(|batch| batch.info.base_offset) {
             self.appended.insert(base, append.append_ms);
@@ -483,6 +504,7 @@ impl RefLog {
             high_watermark: self.high_watermark.clamp(self.start, self.end),
             epochs,
             producers: self.producers.values().cloned().collect(),
+            aborts_end: self.aborts.last().map_or(Offset::ZERO, |note| note.marker.next()),
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tidelog_types::Abort;
 use tidelog_types::{BatchInfo, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 use crate::disk::{Disk, StoredBatch, SyncProgress, Write};
@@ -256,12 +257,14 @@ impl LogStore for MemoryStore {
             batches,
             epochs,
             producers,
+            aborts,
             append_ms,
         } = append;
         let write = Write::Append {
             batches,
             epochs,
             producers,
+            aborts,
             append_ms,
         };
         self.push(partition, write);
@@ -349,6 +352,17 @@ impl LogStore for MemoryStore {
             read.append_ms = Some(append_ms);
         }
         Ok(read)
+    }
+
+    fn aborts(
+        &self,
+        partition: LocalPartition,
+        from: Offset,
+        until: Offset,
+    ) -> Result<Vec<Abort>, StoreError> {
+        let state = self.state.lock();
+        state.check_holds(partition)?;
+        Ok(state.disk.aborts(partition, from, until))
     }
 
     fn offset_for_timestamp(

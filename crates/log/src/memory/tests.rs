@@ -67,6 +67,7 @@ fn append(store: &MemoryStore, partition: LocalPartition, base: u64) {
         epochs: Vec::new(),
         producers: Vec::new(),
         append_ms: 0,
+        aborts: Vec::new(),
     });
 }
 
@@ -112,6 +113,7 @@ fn append_with_gap_poisons_store() {
         epochs: Vec::new(),
         producers: Vec::new(),
         append_ms: 0,
+        aborts: Vec::new(),
     });
     store.step_write();
     let failures = recorder.reports().failures;

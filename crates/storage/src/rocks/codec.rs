@@ -4,8 +4,8 @@
 use prost::Message;
 use tidelog_proto::storage::v1 as pb;
 use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerState,
-    RememberedBatch, Sequence, TopicId, TopicIdPartition,
+    Abort, BrokerId, ClusterId, DirectoryId, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+    ProducerState, RememberedBatch, Sequence, TopicId, TopicIdPartition, TransactionNumber, TransactionTrace,
 };
 
 use super::log_files::Position;
@@ -70,6 +70,9 @@ pub(crate) fn encode_producer(state: &ProducerState) -> Vec<u8> {
     encode(&pb::ProducerRecord {
         epoch: state.epoch.0.into(),
         last_timestamp_ms: state.last_timestamp_ms,
+        ended: state.transaction.ended.0,
+        from: state.transaction.from.map(|offset| offset.0),
+        marker: state.transaction.marker.map(|offset| offset.0),
         batches: state
             .batches
             .iter()
@@ -101,6 +104,30 @@ pub(crate) fn decode_producer(id: ProducerId, value: &[u8]) -> Result<ProducerSt
         epoch: ProducerEpoch(epoch),
         batches: record.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
         last_timestamp_ms: record.last_timestamp_ms,
+        transaction: TransactionTrace {
+            ended: TransactionNumber(record.ended),
+            from: record.from.map(|from| checked_offset(WHAT, from)).transpose()?,
+            marker: record.marker.map(|at| checked_offset(WHAT, at)).transpose()?,
+        },
+    })
+}
+
+pub(crate) fn encode_abort(note: &Abort) -> Vec<u8> {
+    encode(&pb::AbortRecord {
+        producer_id: note.producer.0,
+        from: note.from.0,
+        later_from: note.later_from.0,
+    })
+}
+
+pub(crate) fn decode_abort(marker: Offset, value: &[u8]) -> Result<Abort, DecodeError> {
+    const WHAT: &str = "aborted transaction";
+    let record: pb::AbortRecord = decode(WHAT, value)?;
+    Ok(Abort {
+        producer: ProducerId(record.producer_id),
+        from: checked_offset(WHAT, record.from)?,
+        marker,
+        later_from: checked_offset(WHAT, record.later_from)?,
     })
 }
 

@@ -4,7 +4,7 @@
 //! ```text
 //! records   local u32 ‖ base offset u64                    → RecordBatch v2, or a reference to one
 //! times     local u32 ‖ timestamp i64 ‖ base offset u64    → version byte ‖ protobuf (earlier: nothing)
-//! state     local u32 ‖ kind u8 [‖ epoch u32 | producer u64] → version byte ‖ protobuf
+//! state     local u32 ‖ kind u8 [‖ epoch u32 | producer u64 | marker u64] → version byte ‖ protobuf
 //! meta      kind u8 [‖ log file u32 [‖ local u32]]         → version byte ‖ protobuf (the format version: u32)
 //! ```
 //!
@@ -41,6 +41,8 @@ pub(crate) enum StateKind {
     HighWatermark = 3,
     Epoch = 4,
     Producer = 5,
+    /// The note of an abort, by its marker's offset. Only at feature level 4.
+    Abort = 6,
 }
 
 /// Kind of a `meta` entry. The numbers are stored on disk and must never be reused.
@@ -75,6 +77,7 @@ pub(crate) enum StateId {
     HighWatermark,
     Epoch(LeaderEpoch),
     Producer(ProducerId),
+    Abort(Offset),
 }
 
 pub(crate) fn record_key(local: LocalPartition, base: Offset) -> RecordKey {
@@ -137,6 +140,13 @@ pub(crate) fn producer_key(local: LocalPartition, producer: ProducerId) -> Produ
     key
 }
 
+pub(crate) fn abort_key(local: LocalPartition, marker: Offset) -> [u8; 13] {
+    let mut key = [0; 13];
+    key[..5].copy_from_slice(&state_key(local, StateKind::Abort));
+    key[5..].copy_from_slice(&marker.0.to_be_bytes());
+    key
+}
+
 pub(crate) fn parse_state_key(key: &[u8]) -> Option<(LocalPartition, StateId)> {
     let local = local_of(key)?;
     let (&kind, id) = key.get(4..)?.split_first()?;
@@ -146,6 +156,7 @@ pub(crate) fn parse_state_key(key: &[u8]) -> Option<(LocalPartition, StateId)> {
         (3, 0) => StateId::HighWatermark,
         (4, 4) => StateId::Epoch(LeaderEpoch(u32::from_be_bytes(id.try_into().ok()?))),
         (5, 8) => StateId::Producer(ProducerId(u64::from_be_bytes(id.try_into().ok()?))),
+        (6, 8) => StateId::Abort(Offset(u64::from_be_bytes(id.try_into().ok()?))),
         _ => return None,
     };
     Some((local, id))

@@ -17,6 +17,7 @@
 //! flushed. In format 2 the log is a series of Tidelog's own files (`journal.rs`). Most batches
 //! stay in those files, and RocksDB holds references to them.
 
+mod aborts;
 mod background;
 mod ballast;
 mod blobs;
@@ -83,6 +84,7 @@ use tidelog_log::{
     Append, Damage, LogStore, PendingErasure, ReadBatches, Repair, Replace, ResetLog, StoreError,
     StoreListener, StoredPartition, Truncate, Verification,
 };
+use tidelog_types::Abort;
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 pub use background::BackgroundWatch;
@@ -689,6 +691,19 @@ impl LogStore for RocksStore {
         Err(StoreError::Failed(
             "the partition was truncated repeatedly during the read; try again".to_owned(),
         ))
+    }
+
+    fn aborts(
+        &self,
+        partition: LocalPartition,
+        from: Offset,
+        until: Offset,
+    ) -> Result<Vec<Abort>, StoreError> {
+        self.shared.health.check()?;
+        let from = from.max(self.shared.tails.get(partition)?.bounds().start);
+        let engine = &self.shared.engine;
+        engine.catch_up(|pending| aborts::are_touched(pending, partition))?;
+        aborts::read(&engine.db, partition, from..until)
     }
 
     fn offset_for_timestamp(

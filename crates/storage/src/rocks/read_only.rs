@@ -1,11 +1,12 @@
 //! Read-only access to a data directory, whether or not a broker has it open.
 
 use std::fs::File;
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
 use tidelog_log::{StoreError, StoredPartition};
-use tidelog_types::{LocalPartition, Offset, PartitionLog};
+use tidelog_types::{Abort, LocalPartition, Offset, PartitionLog};
 
 use super::copying::{Frozen, FrozenFile};
 use super::db::Db;
@@ -18,7 +19,7 @@ use super::log_files::Scan;
 use super::options::{self, Budget, MIN_MEMORY_BUDGET_BYTES};
 use super::sync_mark::SyncMark;
 use super::tails::{Bounds, Tails};
-use super::{integrity, reader, recovery, replay};
+use super::{aborts, integrity, reader, recovery, replay};
 
 /// A data directory opened read-only. It shows the state at the time of opening.
 pub struct ReadOnlyStore {
@@ -161,6 +162,16 @@ impl ReadOnlyStore {
         self.bounds(partition)?;
         let entries = Entries::new(&self.db, partition, from, Offset::MAX);
         Ok(BatchIter { entries })
+    }
+
+    /// Returns the notes of the aborted transactions that overlap `offsets`.
+    pub fn aborts(
+        &self,
+        partition: LocalPartition,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<Abort>, StoreError> {
+        self.bounds(partition)?;
+        aborts::read(&self.db, partition, offsets)
     }
 
     fn bounds(&self, partition: LocalPartition) -> Result<Bounds, StoreError> {

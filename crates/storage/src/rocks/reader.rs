@@ -5,11 +5,11 @@ use std::ops::Range;
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_types::{EpochEntry, LocalPartition, Offset, PartitionLog};
 
-use super::codec;
 use super::db::{Db, Family, failed};
 use super::entries::Entries;
 use super::keys::{self, StateId, StateKind};
 use super::tails::Bounds;
+use super::{aborts, codec};
 use crate::batch_header::BatchHeader;
 
 /// The result of a read from the disk.
@@ -136,14 +136,14 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
     let mut iterator = db.range(
         Family::State,
         &keys::partition_start(local),
-        &keys::partition_end(local),
+        &keys::state_key(local, StateKind::Abort),
     );
     iterator.seek_to_first();
     while let Some((key, value)) = iterator.item() {
         let (_, id) = keys::parse_state_key(key).ok_or_else(|| corrupt(keys::unknown(key)))?;
         let bad = |error: codec::DecodeError| corrupt(error.to_string());
         match id {
-            StateId::Partition | StateId::LogStart => {}
+            StateId::Partition | StateId::LogStart | StateId::Abort(_) => {}
             StateId::HighWatermark => {
                 log.high_watermark = codec::decode_offset("high watermark", value).map_err(bad)?;
             }
@@ -160,6 +160,8 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
     iterator
         .status()
         .map_err(|error| failed("reading the database", &error))?;
+    let last = aborts::last(db, local, bounds.start..bounds.end)?;
+    log.aborts_end = last.map_or(Offset::ZERO, |note| note.marker.next());
     log.normalize();
     Ok(log)
 }

@@ -92,6 +92,7 @@ fn append(partition: LocalPartition, batches: Vec<BatchToAppend>) -> Append {
         epochs: Vec::new(),
         producers: Vec::new(),
         append_ms: 0,
+        aborts: Vec::new(),
     }
 }
 

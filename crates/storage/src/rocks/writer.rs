@@ -14,6 +14,7 @@ use tidelog_log::{Append, BatchToAppend, Progress, Repair, Replace, ResetLog, St
 use tidelog_types::crash::point;
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
+use super::aborts;
 use super::changes::Changes;
 use super::codec;
 use super::db::{Db, Family};
@@ -216,6 +217,10 @@ impl Writer {
                 .changes
                 .put(Family::State, &keys::producer_key(local, producer.id), &value);
         }
+        for note in &append.aborts {
+            let key = keys::abort_key(local, note.marker);
+            stage.changes.put(Family::State, &key, &codec::encode_abort(note));
+        }
         let batches = append.batches.into_iter();
         stage
             .effects
@@ -363,7 +368,7 @@ impl Writer {
         (log.start, log.end) = (start, start);
         log.clear(&mut changes, local, start);
         tail.set_index(log.times.end());
-        for kind in [StateKind::Epoch, StateKind::Producer] {
+        for kind in [StateKind::Epoch, StateKind::Producer, StateKind::Abort] {
             let (from, until) = (keys::state_key(local, kind), keys::state_kind_end(local, kind));
             changes.delete_range(Family::State, &from, &until);
         }
@@ -410,7 +415,12 @@ impl Writer {
             let ranges = infos.map(|info| info.base_offset..info.end_offset());
             spans::count_replaced(db, &mut changes, local, ranges)?;
         }
+        shared
+            .engine
+            .catch_up(|pending| aborts::are_touched(pending, local))?;
         for new in &replace.batches {
+            let info = new.batch.info;
+            aborts::remove(db, &mut changes, local, info.base_offset..info.end_offset())?;
             for gone in &new.replaced[1..] {
                 changes.delete(Family::Records, &keys::record_key(local, gone.base_offset));
             }
@@ -520,6 +530,7 @@ impl Writer {
                 let (from, until) = (keys::record_key(local, start), keys::record_key(local, end));
                 changes.delete_range(Family::Records, &from, &until);
                 times::trim(db, &mut changes, local, below);
+                aborts::remove(db, &mut changes, local, start..end)?;
             }
         }
         self.commit(
@@ -646,6 +657,7 @@ fn stage_cut(
         &keys::partition_end(local),
     );
     log.times.truncate(db, changes, local, first)?;
+    aborts::remove(db, changes, local, end..Offset::MAX)?;
     for entry in reader::epochs(db, local)?
         .iter()
         .filter(|entry| entry.start_offset >= end)

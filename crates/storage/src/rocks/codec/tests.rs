@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use tidelog_types::TransactionTrace;
 use uuid::Uuid;
 
 use super::*;
@@ -25,6 +26,7 @@ fn producer() -> ProducerState {
         epoch: ProducerEpoch(3),
         batches: VecDeque::from([batch(0, 100, 109), batch(10, 120, 120)]),
         last_timestamp_ms: 1_700_000_000_001,
+        transaction: TransactionTrace::default(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use tidelog_log::{Replace, Replacement};
 use tidelog_types::BatchInfo;
+use tidelog_types::BatchKind;
 
 use super::*;
 
@@ -20,6 +21,7 @@ fn stored(store: &RocksStore, local: LocalPartition, from: u64, until: u64) -> V
             max_timestamp_ms: header.max_timestamp_ms,
             size_bytes: bytes.len() as u32,
             producer: None,
+            kind: BatchKind::Plain,
         }
     });
     headers.collect()
