@@ -26,6 +26,9 @@
 //! 2. The *delete horizon* is the lowest clean end of all replicas, including dead ones. The leader
 //!    sends it to the followers, and each replica's next pass removes the tombstones below it.
 //!
+//! A pass ends at the stable offset (R24). It empties aborted batches and makes committed ones
+//! plain, so a replay of the compacted part needs no marker. A marker then goes like a tombstone.
+//!
 //! The last record of a log is always kept until more records follow it. Some Kafka clients advance
 //! their position only when they receive a record, and would otherwise fetch the end of the log
 //! endlessly.
@@ -37,7 +40,9 @@ use std::collections::{HashMap, VecDeque};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, Offset};
 
+use crate::producers::NeededStamps;
 use crate::retention::Moment;
+use crate::transactions::AbortedBatches;
 
 /// Hash of a record's key. It must be unpredictable, because a collision would lose a record.
 pub type KeyHash = (u64, u64);
@@ -91,7 +96,7 @@ impl Policy {
 pub struct CleanableRange {
     /// The log start.
     pub log_start: Offset,
-    /// Everything below this offset is committed and on this broker's stable storage.
+    /// Everything below this offset is stable and on this broker's stable storage.
     pub until: Offset,
     /// Tombstones below this offset may be removed.
     pub delete_horizon: Offset,
@@ -160,6 +165,12 @@ impl RetainedStats {
         self.deletions_bytes += next.deletions_bytes;
         self.deletions_end = self.deletions_end.max(next.deletions_end);
         self.unread_bytes += next.unread_bytes;
+    }
+
+    /// Counts a marker that a later pass may remove.
+    pub fn note_marker(&mut self, marker: &BatchInfo) {
+        self.deletions_bytes += u64::from(marker.size_bytes);
+        self.deletions_end = self.deletions_end.max(marker.end_offset());
     }
 
     /// Counts a record that the pass keeps. Only tombstones affect the statistics. `bytes` is the
@@ -314,6 +325,24 @@ pub struct Record {
     pub is_deletion: bool,
 }
 
+/// The treatment of a whole batch in a pass (R24).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BatchFate {
+    /// [`OffsetMap::keeps`] decides on each record, and the batch leaves its transaction.
+    Filter,
+    /// It is aborted, or a marker that no replica needs.
+    Empty,
+    /// It is a marker that a replay needs, or that ends the log.
+    Keep,
+    /// It is a marker that waits for the delete horizon: see [`RetainedStats::note_marker`].
+    Defer,
+}
+
+/// True if the keys of this batch count as the newest.
+pub fn has_current_keys(batch: &BatchInfo, aborted: &AbortedBatches) -> bool {
+    !aborted.covers(batch) || mutant::is_on(Mutant::CountAbortedAsNewest)
+}
+
 impl OffsetMap {
     /// Creates an empty map for the given range, with room for `max_keys` (at least 1). Records
     /// below `from` are skipped.
@@ -365,6 +394,21 @@ impl OffsetMap {
     /// Returns the offset up to which this map can compact the log.
     pub fn until(&self) -> Offset {
         self.until
+    }
+
+    /// Decides on a batch. `aborted` must cover its offsets.
+    pub fn fate(&self, batch: &BatchInfo, aborted: &AbortedBatches, needed: &NeededStamps) -> BatchFate {
+        if aborted.covers(batch) {
+            BatchFate::Empty
+        } else if !batch.is_marker() {
+            BatchFate::Filter
+        } else if needed.has(batch) || batch.end_offset() == self.log_end {
+            BatchFate::Keep
+        } else if batch.base_offset < self.delete_horizon || mutant::is_on(Mutant::DropMarkersEarly) {
+            BatchFate::Empty
+        } else {
+            BatchFate::Defer
+        }
     }
 
     /// True if a record must be kept: its key has no newer record in the map, and it is not a

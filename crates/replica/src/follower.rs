@@ -229,13 +229,11 @@ fn follow_up(log: &mut ReplicaLog, progress: LeaderProgress, effects: &mut Vec<E
 fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> AcceptedFetch {
     let mut accepted = AcceptedFetch::default();
     for batch in batches {
-        accepted.epochs.extend(log.push(batch, now));
+        let (epoch, abort) = log.push(batch, now);
+        accepted.epochs.extend(epoch);
+        accepted.aborts.extend(abort);
     }
-    let mut ids: Vec<ProducerId> = batches
-        .iter()
-        .filter_map(|batch| batch.producer)
-        .map(|stamp| stamp.id)
-        .collect();
+    let mut ids: Vec<ProducerId> = batches.iter().filter_map(BatchInfo::producer_id).collect();
     ids.sort_unstable();
     ids.dedup();
     accepted.producers = ids

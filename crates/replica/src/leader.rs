@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{BatchInfo, BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
+use tidelog_types::{
+    BatchInfo, BatchKind, BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch,
+};
 
 use crate::effect::{Effect, LostProduces};
 use crate::fetch_result::{DivergingEpoch, FetchResult, LogRange};
@@ -13,6 +15,7 @@ use crate::isr::{InFlight, IsrChangeOutcome, IsrProposal};
 use crate::log::ReplicaLog;
 use crate::messages::{AppendOutcome, AppendRequest, Assignment, FollowerDurable, FollowerFetch};
 use crate::producers::SequenceCheck;
+use crate::transactions;
 
 /// The state of a leader replica.
 #[derive(Debug, Clone)]
@@ -163,7 +166,7 @@ impl Leader {
         self.propose_joins(log, now, effects);
     }
 
-    /// Assigns offsets to a batch (R2, R9). The caller has checked the leader epoch.
+    /// Assigns offsets to a batch (R2, R9, R20, R21, R25). The caller has checked the leader epoch.
     pub(crate) fn append(
         &mut self,
         log: &mut ReplicaLog,
@@ -178,13 +181,22 @@ impl Leader {
         let isr_too_small = request.acks_all && self.isr.len() < self.min_isr;
         // Check for a duplicate first, because the errors below would falsely claim that nothing
         // was appended.
-        if let Some(SequenceCheck::Duplicate(original)) = check {
-            let end = original.last_offset.next();
+        let original = match (check, batch.kind) {
+            (Some(SequenceCheck::Duplicate(original)), _) => {
+                Some((original.base_offset, original.last_offset))
+            }
+            (_, BatchKind::Marker(marker)) => {
+                transactions::written_at(&log.producers, marker).map(|at| (at, at))
+            }
+            _ => None,
+        };
+        if let Some((base_offset, last_offset)) = original {
+            let end = last_offset.next();
             if isr_too_small && log.high_watermark < end {
                 return Err(ErrorCode::NotEnoughReplicasAfterAppend);
             }
             return Ok(AppendOutcome::Duplicate {
-                base_offset: original.base_offset,
+                base_offset,
                 end: if mutant::is_on(Mutant::AnswerDuplicateEarly) {
                     Offset::ZERO
                 } else {
@@ -199,8 +211,24 @@ impl Leader {
         if isr_too_small {
             return Err(ErrorCode::NotEnoughReplicas);
         }
-        if let Some(SequenceCheck::Refused(code)) = check {
-            return Err(code);
+        let sequence = match check {
+            Some(SequenceCheck::Refused(code)) => Err(code),
+            _ => Ok(()),
+        };
+        // A batch behind one whose transaction is over gets that error, not one of its sequence.
+        if let Some(stamp) = batch
+            .producer
+            .filter(|_| sequence != Err(ErrorCode::InvalidProducerEpoch))
+        {
+            transactions::check(&log.producers, stamp, batch.kind, request.conditions.permit)?;
+        }
+        sequence?;
+        if request
+            .conditions
+            .expected_offset
+            .is_some_and(|expected| expected != log.log_end)
+        {
+            return Err(ErrorCode::OffsetMismatch);
         }
         let info = BatchInfo {
             base_offset: log.log_end,
@@ -209,6 +237,7 @@ impl Leader {
             max_timestamp_ms: batch.max_timestamp_ms,
             size_bytes: batch.size_bytes,
             producer: batch.producer,
+            kind: batch.kind,
         };
         for progress in self
             .followers
@@ -219,14 +248,13 @@ impl Leader {
             progress.caught_up_at = progress.caught_up_at.max(now);
             progress.mark = (info.end_offset(), now);
         }
-        let epoch = log.push(&info, now);
-        let producer = batch
-            .producer
-            .and_then(|stamp| log.producers.get(stamp.id).cloned());
+        let (epoch, abort) = log.push(&info, now);
+        let producer = info.producer_id().and_then(|id| log.producers.get(id).cloned());
         Ok(AppendOutcome::New {
             info,
             epoch,
             producer,
+            abort,
         })
     }
 

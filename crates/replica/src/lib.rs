@@ -31,6 +31,7 @@
 //! - [`effect`]: actions for the driver
 //! - [`messages`], [`fetch_result`]: input and output types
 //! - [`ids`]: leaving out records whose message id is already stored
+//! - [`transactions`]: permits, markers, and the filter of aborted batches
 //! - [`retention`]: deletion of old records by age or log size
 //! - [`compaction`]: selection of the newest record of each key
 //!
@@ -63,6 +64,7 @@ pub mod replica;
 pub mod retention;
 pub mod silence;
 pub mod subscriptions;
+pub mod transactions;
 
 pub use effect::{Effect, LostProduces};
 pub use epochs::EpochCache;
@@ -73,6 +75,7 @@ pub use messages::{
     AppendOutcome, AppendRequest, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader,
     FollowerDurable, FollowerFetch, InvalidFetch, NewBatch, Progress,
 };
-pub use producers::{IfForgotten, ProducerTable, SequenceCheck};
+pub use producers::{IfForgotten, OpenTransaction, ProducerTable, SequenceCheck};
 pub use replica::{PartitionStatus, Replica, Settings};
 pub use silence::SilenceDetector;
+pub use transactions::{AbortedBatches, Conditions, Permit};

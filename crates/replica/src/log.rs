@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{BatchInfo, EpochEntry, Offset, PartitionLog};
+use tidelog_types::{Abort, BatchInfo, EpochEntry, Offset, PartitionLog};
 
 use crate::compaction::CleanableRange;
 use crate::effect::Effect;
@@ -30,6 +30,10 @@ pub struct ReplicaLog {
     pub(crate) log_end: Offset,
     pub(crate) epochs: EpochCache,
     pub(crate) producers: ProducerTable,
+    /// Offset below which every transaction has a committed marker on this broker's disk (R22).
+    stable_offset: Offset,
+    /// No aborted batch lies at or above this offset (R23).
+    pub(crate) aborts_end: Offset,
     /// Offset below which this replica no longer needs tombstones.
     pub(crate) clean_end: Offset,
     /// Offset below which no replica needs tombstones, so that compaction can remove them.
@@ -53,7 +57,9 @@ impl ReplicaLog {
             state.log_start <= state.log_end,
             "the log start offset must not exceed the log end offset"
         );
-        Self {
+        let mut log = Self {
+            stable_offset: Offset::ZERO,
+            aborts_end: state.aborts_end,
             log_start: state.log_start,
             durable_start: state.log_start,
             high_watermark: state.high_watermark.clamp(state.log_start, state.log_end),
@@ -66,7 +72,9 @@ impl ReplicaLog {
             delete_horizon: Offset::ZERO,
             cut: None,
             cuts: 0,
-        }
+        };
+        log.stabilize();
+        log
     }
 
     /// The first readable offset.
@@ -77,6 +85,20 @@ impl ReplicaLog {
     /// Returns the offset up to which consumers may read.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
+    }
+
+    /// Returns the offset up to which committed readers may read (R22).
+    pub fn stable_offset(&self) -> Offset {
+        self.stable_offset
+    }
+
+    /// Moves the stable offset forward; never back. On a follower, the high watermark may cover a
+    /// marker whose note is not stored yet.
+    fn stabilize(&mut self) {
+        let settled = self.high_watermark.min(self.durable_end);
+        let first = self.producers.first_unstable(self.log_start, settled);
+        let stable = first.map_or(settled, |first| first.min(settled));
+        self.stable_offset = self.stable_offset.max(stable).max(self.log_start);
     }
 
     /// Returns the offset up to which the log is on this broker's stable storage.
@@ -117,8 +139,10 @@ impl ReplicaLog {
     pub(crate) fn cleanable_range(&self) -> CleanableRange {
         let committed = if mutant::is_on(Mutant::CompactUncommitted) {
             self.log_end
-        } else {
+        } else if mutant::is_on(Mutant::CompactOpenTransactions) {
             self.high_watermark
+        } else {
+            self.stable_offset
         };
         CleanableRange {
             log_start: self.log_start,
@@ -141,13 +165,17 @@ impl ReplicaLog {
         self.cut.take_if(|to| *to <= end).is_some()
     }
 
-    /// Records a batch that is enqueued at the log end.
-    pub(crate) fn push(&mut self, batch: &BatchInfo, now: Duration) -> Option<EpochEntry> {
+    /// Records a batch that is enqueued at the log end. Returns the epoch that it begins and the
+    /// note of the batches that it aborts.
+    pub(crate) fn push(&mut self, batch: &BatchInfo, now: Duration) -> (Option<EpochEntry>, Option<Abort>) {
         assert!(
             batch.continues(self.log_start, self.log_end),
             "a batch must begin at the log end offset"
         );
-        self.producers.replay(batch, now);
+        let abort = self.producers.replay(batch, now);
+        if abort.is_some() {
+            self.aborts_end = batch.end_offset();
+        }
         if batch.base_offset < self.log_start {
             // The batch starts below the log start, so some of its records were deleted. Only
             // committed records are deleted, so the batch must be committed.
@@ -158,7 +186,7 @@ impl ReplicaLog {
             ..*batch
         };
         self.log_end = batch.end_offset();
-        self.epochs.replay(&readable)
+        (self.epochs.replay(&readable), abort)
     }
 
     /// Moves the written end; an older report changes nothing.
@@ -177,6 +205,7 @@ impl ReplicaLog {
         self.durable_end = self.durable_end.max(end.min(self.log_end));
         // Durable data is also written, whichever of the two reports arrived first.
         self.written_end = self.written_end.max(self.durable_end);
+        self.stabilize();
         moved
     }
 
@@ -200,6 +229,7 @@ impl ReplicaLog {
             assert!(to <= self.log_end, "the high watermark must be within the log");
             self.high_watermark = to;
             self.producers.committed(to);
+            self.stabilize();
             effects.push(Effect::HighWatermark(to));
         }
     }
@@ -237,7 +267,10 @@ impl ReplicaLog {
             });
             self.high_watermark = to;
             self.lose_compaction();
+            self.stable_offset = Offset::ZERO;
+            self.stabilize();
         }
+        self.aborts_end = self.aborts_end.min(to);
     }
 
     /// Invalidates the compaction state, because the records that it was based on are gone.
@@ -263,6 +296,7 @@ impl ReplicaLog {
         self.durable_end = Offset::ZERO;
         self.durable_start = Offset::ZERO;
         self.high_watermark = start;
+        (self.stable_offset, self.aborts_end) = (start, Offset::ZERO);
         self.cut = Some(start);
         self.lose_compaction();
         effects.push(Effect::ResetLog { start, producers });
@@ -278,6 +312,7 @@ impl ReplicaLog {
         if log_start > self.log_start {
             self.log_start = log_start;
             self.epochs.trim(log_start);
+            self.stabilize();
             effects.push(Effect::Trim { log_start });
         }
     }
@@ -285,7 +320,7 @@ impl ReplicaLog {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use tidelog_types::LeaderEpoch;
+    use tidelog_types::{BatchKind, LeaderEpoch};
 
     use super::*;
 
@@ -297,6 +332,7 @@ pub(crate) mod tests {
             max_timestamp_ms: 0,
             size_bytes: 100,
             producer: None,
+            kind: BatchKind::Plain,
         }
     }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_types::{
-    BatchInfo, BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, PartitionRegistration, ProducerStamp,
-    ProducerState,
+    Abort, BatchInfo, BatchKind, BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset,
+    PartitionRegistration, ProducerStamp, ProducerState,
 };
 
 use crate::fetch_result::{FetchResult, LeaderProgress, LogRange};
 use crate::producers::IfForgotten;
+use crate::transactions::Conditions;
 
 /// A partition's registration (replicas, leader and ISR), together with the other cluster metadata
 /// that a replica needs.
@@ -39,6 +40,7 @@ pub struct NewBatch {
     pub size_bytes: u32,
     /// The producer's id, epoch and sequence number, if the producer is idempotent.
     pub producer: Option<ProducerStamp>,
+    pub kind: BatchKind,
 }
 
 impl From<&BatchInfo> for NewBatch {
@@ -48,6 +50,7 @@ impl From<&BatchInfo> for NewBatch {
             max_timestamp_ms: info.max_timestamp_ms,
             size_bytes: info.size_bytes,
             producer: info.producer,
+            kind: info.kind,
         }
     }
 }
@@ -63,10 +66,12 @@ pub struct AppendRequest {
     pub acks_all: bool,
     /// Determines how the batch is treated if the log has no sequence state for its producer (R9).
     pub if_forgotten: IfForgotten,
+    pub conditions: Conditions,
 }
 
 /// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 pub enum AppendOutcome {
     /// The batch was assigned its offsets. The driver must set its base offset and leader epoch,
     /// and write it together with the epoch and producer changes.
@@ -77,6 +82,8 @@ pub enum AppendOutcome {
         epoch: Option<EpochEntry>,
         /// The producer's state after this batch.
         producer: Option<ProducerState>,
+        /// The note to store, if the batch is a marker that aborts batches.
+        abort: Option<Abort>,
     },
     /// The batch is already in the log. It is acknowledged like the original, when the high
     /// watermark (or the durable end for `acks=1`) reaches `end` (R9).
@@ -95,8 +102,13 @@ pub enum AppendOutcome {
 pub struct ConsumerRead {
     /// The requested offset.
     pub from: Offset,
-    /// The high watermark (R10). The range is empty if this is not past `from`.
+    /// The high watermark (R10), or the stable offset for a committed reader (R22). The range is
+    /// empty if this is not past `from`.
     pub until: Offset,
+    pub high_watermark: Offset,
+    pub stable_offset: Offset,
+    /// True if the reader must not see aborted batches, and the range may have some.
+    pub has_aborts: bool,
     /// The log start offset.
     pub log_start: Offset,
     /// Epoch of the responding leader.
@@ -225,6 +237,8 @@ pub struct AcceptedFetch {
     pub epochs: Vec<EpochEntry>,
     /// State of the changed producers after these batches, sorted by id.
     pub producers: Vec<ProducerState>,
+    /// The notes of these batches' abort markers.
+    pub aborts: Vec<Abort>,
     /// Further effects, to perform after the batches are enqueued.
     pub effects: Vec<crate::Effect>,
     /// True if the follower may fetch again immediately. Otherwise a later effect signals when it

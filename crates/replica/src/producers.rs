@@ -11,13 +11,19 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
-    BatchInfo, ErrorCode, Offset, ProducerId, ProducerStamp, ProducerState, RememberedBatch, Sequence,
+    Abort, BatchInfo, BatchKind, ErrorCode, Offset, ProducerId, ProducerIdentity, ProducerStamp,
+    ProducerState, RememberedBatch, Sequence, TransactionNumber, TransactionTrace,
 };
 
 use self::forgotten::ForgottenIds;
+use self::replay::next_state;
+use self::unstable::UnstableTransactions;
 
 mod forgotten;
+mod replay;
+mod unstable;
 
 /// Determines how to treat a batch if the log has no state for its producer, possibly because that
 /// state was dropped.
@@ -57,6 +63,23 @@ pub struct ProducerTable {
     /// Every idempotent batch from this offset on has an undo record.
     undo_from: Offset,
     forgotten: ForgottenIds,
+    unstable: UnstableTransactions,
+}
+
+/// A transaction that is open in a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub producer: ProducerIdentity,
+    /// Number of the producer's last marker in this log.
+    pub ended: TransactionNumber,
+    /// The transaction's first offset.
+    pub from: Offset,
+    /// The offset after its last batch.
+    pub end: Offset,
+    /// Timestamp of its last batch, in milliseconds since 1970.
+    pub last_timestamp_ms: i64,
+    /// Time of its last append on this replica, or of the log's recovery.
+    pub appended_at: Duration,
 }
 
 /// The batches that must keep their producer stamp (id, epoch and sequence number) through
@@ -71,8 +94,8 @@ pub struct NeededStamps {
 impl NeededStamps {
     /// True if this batch's stamp is needed.
     pub fn has(&self, batch: &BatchInfo) -> bool {
-        let is_of = |stamp: ProducerStamp| self.producers.contains(&stamp.id);
-        batch.producer.is_some_and(is_of) || self.batches.contains(&batch.base_offset)
+        let is_of = |id: ProducerId| self.producers.contains(&id);
+        batch.producer_id().is_some_and(is_of) || self.batches.contains(&batch.base_offset)
     }
 }
 
@@ -116,12 +139,14 @@ impl ProducerTable {
             let appended_at = now;
             (id, ProducerEntry { state, appended_at })
         });
-        Self {
+        let mut table = Self {
             producers: remembered.collect(),
-            undo: VecDeque::new(),
             undo_from: log_end,
             forgotten,
-        }
+            ..Self::default()
+        };
+        table.index_transactions(log_end);
+        table
     }
 
     /// Returns the state of a producer.
@@ -152,7 +177,9 @@ impl ProducerTable {
 
     /// Checks the stamp of a batch of `offset_count` records (R9).
     pub fn check(&self, stamp: ProducerStamp, offset_count: u64, if_forgotten: IfForgotten) -> SequenceCheck {
-        let Some(state) = self.get(stamp.id) else {
+        // A marker alone says nothing about the sequence.
+        let has_sequence = |state: &&ProducerState| state.epoch != stamp.epoch || !state.batches.is_empty();
+        let Some(state) = self.get(stamp.id).filter(has_sequence) else {
             return match (self.forgotten.may_include(stamp.id), if_forgotten) {
                 (true, IfForgotten::Continues) | (_, IfForgotten::AlwaysContinues) => SequenceCheck::Next,
                 (true, IfForgotten::BumpsEpoch) => first_of_epoch(stamp, ErrorCode::UnknownProducerId),
@@ -170,23 +197,67 @@ impl ProducerTable {
         check_in_epoch(state, stamp, offset_count, if_forgotten)
     }
 
-    /// Records an appended batch. This is the only way that the table grows.
-    pub fn replay(&mut self, batch: &BatchInfo, now: Duration) {
-        let Some(stamp) = batch.producer else { return };
-        let before = self.get(stamp.id).cloned();
-        let state = next_state(before.clone(), batch, stamp);
+    /// Records an appended batch. This is the only way that the table grows. Returns the note to
+    /// store if the batch is a marker that aborts batches (R23).
+    pub fn replay(&mut self, batch: &BatchInfo, now: Duration) -> Option<Abort> {
+        let id = batch.producer_id()?;
+        let before = self.get(id).cloned();
+        let was_open = before.as_ref().and_then(|state| state.transaction.open_from());
+        let state = next_state(before.clone(), batch)?;
         self.undo.push_back(Undo {
             base_offset: batch.base_offset,
-            id: stamp.id,
+            id,
             before,
         });
-        self.producers.insert(
-            stamp.id,
-            ProducerEntry {
-                state,
-                appended_at: now,
-            },
-        );
+        let appended_at = now;
+        self.producers.insert(id, ProducerEntry { state, appended_at });
+        match (batch.kind, was_open) {
+            (BatchKind::Transactional, None) => self.unstable.begin(batch.base_offset, id),
+            (BatchKind::Marker(marker), Some(from)) => {
+                self.unstable.end(from, batch.base_offset);
+                let first_open = self.unstable.open().next();
+                return (!marker.outcome.is_commit()).then(|| Abort {
+                    producer: id,
+                    from,
+                    marker: batch.base_offset,
+                    later_from: first_open.map_or(batch.end_offset(), |(from, _)| from),
+                });
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Iterates over the open transactions, oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = OpenTransaction> {
+        self.unstable.open().filter_map(|(from, id)| {
+            let ProducerEntry { state, appended_at } = self.producers.get(&id)?;
+            Some(OpenTransaction {
+                producer: ProducerIdentity {
+                    id,
+                    epoch: state.epoch,
+                },
+                ended: state.transaction.ended,
+                from,
+                end: state.batches.back().map_or(from, |last| last.last_offset).next(),
+                last_timestamp_ms: state.last_timestamp_ms,
+                appended_at: *appended_at,
+            })
+        })
+    }
+
+    /// Returns the lowest first offset of a transaction that is open, or whose marker is not below
+    /// `settled`. One whose batches all lie below `log_start` does not count (R22).
+    pub fn first_unstable(&mut self, log_start: Offset, settled: Offset) -> Option<Offset> {
+        self.unstable.settle(settled);
+        let open = self.open_transactions().find(|open| open.end > log_start);
+        let open = open.map(|open| open.from);
+        open.into_iter().chain(self.unstable.first_ending()).min()
+    }
+
+    fn index_transactions(&mut self, log_end: Offset) {
+        let states = self.producers.values().map(|entry| &entry.state);
+        self.unstable.rebuild(states, log_end);
     }
 
     /// Drops the undo records of committed batches, which can no longer be truncated.
@@ -220,7 +291,7 @@ impl ProducerTable {
                 needed.producers.insert(state.id);
             } else {
                 let batches = state.batches.iter().map(|batch| batch.base_offset);
-                needed.batches.extend(batches);
+                needed.batches.extend(batches.chain(state.transaction.marker));
             }
         }
         needed
@@ -261,6 +332,7 @@ impl ProducerTable {
             }
         }
         self.undo_from = self.undo_from.min(to);
+        self.index_transactions(to);
         self.changes(touched)
     }
 
@@ -277,12 +349,17 @@ impl ProducerTable {
             // If the scan did not find the producer, any batches that it had below the new log end
             // have been deleted from the log. Fall back to the batches remembered in memory.
             let left = || without_tail(&before, log_end);
-            let Some(state) = found.remove(&id).or_else(left) else {
+            let Some(mut state) = found.remove(&id).or_else(left) else {
                 changes.forgotten.push(id);
                 let is_trimmed = !begins_its_epoch(&before);
                 highest_trimmed = highest_trimmed.max(is_trimmed.then_some(id));
                 continue;
             };
+            // The scan misses a marker that was trimmed.
+            if state.transaction.marker.is_none() && before.transaction.marker < Some(log_end) {
+                state.transaction.ended = before.transaction.ended;
+                state.transaction.marker = before.transaction.marker;
+            }
             if state != before {
                 changes.changed.push(state.clone());
             }
@@ -294,6 +371,7 @@ impl ProducerTable {
         }
         self.undo.clear();
         self.undo_from = log_end;
+        self.index_transactions(log_end);
         changes.sorted()
     }
 
@@ -311,7 +389,8 @@ impl ProducerTable {
         changes.changed
     }
 
-    /// Drops producers that have appended nothing for `expiration` and have no uncommitted batches.
+    /// Drops producers that have appended nothing for `expiration`, and have no uncommitted batches
+    /// and no open transaction.
     ///
     /// Time counts from the append, not from the client-supplied record timestamps. A backfill of
     /// old data must not lose its protection against duplicates.
@@ -319,7 +398,8 @@ impl ProducerTable {
         let uncommitted: HashSet<_> = self.undo.iter().map(|undo| undo.id).collect();
         let is_idle = |id: &ProducerId, remembered: &mut ProducerEntry| {
             let is_old = now.saturating_sub(remembered.appended_at) >= expiration;
-            is_old && !uncommitted.contains(id)
+            let is_open = remembered.state.transaction.open_from().is_some();
+            is_old && !uncommitted.contains(id) && (!is_open || mutant::is_on(Mutant::ExpireOpenProducers))
         };
         let expired = self.producers.extract_if(is_idle);
         let mut changes = ProducerChanges {
@@ -396,42 +476,20 @@ fn begins_its_epoch(state: &ProducerState) -> bool {
     oldest.is_some_and(|batch| batch.base_sequence == Sequence::ZERO)
 }
 
-fn next_state(before: Option<ProducerState>, batch: &BatchInfo, stamp: ProducerStamp) -> ProducerState {
-    let mut batches = match before {
-        Some(state) if state.epoch == stamp.epoch => state.batches,
-        _ => VecDeque::with_capacity(ProducerState::REMEMBERED_BATCHES),
-    };
-    if batches.len() == ProducerState::REMEMBERED_BATCHES {
-        batches.pop_front();
-    }
-    batches.push_back(RememberedBatch {
-        base_sequence: stamp.base_sequence,
-        base_offset: batch.base_offset,
-        last_offset: batch.last_offset,
-        timestamp_ms: batch.max_timestamp_ms,
-    });
-    ProducerState {
-        id: stamp.id,
-        epoch: stamp.epoch,
-        batches,
-        last_timestamp_ms: batch.max_timestamp_ms,
-    }
-}
-
 /// Returns the producer's state without its batches at or past `log_end`, or `None` if no
 /// remembered batch remains.
 fn without_tail(state: &ProducerState, log_end: Offset) -> Option<ProducerState> {
     let mut state = state.clone();
     state.batches.retain(|batch| batch.last_offset < log_end);
     state.last_timestamp_ms = state.batches.back()?.timestamp_ms;
+    // The batches that are left were trimmed, so no transaction of theirs counts.
+    state.transaction = TransactionTrace::default();
     Some(state)
 }
 
 fn reaches(state: &ProducerState, offset: Offset) -> bool {
-    state
-        .batches
-        .back()
-        .is_some_and(|batch| batch.last_offset >= offset)
+    let last_batch = state.batches.back().map(|batch| batch.last_offset);
+    last_batch.max(state.transaction.marker) >= Some(offset)
 }
 
 #[cfg(test)]

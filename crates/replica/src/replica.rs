@@ -2,13 +2,14 @@
 //! events to it.
 
 mod ids;
+mod reads;
 
 use std::cmp::Ordering;
 use std::time::Duration;
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionLog, ProducerState, Refusal,
+    BatchKind, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionLog, ProducerState, Refusal,
 };
 
 use crate::compaction::CleanableRange;
@@ -20,11 +21,12 @@ use crate::leader::Leader;
 use crate::link::{LinkQuery, LinkReply};
 use crate::log::ReplicaLog;
 use crate::messages::{
-    AcceptedFetch, AppendOutcome, AppendRequest, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader,
+    AcceptedFetch, AppendOutcome, AppendRequest, Assignment, FetchPosition, FetchedFromLeader,
     FollowerDurable, FollowerFetch, InvalidFetch, NewBatch, Progress,
 };
 use crate::offline::{Idle, Offline};
 use crate::producers::{IfForgotten, NeededStamps, SequenceCheck};
+use crate::transactions;
 
 /// A replica's timing settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +83,8 @@ pub struct PartitionStatus {
     pub log_start: Offset,
     /// Offset up to which consumers may read.
     pub high_watermark: Offset,
+    /// Offset up to which committed readers may read.
+    pub stable_offset: Offset,
     /// Offset up to which the log is on this broker's stable storage.
     pub durable_end: Offset,
     /// The offset that the next record gets.
@@ -159,11 +163,27 @@ impl Replica {
     /// Assigns offsets to a client's batch, or detects that it is a duplicate.
     pub fn append(&mut self, request: &AppendRequest, now: Duration) -> Result<AppendOutcome, Refusal> {
         self.check_epoch(request.leader_epoch)?;
+        self.check_epoch(request.conditions.permit.map(|permit| permit.leader_epoch))?;
         let result = match &mut self.role {
             Role::Leader(leader) => leader.append(&mut self.log, request, now),
             Role::Follower(_) | Role::Offline(_) => return Err(self.not_leader()),
         };
-        result.map_err(refusal)
+        result.map_err(|code| match request.conditions.expected_offset {
+            Some(expected) if code == ErrorCode::OffsetMismatch => mismatch(expected, self.log.log_end),
+            _ => refusal(code),
+        })
+    }
+
+    /// If this leader must ask the transaction's coordinator before it appends the batch, returns
+    /// the epoch for the [`Permit`](crate::Permit) (R20). It also asks about a batch of an older
+    /// producer epoch, because only the coordinator knows whether that producer may go on.
+    pub fn needs_permit(&self, batch: &NewBatch) -> Option<LeaderEpoch> {
+        let stamp = batch
+            .producer
+            .filter(|_| batch.kind == BatchKind::Transactional)?;
+        let is_settled = self.is_duplicate(batch) || transactions::is_open(&self.log.producers, stamp);
+        (self.is_leader() && !is_settled && !mutant::is_on(Mutant::JoinWithoutAsking))
+            .then(|| self.leader().1)
     }
 
     /// True if this leader already has the batch (R9). A driver must check this before it refuses
@@ -438,66 +458,6 @@ impl Replica {
         }]
     }
 
-    /// Returns the range that a consumer may read (R6, R10).
-    pub fn consumer_read(
-        &self,
-        leader_epoch: Option<LeaderEpoch>,
-        from: Offset,
-    ) -> Result<ConsumerRead, Refusal> {
-        let leader = self.leader_for(leader_epoch)?;
-        let log = &self.log;
-        if from < log.log_start || from > log.log_end {
-            let message = format!(
-                "offset {from} is out of range: the log spans offsets {} to {}",
-                log.log_start, log.log_end
-            );
-            return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message));
-        }
-        Ok(ConsumerRead {
-            from,
-            until: if mutant::is_on(Mutant::ReadAboveHighWatermark) {
-                log.written_end
-            } else {
-                log.high_watermark
-            },
-            log_start: log.log_start,
-            leader_epoch: leader.epoch,
-        })
-    }
-
-    /// Returns the log start offset and the current leader epoch.
-    pub fn earliest_offset(
-        &self,
-        leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<(Offset, LeaderEpoch), Refusal> {
-        let leader = self.leader_for(leader_epoch)?;
-        Ok((self.log.log_start, leader.epoch))
-    }
-
-    /// Returns the high watermark and the current leader epoch. Fails until the high watermark
-    /// covers everything that was acknowledged before this leadership (R4).
-    pub fn latest_offset(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Refusal> {
-        let leader = self.leader_for(leader_epoch)?;
-        if self.log.high_watermark < leader.start_offset && !mutant::is_on(Mutant::ServeLatestEarly) {
-            let message = "the new leader has not established the high watermark yet; retry";
-            return Err(Refusal::new(ErrorCode::OffsetNotAvailable, message));
-        }
-        Ok((self.log.high_watermark, leader.epoch))
-    }
-
-    /// Returns the largest epoch in the log that is at most `epoch`, and its end offset (R5). A
-    /// reader uses this to detect whether records that it has read were truncated. Returns `None`
-    /// for a future epoch.
-    pub fn end_of_epoch(
-        &self,
-        leader_epoch: Option<LeaderEpoch>,
-        epoch: LeaderEpoch,
-    ) -> Result<Option<(LeaderEpoch, Offset)>, Refusal> {
-        let leader = self.leader_for(leader_epoch)?;
-        let log = &self.log;
-        Ok((epoch <= leader.epoch).then(|| log.epochs.end_of(epoch, log.log_end)))
-    }
-
     /// Advances a leader's log start, at most to the high watermark. Followers learn the new log
     /// start when they fetch. If `leader_epoch` is given, it must be the current epoch.
     ///
@@ -561,6 +521,7 @@ impl Replica {
             leader_epoch,
             log_start: log.log_start,
             high_watermark: log.high_watermark,
+            stable_offset: log.stable_offset(),
             durable_end: log.durable_end,
             log_end: log.log_end,
             isr: Vec::new(),
@@ -727,8 +688,28 @@ impl Replica {
     }
 }
 
+/// Builds the error for an append at another offset than the log's end. The driver must hold it
+/// back until the high watermark has reached that end (R25).
+fn mismatch(expected: Offset, end: Offset) -> Refusal {
+    let text = format!(
+        "the partition ends at offset {end}, not at the expected offset {expected}, so nothing was appended; \
+         read up to that end, then decide again"
+    );
+    Refusal {
+        end_offset: Some(end),
+        ..Refusal::new(ErrorCode::OffsetMismatch, text)
+    }
+}
+
 fn refusal(code: ErrorCode) -> Refusal {
     let what = match code {
+        ErrorCode::TransactionAbortable => {
+            "the batch's transaction has already ended in this partition; abort it, and begin another"
+        }
+        ErrorCode::InvalidTxnState => {
+            "the producer has an open transaction in this partition, but the batch is not part of it; end \
+             the transaction first"
+        }
         ErrorCode::NotEnoughReplicas => {
             "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was \
              appended; retry later"

@@ -5,7 +5,7 @@
 //! leader has merged. The follower is then [sent only the remainder](rest) of that batch.
 
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{BatchInfo, Offset};
+use tidelog_types::{BatchInfo, BatchKind, Offset};
 
 use crate::producers::NeededStamps;
 
@@ -67,6 +67,7 @@ impl<'a> RunMerger<'a> {
             last_offset: last.last_offset,
             max_timestamp_ms: replaced.iter().map(|old| old.max_timestamp_ms).max()?,
             producer: first.producer.filter(|_| replaced.len() == 1),
+            kind: BatchKind::Plain,
             ..first
         };
         Some(MergedHeader { header, replaced })

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use tidelog_types::{ProducerEpoch, ProducerId, ProducerState};
+use tidelog_types::{ProducerEpoch, ProducerId, ProducerState, TransactionTrace};
 
 use super::ProducerChanges;
 
@@ -49,6 +49,7 @@ impl ForgottenIds {
             epoch: ProducerEpoch(0),
             batches: VecDeque::new(),
             last_timestamp_ms: 0,
+            transaction: TransactionTrace::default(),
         }));
     }
 

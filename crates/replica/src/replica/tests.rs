@@ -5,18 +5,20 @@ mod deletion;
 mod divergence;
 mod isr;
 mod message_ids;
+mod transactions;
 
 use std::collections::BTreeMap;
 
 use tidelog_types::{
-    BatchInfo, BrokerEpoch, EpochEntry, PartitionRegistration, ProducerEpoch, ProducerId, ProducerStamp,
-    Sequence,
+    BatchInfo, BrokerEpoch, EpochEntry, Isolation, PartitionRegistration, ProducerEpoch, ProducerId,
+    ProducerStamp, Sequence,
 };
 
 use super::*;
 use crate::fetch_result::{DivergingEpoch, LeaderProgress};
 use crate::log::tests::batch;
 use crate::messages::NewBatch;
+use crate::transactions::Conditions;
 
 const T0: Duration = Duration::ZERO;
 
@@ -78,12 +80,14 @@ fn request(offset_count: u64) -> AppendRequest {
         max_timestamp_ms: 0,
         size_bytes: 100,
         producer: None,
+        kind: BatchKind::Plain,
     };
     AppendRequest {
         leader_epoch: None,
         batch,
         acks_all: true,
         if_forgotten: IfForgotten::BumpsEpoch,
+        conditions: Conditions::default(),
     }
 }
 
@@ -426,7 +430,10 @@ fn r6_older_and_newer_epochs_get_distinct_errors() {
             )),
             expected
         );
-        assert_eq!(code(leader.consumer_read(requested, Offset(0))), expected);
+        assert_eq!(
+            code(leader.consumer_read(requested, Offset(0), Isolation::Uncommitted)),
+            expected
+        );
         assert_eq!(code(leader.latest_offset(requested)), expected);
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(epoch),
@@ -559,12 +566,15 @@ fn r10_consumer_and_follower_read_limits() {
     );
     for between in 0..=5 {
         assert_eq!(
-            leader.consumer_read(None, Offset(between)).unwrap().until,
+            leader
+                .consumer_read(None, Offset(between), Isolation::Uncommitted)
+                .unwrap()
+                .until,
             Offset(0)
         );
     }
     assert_eq!(
-        code(leader.consumer_read(None, Offset(6))),
+        code(leader.consumer_read(None, Offset(6), Isolation::Uncommitted)),
         ErrorCode::OffsetOutOfRange
     );
 }

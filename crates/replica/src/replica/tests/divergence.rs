@@ -219,6 +219,7 @@ fn r5_r16_follower_sharing_nothing_resets() {
             start_offset: Offset(6),
         }],
         producers: Vec::new(),
+        aborts_end: Offset::ZERO,
     };
     let mut leader = replica_on(1, trimmed);
     apply(&mut leader, &registration(1, 5, 1, &[1]));
@@ -278,6 +279,7 @@ fn r5_reset_clears_epoch_of_empty_log() {
             start_offset: Offset(6),
         }],
         producers: Vec::new(),
+        aborts_end: Offset::ZERO,
     };
     let mut follower = replica_on(2, emptied);
     apply(&mut follower, &registration(1, 5, 1, &[1]));
@@ -340,6 +342,7 @@ fn r5_follower_starting_past_leader_end_resets_lower() {
             start_offset: Offset(50),
         }],
         producers: Vec::new(),
+        aborts_end: Offset::ZERO,
     };
     let mut follower = replica_on(2, trimmed);
     apply(&mut follower, &registration(1, 5, 1, &[1]));
