@@ -36,8 +36,8 @@ const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 /// Adds networks in rules, elections of single partitions, the mark of a damaged broker, and a
 /// `retention.ms` that is known to be the user's choice. Adds queues, and reserves the name of
-/// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, and
-/// racks.
+/// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, racks,
+/// and transactions.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
 
 /// Names of the topic configs that exist at feature level 1.
@@ -113,6 +113,17 @@ pub fn check_queues(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, FOURTH, "a queue")
 }
 
+/// Refuses transactions below feature level 4. Older versions cannot replicate markers.
+pub fn check_transactions(image: &ClusterImage) -> Result<(), Refusal> {
+    require_level(image, FOURTH, "a transaction")
+}
+
+/// Refuses an append at an expected offset below feature level 4. The partition's next leader may
+/// not know the condition.
+pub fn check_expected_offsets(image: &ClusterImage) -> Result<(), Refusal> {
+    require_level(image, FOURTH, "an append at an expected offset")
+}
+
 /// Refuses a name for a user's topic that the cluster's level reserves.
 pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result<(), Refusal> {
     if image.feature_level < FOURTH || name.as_str() != TopicName::SHARE_GROUP_STATE {
@@ -175,6 +186,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::CreateTopic(create) if !create.internal => return newest_config(&create.configs, &[]),
         Command::CreateTopic(create) if create.name.as_str() == TopicName::SHARE_GROUP_STATE => {
             return Some((FOURTH, "the state topic of queues".to_owned()));
+        }
+        Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => {
+            return Some((FOURTH, "a transaction".to_owned()));
         }
         Command::CreateQueue(_) | Command::AlterQueue(_) | Command::DeleteQueue(_) => {
             return Some((FOURTH, "a queue".to_owned()));

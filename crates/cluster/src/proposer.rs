@@ -4,6 +4,7 @@
 
 use thiserror::Error;
 use tidelog_types::BrokerId;
+use tidelog_types::TopicName;
 use tidelog_types::mutant::{self, Mutant};
 
 use crate::command::Command;
@@ -36,6 +37,8 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
         Command::MarkBroker(mark) if !mark.disk.is_slow() => AllowedProposer::Broker(mark.broker.broker),
         Command::CreateTopic(create) if !create.internal => return Ok(()),
+        // The broker that gets the first transactional id creates this topic.
+        Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => return Ok(()),
         Command::DeleteTopic(_)
         | Command::RestoreTopic(_)
         | Command::AddPartitions(_)

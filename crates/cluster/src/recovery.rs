@@ -58,6 +58,11 @@ pub fn unused_epoch(recovered: &PartitionRegistration) -> LeaderEpoch {
     recovered.leader_epoch
 }
 
+/// True if a recovery lies between two leader epochs of a partition.
+pub fn lies_between(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
+    later.0.saturating_sub(earlier.0) >= EPOCH_JUMP / 2
+}
+
 /// Returns the new cluster. The old `voters` vote again as soon as all of them have joined it.
 pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, id: ClusterId) -> Recovery {
     let voters = old

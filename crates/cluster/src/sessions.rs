@@ -284,7 +284,7 @@ mod tests {
     fn heartbeat_of_removed_broker_is_stale() {
         let removed = incarnation(1, 5);
         let is_stale = |index| {
-            let image = crate::testing::without(index, removed.broker);
+            let image = testing::without(index, removed.broker);
             HeartbeatReply::of(&image, removed, false, Duration::ZERO).stale_epoch
         };
         assert!(is_stale(6));

@@ -3,7 +3,8 @@
 //!
 //! 1. A missing internal topic ([`internal_topics`]) is created once enough brokers are active. The
 //!    required number is the topic's replication factor or the number of metadata voters, whichever
-//!    is smaller. The state topic of queues is created with the first queue.
+//!    is smaller. The state topic of queues is created with the first queue. That of transactions
+//!    is left to the broker that first needs it ([`transaction_topic`]).
 //! 2. A deleted topic is purged after its restore deadline. It stays in the purged list until every
 //!    registered broker has reported that it removed the records from its disk. This includes
 //!    fenced brokers, which may come back with the records. A replica that a move has removed
@@ -21,7 +22,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::limits::{CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS};
+use tidelog_types::limits::{
+    CONSUMER_OFFSETS_PARTITIONS, SHARE_GROUP_STATE_PARTITIONS, TRANSACTION_STATE_PARTITIONS,
+};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, RemovedReplica, TopicId, TopicName};
 
@@ -29,7 +32,7 @@ use crate::command::{Command, CreateTopic, PurgeTopics};
 use crate::configs::CLEANUP_POLICY;
 use crate::decide::MAX_PURGED_AT_ONCE;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::level::{LevelUpgrade, SupportedLevels};
+use crate::level::{FOURTH, LevelUpgrade, SupportedLevels};
 use crate::retirement;
 
 /// Delay before the next proposal after a command failed.
@@ -91,6 +94,17 @@ pub fn internal_topics() -> Vec<InternalTopic> {
     vec![offsets, queues]
 }
 
+/// Returns the state topic of transactions. A cluster that never has one does not pay for it.
+pub fn transaction_topic() -> InternalTopic {
+    InternalTopic {
+        name: TopicName::transaction_state(),
+        partitions: TRANSACTION_STATE_PARTITIONS,
+        replication_factor: 3,
+        configs: &[],
+        is_for_queues: false,
+    }
+}
+
 /// Schedules the metadata leader's periodic tasks. Each new leader starts a new instance.
 #[derive(Debug)]
 pub struct Upkeep {
@@ -143,7 +157,7 @@ impl Upkeep {
             return None;
         }
         let image = input.image;
-        let command = match self.missing_topic(image, input.voters.len() as u32) {
+        let command = match self.missing_topic(image, input.voters.len()) {
             Some((topic, replicas)) => topic.creation(fresh_id(), replicas),
             None => self
                 .purge(input)
@@ -180,18 +194,14 @@ impl Upkeep {
     }
 
     /// Returns the first missing topic that can be created, and its replication factor.
-    fn missing_topic(&self, image: &ClusterImage, voters: u32) -> Option<(&InternalTopic, u32)> {
-        let active = image
-            .brokers
-            .values()
-            .filter(|broker| broker.takes_replicas())
-            .count() as u32;
-        let topic = self.topics.iter().find(|topic| {
-            let enough = topic.replication_factor.min(voters.max(1));
+    fn missing_topic(&self, image: &ClusterImage, voters: usize) -> Option<(&InternalTopic, u32)> {
+        self.topics.iter().find_map(|topic| {
             let is_needed = !topic.is_for_queues || !image.queues.is_empty();
-            is_needed && active >= enough && image.topic_by_name(&topic.name).is_none()
-        })?;
-        Some((topic, topic.replication_factor.min(active)))
+            let is_due = is_needed
+                && image.topic_by_name(&topic.name).is_none()
+                && (topic.name.as_str() != TopicName::TRANSACTION_STATE || image.feature_level >= FOURTH);
+            Some((topic, topic.replicas_now(image, voters).filter(|_| is_due)?))
+        })
     }
 
     /// Returns the purge command that is due, if any. The command either drops topics that all
@@ -285,7 +295,16 @@ fn removed_everywhere(image: &ClusterImage, purge_progress: &PurgeProgress) -> O
 }
 
 impl InternalTopic {
-    fn creation(&self, topic_id: TopicId, replication_factor: u32) -> Command {
+    /// Returns the topic's replication factor if it is created now, or `None` if too few brokers
+    /// are active. `voters` is the number of metadata voters.
+    pub fn replicas_now(&self, image: &ClusterImage, voters: usize) -> Option<u32> {
+        let active = image.brokers.values().filter(|broker| broker.takes_replicas());
+        let replicas = self.replication_factor.min(active.count() as u32);
+        (replicas >= self.replication_factor.min(voters.max(1) as u32)).then_some(replicas)
+    }
+
+    /// Returns the command that creates the topic.
+    pub fn creation(&self, topic_id: TopicId, replication_factor: u32) -> Command {
         let configs = self.configs.iter();
         Command::CreateTopic(CreateTopic {
             name: self.name.clone(),

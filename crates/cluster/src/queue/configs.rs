@@ -195,8 +195,8 @@ impl QueueSettings {
                 let allowed = "latest, earliest, or an age such as by_duration:PT12H";
                 self.start = start(value).ok_or(allowed)?;
             }
-            ISOLATION_LEVEL if matches!(value, "read_committed" | "read_uncommitted") => {}
-            ISOLATION_LEVEL => return Err("read_committed or read_uncommitted".into()),
+            ISOLATION_LEVEL if value == "read_committed" => {}
+            ISOLATION_LEVEL => return Err("read_committed: queues deliver only committed records".into()),
             DEAD_LETTER_TOPIC if value.is_empty() => self.dead_letter_topic = None,
             DEAD_LETTER_TOPIC => self.dead_letter_topic = Some(value.parse().or(Err("a topic's name"))?),
             COPY_CONTENT => self.copies_content = flag(value)?,

@@ -1,0 +1,510 @@
+//! The transaction coordinator as a [`Machine`].
+//!
+//! It has one state, which includes every appended record. All output waits until the high
+//! watermark covers the records before it, so reads are commands too.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{Offset, ProducerIdentity, Refusal, TransactionNumber, TransactionalId};
+
+use crate::command::{Command, Effect, End, EndCause, IdQuery, Reply, Request, RequestId};
+use crate::errors;
+use crate::record::{IdState, Record};
+use crate::requests::Draft;
+use crate::schedule::Schedule;
+use crate::view::{Settings, View};
+
+/// Time after which an end gets its reply, although some partition lacks its marker.
+pub const MAX_MARKER_WAIT: Duration = Duration::from_secs(5);
+/// The first and the longest pause before markers are sent again.
+const RESEND_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// Delay before a timeout whose record was refused is tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Interval at which unused ids are forgotten, at most.
+const FORGET_INTERVAL: Duration = Duration::from_mins(10);
+/// Size of the records in one reply to a query, in bytes.
+const LISTING_BYTES: usize = 256 * 1024;
+
+/// The coordinator of one partition of `__transaction_state`, for one leadership.
+#[derive(Debug)]
+pub struct Coordinator {
+    settings: Settings,
+    view: Arc<View>,
+    ids: BTreeMap<TransactionalId, Arc<IdState>>,
+    /// The ids with something open or owed.
+    unfinished: BTreeSet<TransactionalId>,
+    end: Offset,
+    high_watermark: Offset,
+    /// Effects, each with the offset that the high watermark must reach first.
+    pending: VecDeque<(Offset, Vec<Effect>)>,
+    /// Replies that depend on no record that is still being replicated.
+    ready: Vec<Effect>,
+    timeouts: Schedule<TransactionalId, ()>,
+    /// The next time to send each id's markers, and the pause after that.
+    sends: Schedule<TransactionalId, Duration>,
+    /// The ids that have a [`Effect::Send`] in `pending`.
+    sending: BTreeSet<TransactionalId>,
+    /// The ends that wait for their markers.
+    waits: Schedule<RequestId, Wait>,
+    waiters: BTreeMap<TransactionalId, Vec<RequestId>>,
+    /// The producer and the connection of each id's last end in the old dialect.
+    connections: BTreeMap<TransactionalId, (ProducerIdentity, u64)>,
+    forget_at: Duration,
+}
+
+#[derive(Debug, Clone)]
+struct Wait {
+    id: TransactionalId,
+    number: TransactionNumber,
+    reply: Reply,
+}
+
+/// Records to append, and what follows once they are.
+#[derive(Debug, Default)]
+pub struct Decision {
+    records: Vec<Record>,
+    effects: Vec<Effect>,
+    is_splittable: bool,
+    wait: Option<(RequestId, Wait)>,
+    /// The waiting ends that no marker holds up any longer.
+    released: Vec<RequestId>,
+    /// True if the command reports written markers.
+    are_markers_written: bool,
+    connection: Option<(TransactionalId, (ProducerIdentity, u64))>,
+}
+
+impl Coordinator {
+    pub fn new(settings: Settings, view: Arc<View>) -> Self {
+        Self {
+            settings,
+            view,
+            ids: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
+            end: Offset::ZERO,
+            high_watermark: Offset::ZERO,
+            pending: VecDeque::new(),
+            ready: Vec::new(),
+            timeouts: Schedule::default(),
+            sends: Schedule::default(),
+            sending: BTreeSet::new(),
+            waits: Schedule::default(),
+            waiters: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            forget_at: Duration::ZERO,
+        }
+    }
+
+    /// Updates the metadata.
+    pub fn follow(&mut self, view: Arc<View>) {
+        self.view = view;
+    }
+
+    /// Returns every id's state, with the records that are not replicated yet.
+    pub const fn ids(&self) -> &BTreeMap<TransactionalId, Arc<IdState>> {
+        &self.ids
+    }
+
+    /// Iterates over the states with something open or owed.
+    pub fn unfinished(&self) -> impl Iterator<Item = &Arc<IdState>> {
+        self.unfinished.iter().filter_map(|id| self.ids.get(id))
+    }
+
+    fn draft<'a>(&'a self, id: &'a TransactionalId, now: Now) -> Draft<'a> {
+        let mut draft = Draft {
+            id,
+            state: self.ids.get(id).map(|state| IdState::clone(state)),
+            settings: &self.settings,
+            view: &self.view,
+            now_ms: now.wall_ms,
+            ending: None,
+        };
+        draft.inherit();
+        draft
+    }
+
+    /// Turns a draft into a decision, which has a record if the state has changed.
+    fn finish(&self, mut draft: Draft<'_>) -> Decision {
+        let id = draft.id;
+        let is_paid = |request: &&RequestId| {
+            let wait = self.waits.get(request);
+            wait.is_some_and(|wait| draft.owed().all(|(number, _)| number != wait.number))
+        };
+        let released = self.waiters.get(id).into_iter().flatten().filter(is_paid);
+        let mut decision = Decision {
+            released: released.copied().collect(),
+            ..Decision::default()
+        };
+        let ended = draft.ending.map(|ending| Effect::Ended(id.clone(), ending));
+        decision.effects.extend(ended);
+        if draft.state.as_ref() != self.ids.get(id).map(AsRef::as_ref) {
+            if let Some(state) = &mut draft.state {
+                state.used_ms = draft.now_ms;
+            }
+            let (id, state) = (id.clone(), draft.state.map(Arc::new));
+            decision.records.push(Record { id, state });
+        }
+        decision
+    }
+
+    /// Returns a record that changes nothing. Once it is replicated, this was still the leader.
+    fn unchanged(&self, id: TransactionalId) -> Record {
+        let state = self.ids.get(&id).cloned();
+        Record { id, state }
+    }
+
+    fn request(&self, request: RequestId, id: &TransactionalId, body: &Request, now: Now) -> Decision {
+        let mut draft = self.draft(id, now);
+        let reply = match body {
+            Request::Init(init) => draft.init(init, self.ids.len()),
+            Request::Join(join) => draft.join(join),
+            Request::End(end) if self.is_late(id, end) => Ok(Reply::Late),
+            Request::End(end) => draft.end(end),
+            Request::Abort => draft.abort(EndCause::Abort),
+            Request::Describe => match &draft.state {
+                Some(state) => Ok(Reply::States(vec![(id.clone(), Arc::new(state.clone()))], false)),
+                None => Err(errors::unknown(id)),
+            },
+        };
+        let ended = draft.state.as_ref().map(|state| state.ended);
+        let owed = ended.filter(|ended| draft.owed().any(|(number, _)| number == *ended));
+        let mut decision = self.finish(draft);
+        if let (Request::End(end), Ok(Reply::Producer(_))) = (body, &reply) {
+            decision.connection = (!end.raises).then(|| (id.clone(), (end.producer, end.connection)));
+        }
+        // A producer stops at a final error, so a replaced coordinator must not give one.
+        let is_final = reply.as_ref().is_err_and(|error| !error.code.is_retriable());
+        if is_final && decision.records.is_empty() && *body != Request::Describe {
+            decision.records.push(self.unchanged(id.clone()));
+        }
+        match (body, reply, owed) {
+            (Request::End(_) | Request::Abort, Ok(reply @ Reply::Producer(_)), Some(number)) => {
+                let id = id.clone();
+                decision.wait = Some((request, Wait { id, number, reply }));
+            }
+            (_, reply, _) => decision.effects.push(Effect::Reply(request, reply)),
+        }
+        decision
+    }
+
+    fn is_late(&self, id: &TransactionalId, end: &End) -> bool {
+        let last = self.connections.get(id).filter(|_| !end.raises);
+        last.is_some_and(|&(producer, connection)| producer == end.producer && connection > end.connection)
+    }
+
+    fn list(&self, request: RequestId, query: &IdQuery) -> Decision {
+        let range = (query.after.as_ref().map_or(Unbounded, Excluded), Unbounded);
+        let ids: Box<dyn Iterator<Item = &TransactionalId>> = if query.only_unfinished {
+            Box::new(self.unfinished.range::<TransactionalId, _>(range))
+        } else {
+            Box::new(self.ids.range::<TransactionalId, _>(range).map(|(id, _)| id))
+        };
+        let is_wanted = |state: &IdState| {
+            let owed = state.owed.iter().map(|debt| debt.marker.producer);
+            let mut producers = owed.chain([state.producer]);
+            query.producers.is_empty() || producers.any(|producer| query.producers.contains(&producer.id))
+        };
+        let mut wanted = ids.filter(|id| is_wanted(&self.ids[*id])).peekable();
+        let (mut states, mut bytes) = (Vec::new(), 0);
+        while let Some(id) = wanted.next_if(|_| states.len() < query.max && bytes < LISTING_BYTES) {
+            bytes += self.unchanged(id.clone()).size_bytes();
+            states.push((id.clone(), Arc::clone(&self.ids[id])));
+        }
+        let reply = Reply::States(states, wanted.peek().is_some());
+        let any_id = "-".parse().ok().filter(|_| !query.producers.is_empty());
+        Decision {
+            records: any_id.map(|id| self.unchanged(id)).into_iter().collect(),
+            effects: vec![Effect::Reply(request, Ok(reply))],
+            ..Decision::default()
+        }
+    }
+
+    fn send(&self, id: &TransactionalId, now: Now) -> Decision {
+        let mut draft = self.draft(id, now);
+        draft.pay(|_, partition| {
+            self.view.is_purged(partition)
+                || (self.view.is_deleted(partition) && mutant::is_on(Mutant::PayForAbsentTopics))
+        });
+        let debts = draft.state.iter().flat_map(|state| &state.owed);
+        let sends = debts.filter_map(|debt| {
+            let partitions = debt.partitions.iter().copied();
+            let partitions: Vec<_> = partitions.filter(|partition| self.view.has(*partition)).collect();
+            (!partitions.is_empty()).then(|| Effect::Send {
+                id: id.clone(),
+                marker: debt.marker,
+                partitions,
+            })
+        });
+        let sends: Vec<_> = sends.collect();
+        let mut decision = self.finish(draft);
+        decision.effects.extend(sends);
+        decision
+    }
+
+    fn unused(&self, now: Now) -> Vec<TransactionalId> {
+        let before_ms = now
+            .wall_ms
+            .saturating_sub(self.settings.id_expiration.as_millis() as i64);
+        let unused = self.ids.iter();
+        let unused =
+            unused.filter(|(id, state)| state.used_ms <= before_ms && !self.unfinished.contains(*id));
+        unused.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Starts and ends the timers of an id whose state was `before`.
+    fn set_timers(&mut self, id: &TransactionalId, before: Option<&IdState>, now: Now) {
+        let Some(state) = self.ids.get(id) else {
+            self.connections.remove(id);
+            return;
+        };
+        if state.open.is_none() {
+            self.timeouts.remove(id);
+        } else if self.timeouts.get(id).is_none() {
+            let is_inherited = state.cluster != self.view.cluster;
+            let left = if is_inherited {
+                Duration::ZERO
+            } else {
+                state.timeout
+            };
+            self.timeouts.set(id, now.monotonic + left, ());
+        }
+        if state.owed.is_empty() {
+            self.sends.remove(id);
+        } else if before.is_none_or(|before| before.ended < state.ended) {
+            self.sends.set(id, now.monotonic, RESEND_PAUSES.0);
+            self.sending.remove(id);
+        }
+    }
+
+    fn take_wait(&mut self, request: RequestId) -> Option<Effect> {
+        let wait = self.waits.remove(&request)?;
+        let others = self.waiters.get_mut(&wait.id)?;
+        others.retain(|other| *other != request);
+        if others.is_empty() {
+            self.waiters.remove(&wait.id);
+        }
+        Some(Effect::Reply(request, Ok(wait.reply)))
+    }
+}
+
+impl Machine for Coordinator {
+    type Command = Command;
+    type Record = Record;
+    type Decision = Decision;
+    type Effect = Effect;
+    type Key = TransactionalId;
+
+    fn replay(&mut self, Record { id, state }: &Record) {
+        if state.as_ref().is_some_and(|state| state.since_ms().is_some()) {
+            self.unfinished.insert(id.clone());
+        } else {
+            self.unfinished.remove(id);
+        }
+        match state {
+            Some(state) => self.ids.insert(id.clone(), Arc::clone(state)),
+            None => self.ids.remove(id),
+        };
+    }
+
+    fn start(&mut self, end: Offset, now: Now) {
+        (self.end, self.high_watermark) = (end, end);
+        for id in self.unfinished.clone() {
+            self.set_timers(&id, None, now);
+        }
+        if mutant::is_on(Mutant::ForgetOwed) {
+            self.sends = Schedule::default();
+        }
+        self.forget_at = now.monotonic + FORGET_INTERVAL.min(self.settings.id_expiration);
+    }
+
+    fn decide(&self, command: &Command, now: Now) -> Decision {
+        match command {
+            Command::Request(request, id, body) => self.request(*request, id, body, now),
+            Command::List(request, query) => self.list(*request, query),
+            Command::Written {
+                id,
+                number,
+                partitions,
+            } => {
+                let (mut draft, written) = (self.draft(id, now), BTreeSet::from_iter(partitions));
+                draft.pay(|owed, partition| owed == *number && written.contains(&partition));
+                let mut decision = self.finish(draft);
+                let is_of_number =
+                    |request: &RequestId| self.waits.get(request).is_some_and(|wait| wait.number == *number);
+                decision.released.retain(is_of_number);
+                decision.are_markers_written = true;
+                decision
+            }
+            Command::TimeOut(id) => {
+                let mut draft = self.draft(id, now);
+                // The transaction of an inherited id is aborted by now.
+                let _ = draft.abort(EndCause::Timeout);
+                self.finish(draft)
+            }
+            Command::Send(id) => self.send(id, now),
+            Command::StopWaiting(_) => Decision::default(),
+            Command::Forget(ids) => Decision {
+                records: ids.iter().cloned().map(|id| Record { id, state: None }).collect(),
+                is_splittable: true,
+                ..Decision::default()
+            },
+        }
+    }
+
+    fn records(decision: &Decision) -> &[Record] {
+        &decision.records
+    }
+
+    fn is_splittable(decision: &Decision) -> bool {
+        decision.is_splittable
+    }
+
+    fn first_records(mut decision: Decision, count: usize) -> Decision {
+        decision.records.truncate(count);
+        decision
+    }
+
+    fn apply(&mut self, decision: Decision, end: Option<Offset>, now: Now) {
+        self.end = end.unwrap_or(self.end);
+        for record in &decision.records {
+            let before = self.ids.get(&record.id).cloned();
+            self.replay(record);
+            self.set_timers(&record.id, before.as_deref(), now);
+        }
+        self.connections.extend(decision.connection);
+        if let Some((request, wait)) = decision.wait {
+            self.waiters.entry(wait.id.clone()).or_default().push(request);
+            self.waits.set(&request, now.monotonic + MAX_MARKER_WAIT, wait);
+        }
+        let mut effects = decision.effects;
+        let released: Vec<_> = decision
+            .released
+            .into_iter()
+            .filter_map(|id| self.take_wait(id))
+            .collect();
+        // A marker is written only after its outcome is replicated, so the reply need not wait for
+        // the record which says so. That saves one sync of five.
+        if decision.are_markers_written {
+            self.ready.extend(released);
+        } else {
+            effects.extend(released);
+        }
+        for effect in &effects {
+            if let Effect::Send { id, .. } = effect {
+                self.sending.insert(id.clone());
+            }
+        }
+        if end.is_some() || !effects.is_empty() {
+            self.pending.push_back((self.end, effects));
+        }
+    }
+
+    fn advance(&mut self, high_watermark: Offset) -> Vec<Effect> {
+        self.high_watermark = self.high_watermark.max(high_watermark);
+        let mut effects = std::mem::take(&mut self.ready);
+        while let Some((_, due)) = self.pending.pop_front_if(|(end, _)| *end <= self.high_watermark) {
+            effects.extend(due);
+        }
+        for effect in &effects {
+            if let Effect::Send { id, .. } = effect {
+                self.sending.remove(id);
+            }
+        }
+        effects
+    }
+
+    fn copy(&self, after: Option<&TransactionalId>, bytes: usize) -> (Decision, Option<TransactionalId>) {
+        let range = (after.map_or(Unbounded, Excluded), Unbounded);
+        let mut rest = self.ids.range::<TransactionalId, _>(range).peekable();
+        let (mut records, mut copied_bytes) = (Vec::new(), 0);
+        while let Some((id, _)) = rest.next_if(|_| records.is_empty() || copied_bytes < bytes) {
+            let record = self.unchanged(id.clone());
+            copied_bytes += record.size_bytes();
+            records.push(record);
+        }
+        let last = rest.peek().and(records.last()).map(|last| last.id.clone());
+        let decision = Decision {
+            records,
+            is_splittable: true,
+            ..Decision::default()
+        };
+        (decision, last)
+    }
+
+    fn size_bytes(record: &Record) -> usize {
+        record.size_bytes()
+    }
+
+    fn min_log_bytes(&self) -> usize {
+        self.settings.min_log_bytes
+    }
+
+    fn pending_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    fn due(&mut self, now: Now) -> Option<Command> {
+        let at = now.monotonic;
+        while let Some(id) = self.sends.due(at) {
+            let pause = self.sends.get(&id).copied().unwrap_or(RESEND_PAUSES.1);
+            self.sends.set(&id, at + pause, (2 * pause).min(RESEND_PAUSES.1));
+            if !self.sending.contains(&id) {
+                return Some(Command::Send(id));
+            }
+        }
+        if let Some(id) = self.timeouts.due(at) {
+            self.timeouts.set(&id, at + RETRY_AFTER, ());
+            return Some(Command::TimeOut(id));
+        }
+        if let Some(request) = self.waits.due(at) {
+            let reply = self.take_wait(request);
+            self.pending.push_back((self.end, reply.into_iter().collect()));
+            return Some(Command::StopWaiting(request));
+        }
+        if at < self.forget_at {
+            return None;
+        }
+        self.forget_at = at + FORGET_INTERVAL.min(self.settings.id_expiration);
+        Some(Command::Forget(self.unused(now)))
+    }
+
+    fn took(&mut self, _: Duration, _: Now) {}
+
+    fn postpone(&mut self, _: &Command, _: Now) {
+        // `due` has set the command's next time already.
+    }
+
+    fn next_deadline(&self) -> Duration {
+        let deadlines = [
+            self.sends.next_deadline(),
+            self.timeouts.next_deadline(),
+            self.waits.next_deadline(),
+        ];
+        deadlines
+            .into_iter()
+            .flatten()
+            .fold(self.forget_at, Duration::min)
+    }
+
+    fn refused(command: &Command, error: Refusal) -> RefusalOutcome<Self> {
+        let effects = match command {
+            Command::Request(request, ..) | Command::List(request, _) => {
+                vec![Effect::Reply(*request, Err(error))]
+            }
+            _ => Vec::new(),
+        };
+        RefusalOutcome { effects, then: None }
+    }
+
+    fn undelivered(_: &Effect) -> Option<Command> {
+        None
+    }
+
+    fn refusal(why: NotServed) -> Refusal {
+        errors::not_served(why)
+    }
+}

@@ -1,0 +1,62 @@
+//! A coordinator's settings, and the cluster metadata that it needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidelog_types::{ClusterId, TopicId, TopicIdPartition};
+
+/// The settings and limits of a coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Settings {
+    /// The longest timeout that a client may ask for.
+    pub max_timeout: Duration,
+    /// Time after which an unused id is forgotten.
+    pub id_expiration: Duration,
+    /// Maximum number of ids per coordinator.
+    pub max_ids: usize,
+    /// Maximum number of partitions per transaction.
+    pub max_partitions: usize,
+    /// The epoch that only markers get. A producer that would get it gets a new id.
+    pub last_epoch: u16,
+    /// Size below which the coordinator's log is not trimmed, in bytes.
+    pub min_log_bytes: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            max_timeout: Duration::from_hours(1),
+            id_expiration: Duration::from_hours(7 * 24),
+            max_ids: 100_000,
+            max_partitions: 10_000,
+            last_epoch: i16::MAX.cast_unsigned(),
+            min_log_bytes: 1024 * 1024,
+        }
+    }
+}
+
+/// The metadata that decisions depend on. It must be at least as new as the coordinator's election,
+/// so a joined topic that it lacks was purged.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct View {
+    pub cluster: Option<ClusterId>,
+    /// The partition count of each topic.
+    pub topics: BTreeMap<TopicId, u32>,
+    /// The deleted topics that can be restored.
+    pub deleted: BTreeSet<TopicId>,
+}
+
+impl View {
+    pub(crate) fn has(&self, partition: TopicIdPartition) -> bool {
+        let count = self.topics.get(&partition.topic_id);
+        count.is_some_and(|count| partition.partition.0 < *count)
+    }
+
+    pub(crate) fn is_deleted(&self, partition: TopicIdPartition) -> bool {
+        self.deleted.contains(&partition.topic_id)
+    }
+
+    pub(crate) fn is_purged(&self, partition: TopicIdPartition) -> bool {
+        !self.topics.contains_key(&partition.topic_id) && !self.is_deleted(partition)
+    }
+}
