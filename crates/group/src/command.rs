@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName,
+    GroupId, LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Refusal, TopicId, TopicIdPartition,
+    TopicName, TransactionNumber,
 };
 
 use crate::classic::ClassicGroup;
@@ -93,6 +94,17 @@ pub enum Command {
         instance_id: Option<InstanceId>,
         offsets: Vec<OffsetToCommit>,
     },
+    /// Like `Commit`, but the offsets count only once a transaction commits.
+    CommitPending {
+        request: RequestId,
+        group: GroupId,
+        member: Option<(MemberId, MemberEpoch)>,
+        instance_id: Option<InstanceId>,
+        offsets: Vec<OffsetToCommit>,
+        permit: OffsetPermit,
+    },
+    /// A transaction's marker. It commits or drops the producer's pending offsets in all groups.
+    EndTransaction { request: RequestId, marker: Marker },
     /// Deletes committed offsets of topics that no member subscribes to.
     DeleteOffsets {
         request: RequestId,
@@ -284,6 +296,16 @@ pub struct ClassicAssignment {
     pub assignment: Arc<[u8]>,
 }
 
+/// A transaction coordinator's word that this coordinator's partition belongs to a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OffsetPermit {
+    pub producer: ProducerId,
+    pub number: TransactionNumber,
+    /// [`Coordinator::run`](crate::Coordinator::run) before the word was asked for. Only that
+    /// coordinator knows whether the transaction's marker has come since.
+    pub run: u64,
+}
+
 /// An offset to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetToCommit {
@@ -328,6 +350,8 @@ pub struct Decision {
     /// The new state of a classic group.
     pub(crate) classic: Option<Arc<ClassicGroup>>,
     pub(crate) membership: Vec<MembershipChange>,
+    /// The marker that the decision takes.
+    pub(crate) marker: Option<Marker>,
 }
 
 impl Decision {
@@ -388,7 +412,7 @@ pub enum Reply {
     Committed(Result<Vec<CommitFailure>, Refusal>),
     /// Result of a polling member's join or heartbeat.
     Polled(Result<PollResponse, Refusal>),
-    /// Result of deleting a group or removing a member.
+    /// Result of deleting a group, removing a member or ending a transaction.
     Deleted(Result<(), Refusal>),
     /// Result of a classic group request.
     Classic(Result<ClassicResponse, Refusal>),

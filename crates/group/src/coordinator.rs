@@ -34,11 +34,11 @@ use crate::classic::{ClassicGroup, ClassicGroups};
 use crate::command::{Command, Decision, Effect, Reply};
 use crate::config::GroupConfig;
 use crate::consumer_protocol;
-use crate::decide::{self, Context};
+use crate::decide::{self, Context, Markers};
 use crate::errors;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions, RequestId};
 use crate::keys::Key;
-use crate::limits::{EXPIRY_CHECK_INTERVAL, NEW_PARTITION_MARGIN_MS, RETRY_AFTER};
+use crate::limits::{EXPIRY_CHECK_INTERVAL, MARKER_MEMORY, NEW_PARTITION_MARGIN_MS, RETRY_AFTER};
 use crate::member_change::MembershipChange;
 use crate::membership;
 use crate::record::{ClassicValue, CommittedOffset, MemberValue, Record};
@@ -68,6 +68,8 @@ pub struct Coordinator {
     upkeep: Upkeep,
     /// The changes that the driver has not taken yet.
     membership: Vec<MembershipChange>,
+    markers: Markers,
+    run: u64,
 }
 
 #[derive(Debug)]
@@ -103,7 +105,21 @@ impl Coordinator {
             classic: ClassicGroups::default(),
             upkeep: Upkeep::default(),
             membership: Vec::new(),
+            markers: Markers::new(),
+            run: 0,
         }
+    }
+
+    /// Gives the coordinator a number that no other one of its partition on this broker has had.
+    #[must_use]
+    pub const fn with_run(mut self, run: u64) -> Self {
+        self.run = run;
+        self
+    }
+
+    /// Returns the number for an [`OffsetPermit`](crate::OffsetPermit).
+    pub const fn run(&self) -> u64 {
+        self.run
     }
 
     /// Returns who has joined or left since the last call. Only the first thousand are kept.
@@ -346,6 +362,8 @@ impl Coordinator {
             state: &self.latest,
             sessions: &self.sessions,
             classic: &self.classic,
+            markers: &self.markers,
+            run: self.run,
             now,
         }
     }
@@ -359,6 +377,9 @@ impl Machine for Coordinator {
     type Key = Key;
 
     fn replay(&mut self, record: &Record) {
+        if matches!(record, Record::Pending { .. }) && mutant::is_on(Mutant::ForgetPendingOffsets) {
+            return;
+        }
         self.committed.replay(record);
     }
 
@@ -419,6 +440,10 @@ impl Machine for Coordinator {
                 self.end
             );
             self.end = end;
+        }
+        if let Some(marker) = decision.marker {
+            let last = self.markers.entry(marker.producer.id).or_default();
+            *last = (marker.number.max(last.0), now.monotonic);
         }
         self.membership.extend(decision.membership);
         self.membership.truncate(MAX_UNTAKEN_CHANGES);
@@ -511,6 +536,8 @@ impl Machine for Coordinator {
         if now.monotonic >= self.upkeep.next_check {
             self.upkeep.next_check = now.monotonic + EXPIRY_CHECK_INTERVAL;
             self.upkeep.to_expire = self.expired_groups(now);
+            self.markers
+                .retain(|_, (_, at)| now.monotonic < *at + MARKER_MEMORY);
         }
         self.upkeep
             .to_expire
@@ -557,10 +584,14 @@ impl Machine for Coordinator {
 
     fn refused(command: &Command, error: Refusal) -> RefusalOutcome<Self> {
         let stream = match command {
-            Command::Commit { request, .. } | Command::DeleteOffsets { request, .. } => {
+            Command::Commit { request, .. }
+            | Command::CommitPending { request, .. }
+            | Command::DeleteOffsets { request, .. } => {
                 return reply(*request, Reply::Committed(Err(error)));
             }
-            Command::Delete { request, .. } | Command::Remove { request, .. } => {
+            Command::Delete { request, .. }
+            | Command::EndTransaction { request, .. }
+            | Command::Remove { request, .. } => {
                 return reply(*request, Reply::Deleted(Err(error)));
             }
             Command::PollJoin { request, .. } | Command::Poll { request, .. } => {

@@ -146,6 +146,22 @@ pub(crate) fn members_present(group: &GroupId, member_count: usize) -> Refusal {
     Refusal::new(ErrorCode::UnknownMemberId, message)
 }
 
+pub(crate) fn in_transaction(group: &GroupId) -> Refusal {
+    let message = format!("group {group} has offsets in an open transaction; wait until it has ended");
+    Refusal::new(ErrorCode::NonEmptyGroup, message)
+}
+
+pub(crate) fn transaction_over() -> Refusal {
+    let message =
+        "the transaction has already ended, so its offsets were refused; abort it, and begin another";
+    Refusal::new(ErrorCode::TransactionAbortable, message)
+}
+
+pub(crate) fn reloaded() -> Refusal {
+    let message = "the group coordinator has reloaded its state during the request; retry";
+    Refusal::new(ErrorCode::CoordinatorLoadInProgress, message)
+}
+
 pub(crate) fn invalid_request(message: String) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
 }

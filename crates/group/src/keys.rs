@@ -3,6 +3,7 @@
 use tidelog_types::{GroupId, TopicIdPartition};
 
 use crate::ids::MemberId;
+use crate::pending::Place;
 use crate::record::Record;
 use crate::state::{State, next};
 
@@ -20,6 +21,7 @@ enum Part {
     /// A member's metadata, target assignment and current assignment.
     Member(MemberId),
     Offset(TopicIdPartition),
+    Pending(Place),
 }
 
 impl State {
@@ -46,13 +48,19 @@ impl State {
         let member = match part {
             Part::Whole => self.member_after(group, None),
             Part::Member(member) => self.member_after(group, Some(member)),
-            Part::Offset(_) => None,
+            Part::Offset(_) | Part::Pending(_) => None,
         };
         let offset = || match part {
             Part::Offset(partition) => self.offset_after(group, Some(partition)),
             Part::Whole | Part::Member(_) => self.offset_after(group, None),
+            Part::Pending(_) => None,
+        };
+        let pending = || match part {
+            Part::Pending(place) => self.pending().place_after(group, Some(*place)),
+            _ => self.pending().place_after(group, None),
         };
         let part = member.map(Part::Member).or_else(|| offset().map(Part::Offset));
+        let part = part.or_else(|| pending().map(Part::Pending));
         part.map(|part| Key {
             group: group.clone(),
             part,
@@ -63,7 +71,12 @@ impl State {
     fn first_key_after(&self, group: Option<&GroupId>) -> Option<Key> {
         let known = next(self.groups_by_id(), group);
         let with_offsets = next(self.offsets_by_group(), group);
-        let group = known.into_iter().chain(with_offsets).min()?.clone();
+        let with_pending = self.pending().group_after(group);
+        let group = [known, with_offsets, with_pending]
+            .into_iter()
+            .flatten()
+            .min()?
+            .clone();
         Some(Key {
             group,
             part: Part::Whole,
@@ -96,6 +109,12 @@ impl State {
                         .flat_map(|known| known.copy_member(group, member)),
                 );
             }
+            &Part::Pending((partition, producer)) => records.push(Record::Pending {
+                group: group.clone(),
+                partition,
+                producer,
+                value: self.pending().get(group, (partition, producer)).cloned(),
+            }),
             Part::Offset(partition) => {
                 let offset = self.offset(group, *partition).cloned();
                 records.extend(offset.map(|value| Record::Offset {

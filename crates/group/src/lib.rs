@@ -52,6 +52,7 @@ mod keys;
 pub mod limits;
 mod member_change;
 mod membership;
+pub mod pending;
 pub mod polled;
 pub mod record;
 mod refusals;
@@ -66,8 +67,8 @@ mod tests;
 pub use assignor::AssignorName;
 pub use command::{
     ClassicAssignment, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicRequest, ClassicResponse,
-    ClassicSync, Command, CommitFailure, Decision, Effect, Join, MemberMetadata, OffsetToCommit, Poll,
-    PollResponse, Reply,
+    ClassicSync, Command, CommitFailure, Decision, Effect, Join, MemberMetadata, OffsetPermit,
+    OffsetToCommit, Poll, PollResponse, Reply,
 };
 pub use config::GroupConfig;
 pub use coordinator::{Coordinator, GroupDescription, GroupSummary, MemberDescription, NamedOffset};
@@ -78,7 +79,7 @@ pub use ids::{
 pub use member_change::{Departure, MembershipChange};
 pub use record::{
     ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment, GroupValue,
-    MemberValue, Record,
+    MemberValue, PendingOffset, Record,
 };
 pub use state::{Group, GroupPhase, State};
 pub use subscription::Subscription;

@@ -40,6 +40,9 @@ pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval at which empty groups are checked for expired offsets (Kafka's
 /// offsets.retention.check.interval.ms).
 pub const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(10);
+/// Time for which a producer's last marker is remembered, at least. No request waits that long for
+/// its permit.
+pub const MARKER_MEMORY: Duration = Duration::from_mins(5);
 /// Allowance for the time that metadata about a new partition takes to spread, plus clock skew
 /// between brokers, in milliseconds. A group that is created at most this long after a partition
 /// was added still reads that partition from the start.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::{GroupId, LeaderEpoch, Offset, TopicIdPartition};
+use tidelog_types::{GroupId, LeaderEpoch, Offset, ProducerId, TopicIdPartition, TransactionNumber};
 
 use crate::ids::{GroupEpoch, InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::{AssignorName, Subscription};
@@ -54,6 +54,14 @@ pub enum Record {
         /// `None` if the offset was deleted or has expired.
         value: Option<CommittedOffset>,
     },
+    /// An offset that a transaction will commit.
+    Pending {
+        group: GroupId,
+        partition: TopicIdPartition,
+        producer: ProducerId,
+        /// `None` once the transaction has ended, or a later commit has replaced the offset.
+        value: Option<PendingOffset>,
+    },
 }
 
 impl Record {
@@ -65,7 +73,8 @@ impl Record {
             | Self::Target { group, .. }
             | Self::Current { group, .. }
             | Self::Classic { group, .. }
-            | Self::Offset { group, .. } => group,
+            | Self::Offset { group, .. }
+            | Self::Pending { group, .. } => group,
         }
     }
 
@@ -88,6 +97,7 @@ impl Record {
             }),
             Self::Classic { value, .. } => value.as_ref().map_or(0, |value| value.size_bytes()),
             Self::Offset { value, .. } => value.as_ref().map_or(0, |value| value.metadata.len()),
+            Self::Pending { value, .. } => value.as_ref().map_or(0, |value| value.offset.metadata.len()),
         };
         RECORD_OVERHEAD_BYTES + self.group().as_str().len() + value
     }
@@ -212,4 +222,13 @@ pub struct CommittedOffset {
     pub metadata: String,
     /// Commit time in milliseconds since 1970.
     pub committed_ms: i64,
+}
+
+/// An offset that counts once its transaction commits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingOffset {
+    pub number: TransactionNumber,
+    /// Its place among the partition's pending offsets. A higher one came later.
+    pub order: u64,
+    pub offset: CommittedOffset,
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tidelog_types::{GroupId, TopicIdPartition};
 
 use crate::ids::{InstanceId, MemberEpoch, MemberId, Partitions};
+use crate::pending::PendingOffsets;
 use crate::record::{ClassicValue, CommittedOffset, CurrentAssignment, GroupValue, MemberValue, Record};
 
 /// All groups and committed offsets of a coordinator.
@@ -15,6 +16,7 @@ pub struct State {
     groups: BTreeMap<GroupId, Group>,
     /// Stored separately from the groups, so that a decision about members copies no offsets.
     offsets: BTreeMap<GroupId, BTreeMap<TopicIdPartition, CommittedOffset>>,
+    pending: PendingOffsets,
 }
 
 impl State {
@@ -27,6 +29,17 @@ impl State {
         } = record
         {
             return self.replay_offset(group, *partition, value.as_ref());
+        }
+        if let Record::Pending {
+            group,
+            partition,
+            producer,
+            value,
+        } = record
+        {
+            return self
+                .pending
+                .replay(group, (*partition, *producer), value.as_ref());
         }
         let group = self.groups.entry(record.group().clone()).or_default();
         group.replay(record);
@@ -78,6 +91,11 @@ impl State {
     /// Returns a group's committed offset for a partition.
     pub fn offset(&self, group: &GroupId, partition: TopicIdPartition) -> Option<&CommittedOffset> {
         self.offsets.get(group)?.get(&partition)
+    }
+
+    /// Returns the offsets of the transactions that have not ended.
+    pub const fn pending(&self) -> &PendingOffsets {
+        &self.pending
     }
 
     /// Returns the groups that have committed offsets.
@@ -163,7 +181,7 @@ impl Group {
             Record::Target { member, value, .. } => put(&mut self.targets, member, value.clone()),
             Record::Current { member, value, .. } => self.replay_current(member, value.clone()),
             Record::Classic { value, .. } => self.classic.clone_from(value),
-            Record::Offset { .. } => {}
+            Record::Offset { .. } | Record::Pending { .. } => {}
         }
     }
 

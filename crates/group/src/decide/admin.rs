@@ -20,6 +20,7 @@ pub(super) fn delete(context: Context<'_>, request: RequestId, group: &GroupId) 
                 .get(group)
                 .map_or(0, |classic| classic.member_count());
             match known.member_count().max(joining) {
+                0 if context.state.pending().has_group(group) => Err(errors::in_transaction(group)),
                 0 => Ok(()),
                 members => Err(errors::non_empty_group(group, members)),
             }

@@ -4,9 +4,9 @@ use tidelog_types::limits::{MAX_COMMIT_METADATA_BYTES, MAX_OFFSET_METADATA_BYTES
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, TopicIdPartition};
 
-use super::{Context, classic};
+use super::{Context, classic, transaction};
 use crate::classic::ClassicGroups;
-use crate::command::{CommitFailure, Decision, Effect, OffsetToCommit, Reply};
+use crate::command::{CommitFailure, Decision, Effect, OffsetPermit, OffsetToCommit, Reply};
 use crate::errors;
 use crate::ids::{InstanceId, MemberEpoch, MemberId, RequestId};
 use crate::limits::{MAX_GROUPS, MAX_OFFSETS_PER_COMMIT};
@@ -19,7 +19,7 @@ pub(super) fn decide(
     request: RequestId,
     group: &GroupId,
     (member, instance): (Option<&(MemberId, MemberEpoch)>, Option<&InstanceId>),
-    offsets: &[OffsetToCommit],
+    (offsets, permit): (&[OffsetToCommit], Option<OffsetPermit>),
 ) -> Decision {
     let partitions = || {
         let resolve = |offset: &OffsetToCommit| {
@@ -33,8 +33,19 @@ pub(super) fn decide(
     let member =
         member.map(|member| effective_epoch(context.state, context.sessions, group, member, partitions));
     let member = member.as_ref();
+    let may_commit = || match check_committer(context.state, context.classic, group, member, instance) {
+        // As in Kafka: older transactional producers name no member, and the Java producer takes a
+        // rebalance for a final error.
+        Err(error)
+            if permit.is_some() && (member.is_none() || error.code == ErrorCode::RebalanceInProgress) =>
+        {
+            Ok(())
+        }
+        checked => checked,
+    };
     let checked = check_sizes(offsets)
-        .and_then(|()| check_committer(context.state, context.classic, group, member, instance))
+        .and_then(|()| permit.map_or(Ok(()), |permit| transaction::check_permit(context, permit)))
+        .and_then(|()| may_commit())
         .and_then(|()| check_group_count(context, group, offsets));
     if let Err(error) = checked {
         return reply(request, Vec::new(), Err(error));
@@ -52,17 +63,16 @@ pub(super) fn decide(
     };
     for wanted in offsets {
         match check_offset(context, wanted, owning.map(|(member, _)| member), &owner) {
-            Ok(partition) => records.push(Record::Offset {
-                group: group.clone(),
-                partition,
-                value: wanted.offset.map(|offset| CommittedOffset {
+            Ok(partition) => {
+                let value = wanted.offset.map(|offset| CommittedOffset {
                     offset,
                     is_beginning: wanted.is_beginning,
                     leader_epoch: wanted.leader_epoch,
                     metadata: wanted.metadata.clone(),
                     committed_ms: context.now.wall_ms,
-                }),
-            }),
+                });
+                transaction::commit(context.state, (group, partition), (value, permit), &mut records);
+            }
             Err(error) => failures.push(CommitFailure {
                 topic: wanted.topic.clone(),
                 partition: wanted.partition,

@@ -8,12 +8,17 @@ mod draft;
 mod join;
 mod poll;
 mod stream;
+mod transaction;
 mod upkeep;
 
 pub(crate) use commit::{check_committer, effective_epoch};
 pub(crate) use upkeep::has_anything_expired;
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use tidelog_coordinator::Now;
+use tidelog_types::{ProducerId, TransactionNumber};
 
 use crate::classic::ClassicGroups;
 use crate::command::{Command, Decision};
@@ -21,6 +26,9 @@ use crate::config::GroupConfig;
 use crate::sessions::Sessions;
 use crate::state::State;
 use crate::topics::Topics;
+
+/// The number of each producer's last marker, and the time at which it came. It is not stored.
+pub(crate) type Markers = BTreeMap<ProducerId, (TransactionNumber, Duration)>;
 
 /// The read-only inputs of a decision.
 #[derive(Clone, Copy)]
@@ -30,6 +38,8 @@ pub(crate) struct Context<'a> {
     pub(crate) state: &'a State,
     pub(crate) sessions: &'a Sessions,
     pub(crate) classic: &'a ClassicGroups,
+    pub(crate) markers: &'a Markers,
+    pub(crate) run: u64,
     pub(crate) now: Now,
 }
 
@@ -77,8 +87,20 @@ pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
             offsets,
         } => {
             let member = (member.as_ref(), instance_id.as_ref());
-            commit::decide(context, *request, group, member, offsets)
+            commit::decide(context, *request, group, member, (offsets, None))
         }
+        Command::CommitPending {
+            request,
+            group,
+            member,
+            instance_id,
+            offsets,
+            permit,
+        } => {
+            let member = (member.as_ref(), instance_id.as_ref());
+            commit::decide(context, *request, group, member, (offsets, Some(*permit)))
+        }
+        Command::EndTransaction { request, marker } => transaction::end(context, *request, *marker),
         Command::DeleteOffsets {
             request,
             group,

@@ -123,6 +123,7 @@ fn has_expired(context: Context<'_>, group: &GroupId, committed: &CommittedOffse
 fn group_is_old(context: Context<'_>, group: &GroupId) -> bool {
     let retention_ms = context.config.offsets_retention.as_millis() as i64;
     match context.state.group(group) {
+        _ if context.state.pending().has_group(group) => false,
         None => true,
         Some(_) if context.classic.with_members(group).is_some() => false,
         Some(group) if group.member_count() > 0 => false,

@@ -492,6 +492,7 @@ fn compacted_log_replays_in_any_order() {
         Record::Current { member, .. } => format!("c{member}"),
         Record::Classic { .. } => "classic".to_owned(),
         Record::Offset { partition, .. } => format!("o{partition}"),
+        Record::Pending { .. } => unreachable!("no transaction has offsets"),
     };
     for (record, _) in &bench.log {
         newest.retain(|earlier| key(earlier) != key(record));

@@ -10,6 +10,7 @@ mod mutants;
 mod polled;
 mod random;
 mod storms;
+mod transactions;
 mod upkeep;
 
 use std::collections::BTreeSet;
