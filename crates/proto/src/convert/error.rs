@@ -1,6 +1,6 @@
 //! Conversions for `v1::Error`, which carries partition-level errors.
 
-use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Refusal};
+use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 
 use crate::v1;
 
@@ -17,6 +17,7 @@ impl From<Refusal> for v1::Error {
                 address: String::new(),
             }),
             records: error.records,
+            end_offset: error.end_offset.map(|end| end.0),
         }
     }
 }
@@ -29,8 +30,12 @@ impl From<v1::Error> for Refusal {
         // A newer broker may send codes that this build does not know. The message still reaches
         // the user.
         let code = ErrorCode::from_number(error.code).unwrap_or(ErrorCode::UnknownServerError);
-        Self::new(code, error.message)
-            .with_leader(leader)
-            .with_records(error.records)
+        Self {
+            code,
+            message: error.message,
+            leader,
+            records: error.records,
+            end_offset: error.end_offset.map(Offset),
+        }
     }
 }
