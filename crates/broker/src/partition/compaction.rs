@@ -25,7 +25,10 @@ use bytes::Bytes;
 use tidelog_cluster::image::TopicImage;
 use tidelog_log::{Replace, Replacement, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
-use tidelog_replica::compaction::{CleanableRange, CleanerState, OffsetMap, Policy, RetainedStats};
+use tidelog_replica::AbortedBatches;
+use tidelog_replica::compaction::{
+    CleanableRange, CleanerState, OffsetMap, Policy, RetainedStats, has_current_keys,
+};
 use tidelog_replica::retention::Moment;
 use tidelog_types::TopicIdPartition;
 use tokio::time::Instant;
@@ -223,9 +226,12 @@ impl Partition {
                 step_bytes /= 2;
                 continue;
             }
+            let aborted = self.aborts_in(next, &read).await?;
             next = read.next;
             let read_bytes = read.batches.iter().map(Bytes::len).sum();
-            newest = self.collect_keys(newest, read.batches, &hasher).await?;
+            newest = self
+                .collect_keys(newest, (read.batches, aborted), &hasher)
+                .await?;
             noted_bytes += read_bytes as u64;
             throttle.took(read_bytes).await;
             if newest.until() < next {
@@ -257,13 +263,13 @@ impl Partition {
     async fn collect_keys(
         &self,
         mut newest: OffsetMap,
-        batches: Vec<Bytes>,
+        (batches, aborted): (Vec<Bytes>, AbortedBatches),
         hasher: &KeyHasher,
     ) -> Result<OffsetMap, StoreError> {
         let hasher = hasher.clone();
         let noted = move || {
             for bytes in batches {
-                collect_keys(&mut newest, bytes, &hasher);
+                collect_keys(&mut newest, bytes, &aborted, &hasher);
             }
             Ok(newest)
         };
@@ -285,9 +291,10 @@ impl Partition {
             if read.batches.is_empty() {
                 break;
             }
+            let aborted = self.aborts_in(next, &read).await?;
             next = read.next;
             let keeps = Arc::clone(keeps);
-            let compacted = move || Ok(Step::of(read.batches, &keeps));
+            let compacted = move || Ok(Step::of(read.batches, &keeps, &aborted));
             let step = self.context.readers.run(compacted).await?;
             all.add(&step.left);
             let bytes = step.rewritten_bytes();
@@ -345,11 +352,13 @@ impl Partition {
     }
 }
 
-fn collect_keys(newest: &mut OffsetMap, bytes: Bytes, hasher: &KeyHasher) {
+fn collect_keys(newest: &mut OffsetMap, bytes: Bytes, aborted: &AbortedBatches, hasher: &KeyHasher) {
     let Ok(batch) = Batch::framed(bytes) else {
         return;
     };
-    if let Ok(records) = batch.open(DEFAULT_OPENED_BYTES) {
+    if has_current_keys(&batch.info(), aborted)
+        && let Ok(records) = batch.open(DEFAULT_OPENED_BYTES)
+    {
         let mut records = records.iter().flatten();
         if !records.all(|record| newest.note(hasher.hash(record.key), record.offset)) {
             return;
@@ -375,7 +384,8 @@ fn policy(topic: &TopicImage) -> Policy {
 mod tests {
     use tidelog_log::BatchToAppend;
     use tidelog_record::{BatchBuilder, Compression, NewRecord};
-    use tidelog_replica::{IfForgotten, LogRange};
+    use tidelog_replica::{Conditions, IfForgotten, LogRange};
+    use tidelog_types::Isolation;
     use tidelog_types::Offset;
 
     use super::*;
@@ -414,6 +424,7 @@ mod tests {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(1).await,
+            conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
         settle(rig);
@@ -507,6 +518,7 @@ mod tests {
             max_wait: Duration::ZERO,
             min_bytes: 1,
             max_bytes: 1,
+            isolation: Isolation::Uncommitted,
         });
         let read = fetched.await.partitions.remove(0).unwrap();
         let counts = read

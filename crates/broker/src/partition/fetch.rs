@@ -8,12 +8,15 @@ use bytes::Bytes;
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_record::HEADER_BYTES;
 use tidelog_replica::ConsumerRead;
-use tidelog_types::{LeaderEpoch, Offset, Refusal};
+use tidelog_types::{Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::fetch_budget::{FetchBudget, FetchPermit};
 use super::high_watermark::ChangeWaiter;
 use super::partition::Partition;
+
+/// Maximum number of reads with which one fetch passes over aborted batches.
+const MAX_ABORTED_READS: usize = 16;
 
 /// A consumer's fetch. `P` identifies a partition. Depending on how far the request has been
 /// resolved, it is the topic and index that the client sent, the partition's id, or the replica
@@ -29,6 +32,7 @@ pub struct FetchRequest<P> {
     pub min_bytes: usize,
     /// Size limit of the response. The first batch is returned even if it is larger.
     pub max_bytes: usize,
+    pub isolation: Isolation,
 }
 
 /// One partition of a fetch.
@@ -60,6 +64,7 @@ impl<P> FetchRequest<P> {
             max_wait: self.max_wait,
             min_bytes: self.min_bytes,
             max_bytes: self.max_bytes,
+            isolation: self.isolation,
         }
     }
 }
@@ -70,6 +75,9 @@ pub struct PartitionData {
     /// Whole batches; the first may begin before the fetch offset.
     pub batches: Vec<Bytes>,
     pub high_watermark: Offset,
+    pub stable_offset: Offset,
+    /// The offset up to which this reader may read: one of the two above.
+    pub readable_end: Offset,
     pub log_start: Offset,
     pub leader_epoch: LeaderEpoch,
     /// Offset for the next fetch.
@@ -151,7 +159,11 @@ async fn read_all(
     budget: &FetchBudget,
     force: bool,
 ) -> Option<FetchResponse> {
-    let bounds: Vec<_> = request.partitions.iter().map(bounds).collect();
+    let bounds: Vec<_> = request
+        .partitions
+        .iter()
+        .map(|fetch| bounds(fetch, request.isolation))
+        .collect();
     let refused = bounds.iter().any(Result::is_err);
     let readable = bounds.iter().flatten().any(|read| read.until > read.from);
     if !force && !refused && !readable && request.min_bytes > 0 && !request.max_wait.is_zero() {
@@ -259,7 +271,7 @@ struct ReachableSize {
 impl ReachableSize {
     fn add(&mut self, fetched: &PartitionData, max_bytes: usize, room: usize) {
         let size_bytes = fetched.size_bytes();
-        let is_cut = fetched.next_offset < fetched.high_watermark;
+        let is_cut = fetched.next_offset < fetched.readable_end;
         self.is_full |= is_cut && room <= max_bytes;
         let reachable = if is_cut {
             size_bytes
@@ -279,14 +291,17 @@ fn wanted(request: &FetchRequest<Target>, bounds: &[Result<ConsumerRead, Refusal
     sum.min(request.max_bytes)
 }
 
-fn bounds(fetch: &Result<PartitionFetch<Target>, Refusal>) -> Result<ConsumerRead, Refusal> {
+fn bounds(
+    fetch: &Result<PartitionFetch<Target>, Refusal>,
+    isolation: Isolation,
+) -> Result<ConsumerRead, Refusal> {
     let fetch = fetch.as_ref().map_err(Clone::clone)?;
     let partition = &fetch.partition;
     let state = partition.state.lock();
     partition.check(&state)?;
     state
         .replica()
-        .consumer_read(fetch.leader_epoch, fetch.fetch_offset)
+        .consumer_read(fetch.leader_epoch, fetch.fetch_offset, isolation)
 }
 
 impl Partition {
@@ -301,7 +316,9 @@ impl Partition {
         let mut read = {
             let state = self.state.lock();
             self.check(&state)?;
-            state.replica().consumer_read(Some(epoch), offsets.start)?
+            state
+                .replica()
+                .consumer_read(Some(epoch), offsets.start, Isolation::Committed)?
         };
         read.until = read.until.min(offsets.end);
         self.read(read, max_bytes).await
@@ -315,7 +332,7 @@ impl Partition {
                 append_ms: None,
             }
         } else {
-            self.read_records(read.from, read.until, max_bytes)
+            self.read_records(read, max_bytes)
                 .await
                 .map_err(|error| self.unreadable(&error))?
         };
@@ -326,51 +343,45 @@ impl Partition {
             self.check(&state)?;
             state
                 .replica()
-                .consumer_read(Some(read.leader_epoch), read.from)?;
+                .consumer_read(Some(read.leader_epoch), read.from, Isolation::Uncommitted)?;
         }
         Ok(PartitionData {
             batches: found.batches,
-            high_watermark: read.until,
+            high_watermark: read.high_watermark,
+            stable_offset: read.stable_offset,
+            readable_end: read.until,
             log_start: read.log_start,
             leader_epoch: read.leader_epoch,
             next_offset: found.next.max(read.from),
         })
     }
 
-    /// Reads batches. If all of them were emptied by compaction, skips ahead to later batches,
-    /// because some Kafka clients would fetch the same empty batches forever.
-    async fn read_records(
-        &self,
-        from: Offset,
-        until: Offset,
-        max_bytes: usize,
-    ) -> Result<ReadBatches, StoreError> {
-        let mut read = self.read_batches(from, until, max_bytes).await?;
-        while read.next < until && read.batches.iter().all(|batch| batch.len() <= HEADER_BYTES) {
-            let more = self.read_batches(read.next, until, max_bytes).await?;
+    /// Reads batches. If all of them were emptied by compaction or are aborted, skips ahead to
+    /// later batches, because some Kafka clients would fetch the same empty batches forever.
+    async fn read_records(&self, range: ConsumerRead, max_bytes: usize) -> Result<ReadBatches, StoreError> {
+        let read_from = async |from| {
+            if range.has_aborts {
+                // Boxed, so that the future of every other fetch stays small.
+                Box::pin(self.read_committed(from, range.until, max_bytes)).await
+            } else {
+                self.read_batches(from, range.until, max_bytes).await
+            }
+        };
+        let mut read = read_from(range.from).await?;
+        for _ in 0..if range.has_aborts {
+            MAX_ABORTED_READS
+        } else {
+            usize::MAX
+        } {
+            if read.next >= range.until || read.batches.iter().any(|batch| batch.len() > HEADER_BYTES) {
+                break;
+            }
+            let more = read_from(read.next).await?;
             if more.batches.is_empty() {
                 break;
             }
             read = more;
         }
         Ok(read)
-    }
-
-    /// Reads batches directly from the cache, or from disk on another thread.
-    pub(crate) async fn read_batches(
-        &self,
-        from: Offset,
-        until: Offset,
-        max_bytes: usize,
-    ) -> Result<ReadBatches, StoreError> {
-        let store = &self.context.store;
-        if let Some(found) = store.read_cached(self.local, from, until, max_bytes) {
-            return Ok(found);
-        }
-        let (store, local) = (Arc::clone(store), self.local);
-        self.context
-            .readers
-            .run(move || store.read(local, from, until, max_bytes))
-            .await
     }
 }

@@ -274,6 +274,7 @@ impl Partition {
                 batches,
                 epochs,
                 producers,
+                aborts: outcome.aborts,
                 append_ms: copied_ms(leader_ms, self.context.hooks.clock().append_ms()),
             });
         }

@@ -3,30 +3,39 @@
 use std::iter;
 use std::sync::Arc;
 
-use tidelog_types::{LeaderEpoch, Offset, Refusal};
+use tidelog_types::{Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::sync::Notify;
 
 use super::partition::Partition;
 
 impl Partition {
-    /// Returns the high watermark. Fails unless this broker serves as the leader in `epoch`.
-    pub fn high_watermark(&self, epoch: LeaderEpoch) -> Result<Offset, Refusal> {
+    /// Returns the offset up to which a reader reads: the high watermark, or the stable offset.
+    /// Fails unless this broker serves as the leader in `epoch`.
+    pub fn readable_end(&self, epoch: LeaderEpoch, isolation: Isolation) -> Result<Offset, Refusal> {
         let state = self.state.lock();
         self.check(&state)?;
         let start = state.replica().earliest_offset(Some(epoch))?.0;
-        Ok(state.replica().consumer_read(Some(epoch), start)?.until)
+        Ok(state
+            .replica()
+            .consumer_read(Some(epoch), start, isolation)?
+            .until)
     }
 
-    /// Waits until the high watermark is above `seen`, and returns it. Fails as soon as this broker
-    /// no longer serves as the leader in `epoch`. Cancel-safe.
-    pub async fn high_watermark_above(&self, epoch: LeaderEpoch, seen: Offset) -> Result<Offset, Refusal> {
+    /// Waits until [`Self::readable_end`] is above `seen`, and returns it. Fails as soon as this
+    /// broker no longer serves as the leader in `epoch`. Cancel-safe.
+    pub async fn readable_end_above(
+        &self,
+        epoch: LeaderEpoch,
+        isolation: Isolation,
+        seen: Offset,
+    ) -> Result<Offset, Refusal> {
         let waiter = ChangeWaiter::at(iter::once(self));
         loop {
             // The waiter is registered before this check, so a change between the check and the
             // wait is not missed.
-            let high_watermark = self.high_watermark(epoch)?;
-            if high_watermark > seen {
-                return Ok(high_watermark);
+            let end = self.readable_end(epoch, isolation)?;
+            if end > seen {
+                return Ok(end);
             }
             waiter.woken().await;
         }

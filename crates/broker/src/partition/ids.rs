@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_record::{Batch, BatchBuilder, DEFAULT_OPENED_BYTES, HeaderRef, NewRecord, Records};
+use tidelog_replica::Conditions;
 use tidelog_replica::IfForgotten;
 use tidelog_replica::compaction::KeyHash;
 use tidelog_replica::ids::IdWindow;
@@ -131,6 +132,7 @@ impl Partition {
                 batch: batch_of(records, is_new, context.hooks.clock().stamp_ms(), window)?,
                 acks,
                 if_forgotten: IfForgotten::BumpsEpoch,
+                conditions: Conditions::default(),
                 purpose: DiskUse::Produce,
                 permit,
             };

@@ -28,6 +28,7 @@
 //! - `effects`: performs a replica's effects
 //! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: operations on
 //!   a partition
+//! - `transactions`, `reads`: write markers, and keep aborted batches from readers
 //! - `ids`, `id_recall`, `id_budget`: leave out records whose message id is already stored
 //! - `key_hasher`: hashes keys and message ids
 //! - `damage`, `scrub`, `repair`, `repair_state`: report, find and replace damaged batches
@@ -68,6 +69,7 @@ mod produce;
 mod producers;
 mod purged_index;
 mod readers;
+mod reads;
 mod repair;
 mod repair_state;
 mod retention;
@@ -82,6 +84,7 @@ mod tests;
 mod throttle;
 mod timers;
 mod traffic;
+mod transactions;
 
 pub use context::{DiskRoom, DiskUse, FollowerLinks, Hooks, Limits, Role, RoleChange};
 pub use delete_records::DeletedRecords;
@@ -102,3 +105,4 @@ pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
 pub use tidelog_types::RecordOffset;
 pub use traffic::Traffic;
+pub use transactions::OpenInLog;

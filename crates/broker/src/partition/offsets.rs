@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_log::{LogStore, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
-use tidelog_types::{ErrorCode, LeaderEpoch, LocalPartition, Offset, Refusal};
+use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, LocalPartition, Offset, Refusal};
 
 use super::partition::Partition;
 
@@ -71,11 +71,12 @@ impl Partition {
         state.replica().end_of_epoch(leader_epoch, epoch)
     }
 
-    /// Looks up an offset.
+    /// Looks up an offset. For a committed reader, the stable offset stands for the high watermark.
     pub async fn list_offset(
         self: &Arc<Self>,
         leader_epoch: Option<LeaderEpoch>,
         query: OffsetQuery,
+        isolation: Isolation,
     ) -> Result<QueriedOffset, Refusal> {
         let (offset, leader_epoch) = {
             let state = self.state.lock();
@@ -83,7 +84,8 @@ impl Partition {
             match query {
                 OffsetQuery::Earliest => state.replica().earliest_offset(leader_epoch)?,
                 OffsetQuery::Latest | OffsetQuery::Timestamp(_) | OffsetQuery::Newest => {
-                    state.replica().latest_offset(leader_epoch)?
+                    let (_, epoch) = state.replica().latest_offset(leader_epoch)?;
+                    (state.replica().readable_end(isolation), epoch)
                 }
             }
         };
@@ -273,6 +275,7 @@ fn each_since(
 #[cfg(test)]
 mod tests {
     use tidelog_record::{BatchBuilder, Compression, EmptiedRange, NewRecord};
+    use tidelog_replica::Conditions;
     use tidelog_replica::IfForgotten;
 
     use super::*;
@@ -308,7 +311,10 @@ mod tests {
         let store = rig.store.upgrade().unwrap();
         let partition = rig.partition(id);
         let newest = async || {
-            let found = partition.list_offset(None, OffsetQuery::Newest).await.unwrap();
+            let found = partition
+                .list_offset(None, OffsetQuery::Newest, Isolation::Uncommitted)
+                .await
+                .unwrap();
             (found.offset, found.timestamp_ms)
         };
         assert_eq!(newest().await, (Offset(0), None));
@@ -328,6 +334,7 @@ mod tests {
                 if_forgotten: IfForgotten::BumpsEpoch,
                 purpose: DiskUse::Produce,
                 permit: rig.manager.reserve(100).await,
+                conditions: Conditions::default(),
             };
             let _appended = rig.manager.append(id, produce).unwrap();
             while store.step_write() || store.step_sync() {}

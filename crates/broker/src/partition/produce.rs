@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::Batch;
-use tidelog_replica::{AppendOutcome, AppendRequest, IfForgotten};
+use tidelog_replica::{AppendOutcome, AppendRequest, Conditions, IfForgotten};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
@@ -30,6 +30,7 @@ pub struct Produce {
     pub acks: Acks,
     /// Determines how the batch is treated if the partition has no sequence state for its producer.
     pub if_forgotten: IfForgotten,
+    pub conditions: Conditions,
     /// Selects the free disk space threshold that applies.
     pub purpose: DiskUse,
     /// Buffer space reserved for the batch.
@@ -55,7 +56,8 @@ pub struct AppendInfo {
 #[derive(Debug)]
 #[must_use = "await this to learn whether the batch was acknowledged"]
 pub struct ProduceCompletion {
-    produced: AppendInfo,
+    /// The result once `done` has come. An error is a refusal that waits to be final (R25).
+    produced: Result<AppendInfo, Refusal>,
     done: Option<Acknowledgement>,
     since: Instant,
 }
@@ -63,7 +65,7 @@ pub struct ProduceCompletion {
 impl ProduceCompletion {
     pub(super) fn new(produced: AppendInfo, done: Option<Acknowledgement>) -> Self {
         Self {
-            produced,
+            produced: Ok(produced),
             done,
             since: Instant::now(),
         }
@@ -71,18 +73,18 @@ impl ProduceCompletion {
 
     /// Returns the offsets assigned to the batch. They are final only once the batch is
     /// acknowledged.
-    pub fn produced(&self) -> &AppendInfo {
-        &self.produced
+    pub fn produced(&self) -> Result<&AppendInfo, Refusal> {
+        self.produced.as_ref().map_err(Clone::clone)
     }
 
-    /// Waits for the acknowledgement until `timeout` after the append. Every error is
-    /// indeterminate: the batch may or may not remain in the log.
+    /// Waits for the acknowledgement until `timeout` after the append. Every error but
+    /// OFFSET_MISMATCH is indeterminate: the batch may or may not remain in the log.
     pub async fn wait(self, timeout: Duration) -> Result<AppendInfo, Refusal> {
         let Some(done) = self.done else {
-            return Ok(self.produced);
+            return self.produced;
         };
         match timeout_at(self.since + timeout, done).await {
-            Ok(Ok(Ok(()))) => Ok(self.produced),
+            Ok(Ok(Ok(()))) => self.produced,
             Ok(Ok(Err(error))) => Err(error),
             Ok(Err(_)) => Err(indeterminate("the broker is stopping")),
             Err(_) => {
@@ -106,8 +108,21 @@ impl Partition {
         let acks = produce.acks;
         let mut state = self.state.lock();
         self.check(&state)?;
-        let (produced, end) = self.enqueue(&mut state, produce)?;
-        Ok(ProduceCompletion::new(produced, state.acknowledgement(acks, end)))
+        let (produced, end) = match self.enqueue(&mut state, produce) {
+            Ok((produced, end)) => (Ok(produced), end),
+            Err(
+                refused @ Refusal {
+                    end_offset: Some(end),
+                    ..
+                },
+            ) => (Err(refused), end),
+            Err(refused) => return Err(refused),
+        };
+        Ok(ProduceCompletion {
+            produced,
+            done: state.acknowledgement(acks, end),
+            since: Instant::now(),
+        })
     }
 
     /// Does the work of [`Self::append`] under the lock. Also returns the batch's end offset.
@@ -121,6 +136,7 @@ impl Partition {
             batch: (&produce.batch.info()).into(),
             acks_all: produce.acks == Acks::All,
             if_forgotten: produce.if_forgotten,
+            conditions: produce.conditions,
         };
         let size_bytes = request.batch.size_bytes as usize;
         let disk = self.context.hooks.disk();
@@ -140,6 +156,7 @@ impl Partition {
                 info,
                 epoch,
                 producer,
+                abort,
             } => {
                 disk.consume(size_bytes);
                 self.traffic
@@ -154,6 +171,7 @@ impl Partition {
                     }],
                     epochs: epoch.into_iter().collect(),
                     producers: producer.into_iter().collect(),
+                    aborts: abort.into_iter().collect(),
                     append_ms: self.context.hooks.clock().append_ms(),
                 });
                 let (base_offset, leader_epoch) = (info.base_offset, info.leader_epoch);

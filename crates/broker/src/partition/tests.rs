@@ -6,8 +6,10 @@ use std::thread::{self, ThreadId};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidelog_replica::link::{LinkQuery, LinkWork};
-use tidelog_replica::{FetchPosition, FetchResult, IfForgotten, LeaderProgress};
-use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition};
+use tidelog_replica::{Conditions, FetchPosition, FetchResult, IfForgotten, LeaderProgress};
+use tidelog_types::{
+    BrokerId, ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition,
+};
 
 use super::followers::RESUME_BYTES;
 use super::testing::{Rig, TIMEOUT, batch, broker};
@@ -40,6 +42,7 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(bytes).await,
+            conditions: Conditions::default(),
         };
         let waiting = rig.manager.append(id, produce).unwrap();
         let store = rig.store.upgrade().unwrap();
@@ -58,6 +61,7 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
             max_wait: TIMEOUT,
             min_bytes: 1,
             max_bytes: 1,
+            isolation: Isolation::Uncommitted,
         };
         let response = rig.manager.fetch(request).await;
         let next = response.partitions[0].as_ref().unwrap().next_offset;
@@ -92,6 +96,7 @@ async fn deletion_under_load_releases_produce_budget() {
         if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
         permit: rig.manager.reserve(1000).await,
+        conditions: Conditions::default(),
     };
     let waiting = rig.manager.append(id, produce).unwrap();
     assert_eq!(rig.manager.context.budget.available_permits(), room - 1000);
@@ -128,10 +133,11 @@ async fn deleted_topic_keeps_log_and_leads_after_restore() {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(10).await,
+            conditions: Conditions::default(),
         };
         rig.manager
             .append(id, produce)
-            .map(|taken| taken.produced().base_offset)
+            .map(|taken| taken.produced().unwrap().base_offset)
     };
     assert_eq!(append(&rig).await, Ok(Offset(0)));
     rig.delete_and_keep(id, false);
@@ -172,6 +178,7 @@ async fn full_disk_refuses_only_affected_uses() {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose,
             permit: rig.manager.reserve(1000).await,
+            conditions: Conditions::default(),
         };
         rig.manager.append(id, produce)
     };
@@ -202,6 +209,7 @@ async fn retention_checks_after_config_change_and_growth() {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(1000).await,
+            conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
         let store = rig.store.upgrade().unwrap();
@@ -449,6 +457,7 @@ async fn dropping_manager_drops_store() {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(10).await,
+            conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
     }
@@ -534,13 +543,20 @@ async fn serving_watch_fires_when_latest_offset_is_known() {
         if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
         permit,
+        conditions: Conditions::default(),
     };
-    let epoch = rig.manager.append(id, produce).unwrap().produced().leader_epoch;
+    let epoch = rig
+        .manager
+        .append(id, produce)
+        .unwrap()
+        .produced()
+        .unwrap()
+        .leader_epoch;
     let store = rig.store.upgrade().unwrap();
     while store.step_write() || store.step_sync() {}
     rig.lead_again(id);
     let partition = rig.partition(id);
-    let latest = || partition.list_offset(None, OffsetQuery::Latest);
+    let latest = || partition.list_offset(None, OffsetQuery::Latest, Isolation::Uncommitted);
     let refused = latest().await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::OffsetNotAvailable);
     let mut serving = rig.manager.watch_serving();
@@ -565,6 +581,7 @@ async fn delete_records_returns_once_deletion_is_irreversible() {
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(10).await,
+            conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
     }

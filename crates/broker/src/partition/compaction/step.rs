@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use tidelog_log::{BatchToAppend, Replacement};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, OpenError, RecordView, RetainOutcome};
+use tidelog_replica::AbortedBatches;
 use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
-use tidelog_replica::compaction::{OffsetMap, RetainedStats};
+use tidelog_replica::compaction::{BatchFate, OffsetMap, RetainedStats};
 use tidelog_replica::producers::NeededStamps;
-use tidelog_types::{BatchInfo, Offset};
+use tidelog_types::{BatchInfo, BatchKind, Offset};
 
 use crate::partition::key_hasher::KeyHasher;
 
@@ -52,14 +53,14 @@ pub(super) struct Step {
 }
 
 impl Step {
-    pub(super) fn of(batches: Vec<Bytes>, keeps: &RetainFilter) -> Self {
+    pub(super) fn of(batches: Vec<Bytes>, keeps: &RetainFilter, aborted: &AbortedBatches) -> Self {
         let mut step = Self::default();
         let mut neighbours = RunMerger::new(keeps.log_start, &keeps.needed);
         for bytes in batches {
             let size_bytes = bytes.len();
             step.read_bytes += size_bytes;
             step.left.size_bytes += size_bytes as u64;
-            if step.take(bytes, keeps, &mut neighbours).is_err() {
+            if step.take(bytes, (keeps, aborted), &mut neighbours).is_err() {
                 // A batch that cannot be decoded is kept unchanged.
                 step.left.unread_bytes += size_bytes as u64;
                 step.empty(neighbours.end());
@@ -72,20 +73,33 @@ impl Step {
     fn take(
         &mut self,
         bytes: Bytes,
-        keeps: &RetainFilter,
+        (keeps, aborted): (&RetainFilter, &AbortedBatches),
         neighbours: &mut RunMerger<'_>,
     ) -> Result<(), OpenError> {
         let batch = Batch::framed(bytes)?;
-        let retained = keeps.of(&batch, &mut self.left)?;
+        let info = batch.info();
+        let retained = match keeps.newest.fate(&info, aborted, &keeps.needed) {
+            BatchFate::Filter => keeps.of(&batch, &mut self.left)?,
+            BatchFate::Empty => RetainOutcome::None,
+            BatchFate::Keep => RetainOutcome::All,
+            BatchFate::Defer => {
+                self.left.note_marker(&info);
+                RetainOutcome::All
+            }
+        };
         let had_records = batch.header().record_count > 0;
         if !had_records || retained == RetainOutcome::None {
-            self.empty(neighbours.emptied(&batch.info(), had_records));
+            self.empty(neighbours.emptied(&info, had_records));
             return Ok(());
         }
         self.empty(neighbours.end());
-        if let RetainOutcome::Some(left) = retained {
-            self.replace(left, vec![batch.info()]);
-        }
+        let left = match (retained, info.kind) {
+            (RetainOutcome::Some(left), BatchKind::Transactional) => left.without_transaction(),
+            (RetainOutcome::Some(left), _) => left,
+            (_, BatchKind::Transactional) => batch.without_transaction(),
+            _ => return Ok(()),
+        };
+        self.replace(left, vec![info]);
         Ok(())
     }
 

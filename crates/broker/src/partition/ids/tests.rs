@@ -3,6 +3,7 @@
 use futures::FutureExt as _;
 use tidelog_cluster::configs::MESSAGE_ID_WINDOW_MS;
 use tidelog_record::Compression;
+use tidelog_replica::Conditions;
 use tidelog_types::{Offset, PartitionIndex};
 
 use super::*;
@@ -51,7 +52,7 @@ async fn places(rig: &Rig, id: TopicIdPartition, ids: &[&str]) -> Vec<(u64, bool
             result => break result.unwrap(),
         }
     };
-    let records = completion.produced().records.iter();
+    let records = completion.produced().unwrap().records.iter();
     records
         .map(|record| (record.offset.0, record.is_duplicate))
         .collect()
@@ -110,6 +111,7 @@ async fn new_leader_recalls_checked_ids_whatever_their_timestamps() {
         if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
         permit: rig.manager.reserve(1).await,
+        conditions: Conditions::default(),
     };
     drop(rig.manager.append(id, unchecked).unwrap());
     assert!(rig.store.upgrade().unwrap().step_write());

@@ -193,6 +193,8 @@ impl State {
 
     /// Notifies followers that the log start has moved, including those with nothing to fetch.
     pub(crate) fn trimmed(&mut self) {
+        // The trim may have removed what held the stable offset back.
+        self.consumers.wake();
         self.followers.wake_waiting();
         // Also send a progress message, because a follower with a full disk has no fetch waiting
         // but must still delete the records.

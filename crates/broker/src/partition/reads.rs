@@ -1,0 +1,74 @@
+//! Reads a log's batches, with or without those of aborted transactions (R23).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidelog_log::{ReadBatches, StoreError};
+use tidelog_record::{Batch, BatchHeader};
+use tidelog_replica::AbortedBatches;
+use tidelog_types::Offset;
+
+use super::partition::Partition;
+
+impl Partition {
+    /// Reads batches directly from the cache, or from disk on another thread.
+    pub(crate) async fn read_batches(
+        &self,
+        from: Offset,
+        until: Offset,
+        max_bytes: usize,
+    ) -> Result<ReadBatches, StoreError> {
+        let store = &self.context.store;
+        if let Some(found) = store.read_cached(self.local, from, until, max_bytes) {
+            return Ok(found);
+        }
+        let (store, local) = (Arc::clone(store), self.local);
+        self.context
+            .readers
+            .run(move || store.read(local, from, until, max_bytes))
+            .await
+    }
+
+    /// Returns the aborts among the batches that were read from `from` on, below the stable offset.
+    pub(super) async fn aborts_in(
+        &self,
+        from: Offset,
+        read: &ReadBatches,
+    ) -> Result<AbortedBatches, StoreError> {
+        let is_transactional = |bytes: &Bytes| {
+            let header = BatchHeader::read(bytes);
+            header.is_ok_and(|header| header.attributes.is_transactional() && !header.attributes.is_control())
+        };
+        if !read.batches.iter().any(is_transactional) {
+            return Ok(AbortedBatches::default());
+        }
+        let (store, local, until) = (Arc::clone(&self.context.store), self.local, read.next);
+        let notes = self.context.readers.run(move || store.aborts(local, from, until));
+        Ok(AbortedBatches::new(notes.await?))
+    }
+
+    /// Like [`Self::read_batches`], but an aborted batch comes as a bare header.
+    pub(super) async fn read_committed(
+        &self,
+        from: Offset,
+        until: Offset,
+        max_bytes: usize,
+    ) -> Result<ReadBatches, StoreError> {
+        loop {
+            let horizon = self.state.lock().replica().cleanable_range().delete_horizon;
+            let mut read = self.read_batches(from, until, max_bytes).await?;
+            let aborted = self.aborts_in(from, &read).await?;
+            // Otherwise compaction may have removed a note after its batches were read.
+            if self.state.lock().replica().cleanable_range().delete_horizon == horizon {
+                for bytes in &mut read.batches {
+                    if let Ok(batch) = Batch::framed(bytes.clone())
+                        && aborted.covers(&batch.info())
+                    {
+                        *bytes = batch.emptied().into_bytes();
+                    }
+                }
+                return Ok(read);
+            }
+        }
+    }
+}
