@@ -13,11 +13,12 @@
 //! 3. [`Runtime::resign`] drops the shard with all its state, and fails all pending requests.
 //!
 //! - `kind`: the traits that each kind of coordinator implements; the kinds are consumer groups
-//!   (`crate::group`) and queues (`crate::share`)
+//!   (`crate::group`), queues (`crate::share`) and transactions (`crate::transaction`)
 //! - `list`: all kinds on this broker, which get role changes and metadata
 //! - `runtime`: the shards of one kind, and the handles to them
 //! - `reply`: carries replies to waiting callers
 //! - `leader`: finds the broker that coordinates a partition
+//! - `partition_sets`: a part of the stored records
 //! - `shard`, `load`: the shard task
 //! - `log`: a shard's interface to the replicated log
 //! - `replica_log`: the implementation of that interface on this broker's replicas
@@ -29,13 +30,14 @@ mod load;
 mod log;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_log;
+pub(crate) mod partition_sets;
 mod replica_log;
 mod reply;
 mod runtime;
 mod shard;
 
 pub use kind::{Kind, Replies};
-pub use leader::{leader, redirected};
+pub use leader::{leader, redirected, until_leader_changes};
 pub use list::{Coordinators, Host};
 pub use log::{ReadRecords, StateLog};
 pub use replica_log::ReplicaLog;

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_record::Batch;
-use tidelog_replica::IfForgotten;
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, TopicName};
+use tidelog_replica::{Conditions, IfForgotten};
+use tidelog_types::{
+    ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, TopicName,
+};
 
 use super::log::{ReadRecords, StateLog};
 use crate::partition::{
@@ -60,7 +62,9 @@ impl ReplicaLog {
 
 impl StateLog for ReplicaLog {
     fn check(&self, partition: PartitionIndex, epoch: LeaderEpoch) -> Result<(), Refusal> {
-        self.partition(partition)?.high_watermark(epoch).map(drop)
+        self.partition(partition)?
+            .readable_end(epoch, Isolation::Uncommitted)
+            .map(drop)
     }
 
     fn expiry_ms(&self) -> Option<i64> {
@@ -89,13 +93,14 @@ impl StateLog for ReplicaLog {
             batch,
             acks: Acks::All,
             if_forgotten: IfForgotten::BumpsEpoch,
+            conditions: Conditions::default(),
             purpose: DiskUse::Coordinator,
             permit,
         };
         // Do not wait for the acknowledgement here. The coordinator task waits for the high
         // watermark instead.
-        let appended = self.partition(partition)?.append(produce)?.produced().clone();
-        Ok(appended.base_offset + info.offset_count())
+        let appended = self.partition(partition)?.append(produce)?;
+        Ok(appended.produced()?.base_offset + info.offset_count())
     }
 
     async fn read(
@@ -107,7 +112,7 @@ impl StateLog for ReplicaLog {
     ) -> Result<ReadRecords, Refusal> {
         let replica = self.partition(partition)?;
         let start = replica
-            .list_offset(Some(epoch), OffsetQuery::Earliest)
+            .list_offset(Some(epoch), OffsetQuery::Earliest, Isolation::Uncommitted)
             .await?
             .offset;
         let fetch = PartitionFetch {
@@ -120,6 +125,7 @@ impl StateLog for ReplicaLog {
             partitions: vec![Ok(fetch)],
             max_wait: Duration::ZERO,
             min_bytes: 0,
+            isolation: Isolation::Uncommitted,
             max_bytes,
         };
         let fetched = self
@@ -149,7 +155,9 @@ impl StateLog for ReplicaLog {
         seen: Offset,
     ) -> Result<Offset, Refusal> {
         let replica = self.partition(partition)?;
-        replica.high_watermark_above(epoch, seen).await
+        replica
+            .readable_end_above(epoch, Isolation::Uncommitted, seen)
+            .await
     }
     fn trim(&self, partition: PartitionIndex, epoch: LeaderEpoch, log_start: Offset) -> Result<(), Refusal> {
         self.partition(partition)?.trim(epoch, log_start)

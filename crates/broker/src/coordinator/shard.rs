@@ -8,7 +8,7 @@ use std::time::Duration;
 use tidelog_coordinator::leadership::MAX_PAUSE;
 use tidelog_coordinator::{Executor, Leadership, Machine, NotServed, Now, Step};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
-use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, Refusal};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -206,6 +206,17 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             Shutdown::Resigned => "this broker is stopping or no longer leads that partition",
             Shutdown::Refused(_) => "writes to that partition fail",
         };
+        if let Shutdown::Refused(error) = &ended
+            && !reloads
+            && error.code != ErrorCode::FencedLeaderEpoch
+            && !self.cancel.is_cancelled()
+        {
+            tracing::error!(
+                %topic, %partition, %epoch, %error,
+                "the {noun} coordinator cannot write {topic}-{partition}, so the {noun}s stored there are \
+                 unavailable on this broker; fix the error, then restart the broker"
+            );
+        }
         let why = K::Machine::refusal(match ended {
             Shutdown::Resigned => NotServed::NotHere,
             Shutdown::Refused(error) => NotServed::Log(error),

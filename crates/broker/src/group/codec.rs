@@ -1,7 +1,7 @@
 //! Encodes and decodes `__consumer_offsets` records as `storage/v1` protobuf. The protobuf types do
 //! not leave this module.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +10,16 @@ use prost::Message as _;
 use thiserror::Error;
 use tidelog_group::{
     CommittedOffset, CurrentAssignment, GroupEpoch, GroupValue, MemberEpoch, MemberId, MemberValue,
-    Partitions, Record, Subscription,
+    Partitions, PendingOffset, Record, Subscription,
 };
 use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::offsets_key::Kind as Key;
 use tidelog_proto::storage::v1::offsets_value::Kind as Value;
-use tidelog_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition};
+use tidelog_types::{
+    GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicIdPartition, TransactionNumber,
+};
+
+use crate::coordinator::partition_sets;
 
 mod classic;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -73,6 +77,22 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
                 partition: partition.partition.0,
             };
             (Key::Offset(key), value.as_ref().map(|v| Value::Offset(offset(v))))
+        }
+        Record::Pending {
+            partition,
+            producer,
+            value,
+            ..
+        } => {
+            let key = stored::OffsetsPendingKey {
+                topic_id: Bytes::copy_from_slice(partition.topic_id.as_bytes()),
+                partition: partition.partition.0,
+                producer_id: producer.0,
+            };
+            (
+                Key::Pending(key),
+                value.as_ref().map(|v| Value::Pending(pending(v))),
+            )
         }
     };
     let key = stored::OffsetsKey {
@@ -155,26 +175,23 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
             group,
             value: Some(Arc::new(classic::decode(v)?)),
         },
-        (Key::Offset(key), value) => {
-            let partition = TopicIdPartition {
-                topic_id: topic_id(&key.topic_id)?,
-                partition: PartitionIndex(key.partition),
-            };
-            let value = match value {
-                None => None,
+        (Key::Offset(key), value @ (None | Some(Value::Offset(_)))) => Record::Offset {
+            group,
+            partition: read_partition(&key.topic_id, key.partition)?,
+            value: match value {
                 Some(Value::Offset(v)) => Some(read_offset(v)),
-                Some(_) => {
-                    return Err(damaged(
-                        "the record's key and value are of different record types",
-                    ));
-                }
-            };
-            Record::Offset {
-                group,
-                partition,
-                value,
-            }
-        }
+                _ => None,
+            },
+        },
+        (Key::Pending(key), value @ (None | Some(Value::Pending(_)))) => Record::Pending {
+            group,
+            partition: read_partition(&key.topic_id, key.partition)?,
+            producer: ProducerId(key.producer_id),
+            value: match value {
+                Some(Value::Pending(v)) => Some(read_pending(v)),
+                _ => None,
+            },
+        },
         _ => {
             return Err(damaged(
                 "the record's key and value are of different record types",
@@ -273,44 +290,34 @@ fn read_offset(value: stored::OffsetsCommit) -> CommittedOffset {
     }
 }
 
+fn pending(value: &PendingOffset) -> stored::OffsetsPending {
+    stored::OffsetsPending {
+        offset: Some(offset(&value.offset)),
+        number: value.number.0,
+        order: value.order,
+    }
+}
+
+fn read_pending(value: stored::OffsetsPending) -> PendingOffset {
+    PendingOffset {
+        number: TransactionNumber(value.number),
+        order: value.order,
+        offset: read_offset(value.offset.unwrap_or_default()),
+    }
+}
+
 fn partitions(value: &Partitions) -> stored::OffsetsPartitions {
-    let mut topics: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();
-    for partition in value.iter() {
-        topics
-            .entry(partition.topic_id)
-            .or_default()
-            .push(partition.partition.0);
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(id, partitions)| stored::OffsetsTopicPartitions {
-            topic_id: Bytes::copy_from_slice(id.as_bytes()),
-            partitions,
-        });
-    stored::OffsetsPartitions {
-        topics: topics.collect(),
-    }
+    partition_sets::encode(value.iter())
 }
 
 fn read_partitions(value: Option<stored::OffsetsPartitions>) -> Result<Partitions, CodecError> {
-    let mut partitions = BTreeSet::new();
-    for topic in value.unwrap_or_default().topics {
-        let topic_id = topic_id(&topic.topic_id)?;
-        let of_topic = |partition| TopicIdPartition {
-            topic_id,
-            partition: PartitionIndex(partition),
-        };
-        partitions.extend(topic.partitions.into_iter().map(of_topic));
-    }
-    Ok(Arc::new(partitions))
+    partition_sets::decode(value).map(Arc::new).map_err(damaged)
 }
 
-fn topic_id(bytes: &[u8]) -> Result<TopicId, CodecError> {
-    TopicId::from_slice(bytes).ok_or_else(|| {
-        damaged(format!(
-            "the record's topic id has {} bytes instead of 16",
-            bytes.len()
-        ))
+fn read_partition(topic_id: &[u8], index: u32) -> Result<TopicIdPartition, CodecError> {
+    Ok(TopicIdPartition {
+        topic_id: partition_sets::topic_id(topic_id).map_err(damaged)?,
+        partition: PartitionIndex(index),
     })
 }
 

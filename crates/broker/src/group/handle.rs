@@ -5,7 +5,9 @@ use std::sync::Arc;
 use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
 };
-use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicId, TopicName, coordinator_partition};
+use tidelog_types::{
+    ErrorCode, GroupId, Marker, PartitionIndex, Refusal, TopicId, TopicName, coordinator_partition,
+};
 use tokio::sync::mpsc;
 
 use super::kind::GroupKind;
@@ -79,9 +81,26 @@ impl<L: StateLog> Groups<L> {
         group: &GroupId,
         command: impl FnOnce(RequestId) -> Command,
     ) -> Result<PendingReply<Reply>, Refusal> {
+        self.request_at(coordinator_partition(group), command).await
+    }
+
+    async fn request_at(
+        &self,
+        partition: PartitionIndex,
+        command: impl FnOnce(RequestId) -> Command,
+    ) -> Result<PendingReply<Reply>, Refusal> {
         let request = RequestId(self.runtime.next_id());
         let message = |sender| Request(command(request), Some(Receiver::Reply(request, sender)));
-        self.shard(group)?.request(message).await
+        self.runtime.shard(partition)?.request(message).await
+    }
+
+    /// Gives a coordinator a transaction's marker, and waits until its effect is replicated.
+    pub async fn end_transaction(&self, partition: PartitionIndex, marker: Marker) -> Result<(), Refusal> {
+        let command = |request| Command::EndTransaction { request, marker };
+        match self.request_at(partition, command).await?.wait().await? {
+            Reply::Deleted(result) => result,
+            other => unreachable!("unexpected reply to a marker: {other:?}"),
+        }
     }
 
     /// Reports that the stream of a member that polls its coordinator has ended. The member's

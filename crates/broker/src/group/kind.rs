@@ -35,7 +35,7 @@ impl Kind for GroupKind {
     }
 
     fn machine(&self, _: (PartitionIndex, LeaderEpoch), topics: Arc<Topics>) -> Coordinator {
-        Coordinator::new(self.config.clone(), topics)
+        Coordinator::new(self.config.clone(), topics).with_run(rand::random())
     }
 
     fn replies(&self, _: mpsc::Sender<Command>) -> GroupReplies {

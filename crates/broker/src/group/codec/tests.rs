@@ -2,6 +2,7 @@
 //! then key and value in hex. Never edit it; add a file for a new version or record type.
 
 use tidelog_group::{ClassicMember, ClassicProtocol, ClassicValue};
+use tidelog_types::TopicId;
 
 use super::*;
 
@@ -249,4 +250,37 @@ fn unknown_record_type_is_skipped() {
     .encode_to_vec();
     let unknown: Vec<u8> = key.iter().copied().chain([0x7a, 0x00]).collect();
     assert_eq!(decode(&unknown, Some(&[])), Ok(None));
+}
+
+#[test]
+fn pending_offset_keeps_its_stored_form() {
+    const KEY: &str = "0a016742160a100101010101010101010101010101010110021807";
+    const VALUE: &str = "080142080a02080510031804";
+    let record = |value| Record::Pending {
+        group: "g".parse().unwrap(),
+        partition: TopicIdPartition {
+            topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
+            partition: PartitionIndex(2),
+        },
+        producer: ProducerId(7),
+        value,
+    };
+    let pending = record(Some(PendingOffset {
+        number: TransactionNumber(3),
+        order: 4,
+        offset: CommittedOffset {
+            offset: Offset(5),
+            is_beginning: false,
+            leader_epoch: None,
+            metadata: String::new(),
+            committed_ms: 0,
+        },
+    }));
+    let (key, value) = encode(&pending);
+    assert_eq!(
+        (hex::encode(&key), value.as_ref().map(hex::encode)),
+        (KEY.to_owned(), Some(VALUE.to_owned()))
+    );
+    assert_eq!(decode(&key, value.as_deref()), Ok(Some(pending)));
+    assert_eq!(decode(&key, None), Ok(Some(record(None))));
 }

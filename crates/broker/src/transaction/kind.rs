@@ -1,0 +1,74 @@
+//! The `Kind` implementation for transaction coordinators.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidelog_cluster::image::ClusterImage;
+use tidelog_transaction::{Command, Coordinator, Record, Settings, View};
+use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
+use tokio::sync::mpsc;
+
+use super::codec;
+use super::jobs::Jobs;
+use super::markers::Markers;
+use super::metrics::TransactionMetrics;
+use crate::coordinator::Kind;
+
+/// Transaction coordinators on `__transaction_state`.
+pub(super) struct TransactionKind {
+    pub(super) settings: Settings,
+    pub(super) markers: Markers,
+    pub(super) metrics: TransactionMetrics,
+}
+
+impl Kind for TransactionKind {
+    type Machine = Coordinator;
+    type View = View;
+    type Replies = Jobs;
+
+    const NOUN: &'static str = "transaction";
+
+    fn state_topic() -> TopicName {
+        TopicName::transaction_state()
+    }
+
+    fn view(image: &ClusterImage) -> View {
+        // A cluster without transactions pays for no copy.
+        if image.topic_by_name(&Self::state_topic()).is_none() {
+            return View::default();
+        }
+        View {
+            cluster: image.cluster_id,
+            topics: image
+                .topics()
+                .map(|topic| (topic.id, topic.partitions.len() as u32))
+                .collect(),
+            deleted: image.deleted_topics().map(|topic| topic.id).collect(),
+        }
+    }
+
+    fn machine(&self, _: (PartitionIndex, LeaderEpoch), view: Arc<View>) -> Coordinator {
+        Coordinator::new(self.settings, view)
+    }
+
+    fn replies(&self, results: mpsc::Sender<Command>) -> Jobs {
+        Jobs::new(self.markers.clone(), self.metrics.clone(), results)
+    }
+
+    fn follow(coordinator: &mut Coordinator, view: Arc<View>) {
+        coordinator.follow(view);
+    }
+
+    fn coordinated_count(coordinator: &Coordinator) -> usize {
+        coordinator.ids().len()
+    }
+
+    fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
+        codec::encode(record)
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, impl Display> {
+        codec::decode(key, value).map(Some)
+    }
+}
