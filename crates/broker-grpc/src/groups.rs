@@ -13,7 +13,7 @@ use tidelog_broker::service::groups::{GroupService, MAX_REPLICATION_WAIT, Replic
 use tidelog_broker::service::{Caller, client_id};
 use tidelog_proto::v1;
 use tidelog_proto::v1::groups_server::Groups;
-use tidelog_types::Refusal;
+use tidelog_types::{ErrorCode, Refusal};
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -98,6 +98,10 @@ impl<L: StateLog> GroupsApi<L> {
         let mut offsets = self.service.offsets(caller, group, member, wanted).await?;
         if let Some((_, refused)) = offsets.refused_topics.pop() {
             return Err(refused);
+        }
+        if request.stable && !offsets.unstable.is_empty() {
+            let text = "an open transaction may still change the group's offsets; retry when it has ended";
+            return Err(Refusal::new(ErrorCode::UnstableOffsetCommit, text));
         }
         if is_named {
             offsets = offsets.without_beginnings();

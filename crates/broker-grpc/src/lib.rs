@@ -5,7 +5,7 @@
 //! of the response.
 //!
 //! - `routes`: assembles the services of a listener
-//! - [`log`], [`admin`], [`groups`], `queues`, [`security`]: the services
+//! - [`log`], [`admin`], [`groups`], `queues`, `transactions`, [`security`]: the services
 //! - [`callers`]: identifies the caller
 //! - `refusals`: encodes errors
 //! - [`other_brokers`]: requests that this broker sends to other brokers on behalf of clients
@@ -36,6 +36,7 @@ mod refusals;
 mod routes;
 mod security;
 mod serve;
+mod transactions;
 
 pub use other_brokers::Peers;
 pub use routes::{client_routes, peer_routes};

@@ -133,6 +133,7 @@ mod tests {
                 ..Default::default()
             }),
             records: vec![1_000; 100],
+            end_offset: None,
         };
         let answer = |errors: &[v1::Error]| v1::ListOffsetsResponse {
             partitions: errors

@@ -56,6 +56,7 @@ refusable! {
     ReceiveResponse AcknowledgeResponse CreateQueueResponse AlterQueueResponse DescribeQueueResponse
     ListQueuesResponse InspectResponse ListDeadLettersResponse RedriveResponse PurgeQueueResponse
     DeleteQueueResponse
+    TransactionResponse ListTransactionsResponse DescribeTransactionResponse HangingResponse
 }
 
 /// Builds the gRPC response from a request's result or refusal.

@@ -18,6 +18,7 @@ use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::log_server::{Log, LogServer};
 use tidelog_proto::v1::queues_server::QueuesServer;
 use tidelog_proto::v1::security_server::SecurityServer;
+use tidelog_proto::v1::transactions_server::TransactionsServer;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
@@ -33,6 +34,7 @@ use super::log::LogApi;
 use super::queues::QueuesApi;
 use super::reflection::with_reflection;
 use super::security::SecurityApi;
+use super::transactions::TransactionsApi;
 use super::{deadline, encoded, login};
 
 /// Maximum size of a health request, which needs no login, in bytes.
@@ -51,6 +53,7 @@ pub fn client_routes(
     let admin = AdminApi::new(services, callers.clone());
     let security = SecurityApi::new(services.security.clone(), callers.clone());
     let queues = QueuesApi::new(services.queues.clone(), callers.clone(), services.stop.clone());
+    let transactions = TransactionsApi::new(services, callers.clone());
     let groups = GroupsApi::new(services.groups.clone(), callers, services.tasks.clone());
     let (reporter, health) = tonic_health::server::health_reporter();
     let reporting = report_health(reporter, services.cluster.clone(), services.stop.clone());
@@ -59,6 +62,7 @@ pub fn client_routes(
         .add_service(AdminServer::new(admin))
         .add_service(GroupsServer::new(groups))
         .add_service(QueuesServer::new(queues))
+        .add_service(TransactionsServer::new(transactions))
         .add_service(SecurityServer::new(security))
         .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
     let check = ClusterIdCheck::new(peers, services.cluster.local(), address);

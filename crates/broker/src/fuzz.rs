@@ -19,6 +19,7 @@ pub fn target(data: &[u8]) {
     crate::service::login::sigv4::fuzz::target(data);
     crate::share::fuzz_records(data);
     crate::share::fuzz_calls(data);
+    crate::transaction::fuzz_records(data);
     replication(data);
     if let Ok(error) = v1::Error::decode(data) {
         let error = Refusal::from(error);
@@ -83,6 +84,7 @@ mod tests {
                 message: "no".to_owned(),
                 leader: Some(v1::Leader::default()),
                 records: vec![3],
+                end_offset: Some(4),
             }
             .encode_to_vec(),
         ]

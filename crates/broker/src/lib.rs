@@ -7,6 +7,7 @@
 //! - [`controller`]: broker sessions and fencing
 //! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
 //! - [`share`]: queues, which are another
+//! - [`transaction`]: transactions, which are a third
 //! - [`positions`]: reads the coordinators' logs for a recovery
 //! - [`metrics`], [`health`]: the state that operators see
 //! - [`clock`], [`ticks`]: the cluster's time, and timers
@@ -25,3 +26,4 @@ pub mod replication;
 pub mod service;
 pub mod share;
 pub mod ticks;
+pub mod transaction;

@@ -21,12 +21,12 @@ use tidelog_types::{
 
 use crate::refusals::{topic_id, topic_ref};
 
-pub(super) fn group_id(id: &str) -> Result<GroupId, Refusal> {
+pub(crate) fn group_id(id: &str) -> Result<GroupId, Refusal> {
     id.parse().map_err(invalid)
 }
 
 /// Parses the member that sent a request. Returns `None` if the caller is not a member.
-pub(super) fn member(id: &str, epoch: u32) -> Result<AsMember, Refusal> {
+pub(crate) fn member(id: &str, epoch: u32) -> Result<AsMember, Refusal> {
     if id.is_empty() {
         return Ok(None);
     }
@@ -83,7 +83,7 @@ pub(super) fn partitions(named: Vec<v1::TopicPartitions>) -> Result<Vec<NamedPar
 }
 
 /// Parses the offsets to commit. An invalid topic name or id fails the whole request.
-pub(super) fn offsets_to_commit(offsets: Vec<v1::OffsetToCommit>) -> Result<Vec<OffsetToCommit>, Refusal> {
+pub(crate) fn offsets_to_commit(offsets: Vec<v1::OffsetToCommit>) -> Result<Vec<OffsetToCommit>, Refusal> {
     let to_commit = |offset: v1::OffsetToCommit| -> Result<OffsetToCommit, Refusal> {
         let bad = |error| Refusal::new(ErrorCode::InvalidTopicException, format!("{error}"));
         Ok(OffsetToCommit {
@@ -99,7 +99,7 @@ pub(super) fn offsets_to_commit(offsets: Vec<v1::OffsetToCommit>) -> Result<Vec<
     offsets.into_iter().map(to_commit).collect()
 }
 
-pub(super) fn failure(failure: CommitFailure) -> v1::CommitFailure {
+pub(crate) fn failure(failure: CommitFailure) -> v1::CommitFailure {
     v1::CommitFailure {
         topic: failure.topic.to_string(),
         partition: failure.partition.0,

@@ -8,17 +8,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_broker::service::log::delete_records::{self, PartitionDelete};
 use tidelog_broker::service::log::fetch::PartitionRef;
-use tidelog_broker::service::log::init_producer::ProducerIdentity;
 use tidelog_broker::service::log::offsets::PartitionOffsetQuery;
 use tidelog_broker::service::log::plain::{PlainRecord, PlainRecords};
-use tidelog_broker::service::log::produce::{PartitionProduce, ProduceData, ProduceRequest};
+use tidelog_broker::service::log::produce::{InTransaction, PartitionProduce, ProduceData, ProduceRequest};
 use tidelog_broker::service::log::producer_ids::UNSET_ID;
 use tidelog_broker::service::log::{Acks, FetchRequest, OffsetQuery, PartitionFetch};
 use tidelog_broker::service::{DecodeResult, TopicRef};
 use tidelog_proto::v1;
 use tidelog_proto::v1::partition_offset_query::At;
 use tidelog_types::{
-    ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerStamp, Refusal,
+    ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdentity,
+    ProducerStamp, Refusal, TransactionalId,
 };
 
 use super::encode::{FetchKey, PartitionKey};
@@ -27,12 +27,20 @@ use crate::refusals::topic_ref;
 /// Decodes a produce request. Also returns the partition keys and the correlation id for the
 /// response.
 pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<PartitionKey>, ProduceRequest, u64) {
+    let id =
+        (!request.transactional_id.is_empty()).then(|| request.transactional_id.parse::<TransactionalId>());
+    let id = id.transpose().map_err(Refusal::from);
     let partitions = request.partitions.into_iter().map(|produce| {
         let key = PartitionKey {
             topic: produce.topic.clone(),
             partition: produce.partition,
         };
-        (key, partition_produce(produce))
+        (
+            key,
+            id.as_ref()
+                .map_err(Clone::clone)
+                .and_then(|_| partition_produce(produce)),
+        )
     });
     let (keys, partitions) = partitions.unzip();
     let acks = match v1::Acks::try_from(request.acks) {
@@ -42,6 +50,7 @@ pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<PartitionKey>, Produc
     };
     let decoded = ProduceRequest {
         delays_members: false,
+        transaction: id.ok().flatten().map(|id| InTransaction { id, adds: true }),
         acks,
         timeout: unless_zero(request.timeout_ms).map(|ms| Duration::from_millis(ms.into())),
         partitions,
@@ -50,8 +59,19 @@ pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<PartitionKey>, Produc
 }
 
 fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionProduce> {
+    use v1::conditional_append::Data as DataAt;
     use v1::partition_produce::Data;
-    let data = match produce.data {
+    let (data, expected_offset) = match produce.data {
+        Some(Data::At(at)) => {
+            let data = at.data.map(|data| match data {
+                DataAt::Batch(bytes) => Data::Batch(bytes),
+                DataAt::Records(records) => Data::Records(records),
+            });
+            (data, Some(Offset(at.expected_offset)))
+        }
+        data => (data, None),
+    };
+    let data = match data {
         Some(Data::Batch(bytes)) => ProduceData::Batch(bytes),
         Some(Data::Records(records)) => ProduceData::Records(plain_records(records)?),
         Some(Data::Once(records)) if records.producer.is_some() => {
@@ -59,7 +79,7 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         Some(Data::Once(records)) => ProduceData::Once(plain_records(records)?),
-        None => {
+        Some(Data::At(_)) | None => {
             let text = "the produce request has no data; send a batch or plain records";
             return Err(Refusal::new(ErrorCode::InvalidRecord, text));
         }
@@ -70,6 +90,7 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
         leader_epoch: produce.leader_epoch.map(LeaderEpoch),
         continues_sequence: false,
         follows_refusal: false,
+        expected_offset,
         data,
     })
 }
@@ -139,6 +160,7 @@ pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchKey>, FetchRequest<P
         min_bytes: request.min_bytes as usize,
         max_bytes: unless_zero(request.max_bytes).map_or(usize::MAX, |bytes| bytes as usize),
         partitions,
+        isolation: Isolation::of(!request.uncommitted),
     };
     (keys, decoded, request.correlation_id)
 }
@@ -181,6 +203,7 @@ fn offset_query(query: v1::PartitionOffsetQuery) -> DecodeResult<PartitionOffset
             Some(At::Newest(_)) => OffsetQuery::Newest,
             Some(At::Latest(_)) | None => OffsetQuery::Latest,
         },
+        isolation: Isolation::of(query.committed),
     })
 }
 
@@ -222,6 +245,7 @@ pub(crate) fn offset_query_message(query: PartitionOffsetQuery) -> v1::Partition
         topic_id: id.map(|id| Bytes::copy_from_slice(id.as_bytes())),
         partition: query.partition.0,
         leader_epoch: query.leader_epoch.map(|epoch| epoch.0),
+        committed: query.isolation == Isolation::Committed,
         at: Some(match query.at {
             OffsetQuery::Earliest => At::Earliest(true),
             OffsetQuery::Latest => At::Latest(true),

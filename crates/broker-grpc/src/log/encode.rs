@@ -1,9 +1,11 @@
 //! Encodes Log service responses.
 
+use bytes::Bytes;
 use prost::Message;
 use tidelog_broker::service::log::{AppendInfo, DeletedRecords, PartitionData, QueriedOffset};
 use tidelog_proto::v1;
 use tidelog_record::Record;
+use tidelog_record::{Batch, BatchView};
 use tidelog_types::Refusal;
 
 use crate::page::{MAX_UNARY_RESPONSE_BYTES, shorten};
@@ -84,6 +86,15 @@ pub(super) fn produced(
     keys.into_iter().zip(results).map(answer).collect()
 }
 
+/// Replaces a marker by its bare header, which every released client passes over.
+fn without_marker(bytes: Bytes) -> Bytes {
+    let view = BatchView::new(&bytes);
+    if !view.is_ok_and(|view| view.header().attributes.is_control()) {
+        return bytes;
+    }
+    Batch::framed(bytes.clone()).map_or(bytes, |marker| marker.emptied().into_bytes())
+}
+
 /// Encodes the results of a fetch. Includes only the partitions whose next offset advanced or that
 /// have an error. If there are none, includes all partitions. The next offset can advance without
 /// any record being returned, if compaction removed the records.
@@ -112,7 +123,9 @@ pub(super) fn fetched(
                 log_start_offset: fetched.log_start.0,
                 leader_epoch: fetched.leader_epoch.0,
                 next_offset: fetched.next_offset.0,
-                batches: fetched.batches,
+                stable_offset: (fetched.readable_end < fetched.high_watermark)
+                    .then_some(fetched.readable_end.0),
+                batches: fetched.batches.into_iter().map(without_marker).collect(),
                 records,
                 ..empty
             },
@@ -267,6 +280,8 @@ mod tests {
                 leader_epoch: LeaderEpoch(1),
                 next_offset: Offset(next),
                 batches: Vec::new(),
+                readable_end: Offset(99),
+                stable_offset: Offset(99),
             };
             (key, Ok((fetched, records)))
         };

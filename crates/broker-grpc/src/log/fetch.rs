@@ -84,9 +84,7 @@ impl Fetcher {
             }
         }
         let results = results.into_iter().map(|result| match result {
-            Ok(data) if !data.batches.is_empty() || data.next_offset < data.high_watermark => {
-                Err(no_memory())
-            }
+            Ok(data) if !data.batches.is_empty() || data.next_offset < data.readable_end => Err(no_memory()),
             other => other,
         });
         let response = self

@@ -118,6 +118,8 @@ pub struct Config {
     pub replication: ReplicationTimes,
     /// Timings of consumer groups.
     pub groups: GroupTimes,
+    /// Timings and limits of transactions.
+    pub transactions: tidelog_transaction::Settings,
     /// Timings of the metadata log.
     pub raft: RaftTimes,
     /// Log filter in tracing syntax, such as "info,tidelog_broker=debug".

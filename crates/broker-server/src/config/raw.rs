@@ -23,6 +23,8 @@ pub struct RawConfig {
     pub replication: Replication,
     /// `[groups]`
     pub groups: Groups,
+    /// `[transactions]`
+    pub transactions: Transactions,
     /// `[raft]`
     pub raft: Raft,
     /// `[security]`
@@ -264,6 +266,26 @@ impl Default for Groups {
             heartbeat_ms: 5_000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             initial_rebalance_delay_ms: 3_000,
+        }
+    }
+}
+
+/// `[transactions]`: timings, in milliseconds.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Transactions {
+    /// The longest transaction timeout that a client may ask for.
+    pub max_timeout_ms: u64,
+    /// Time after which an unused transactional id is forgotten.
+    pub id_expiration_ms: u64,
+}
+
+impl Default for Transactions {
+    fn default() -> Self {
+        let settings = tidelog_transaction::Settings::default();
+        Self {
+            max_timeout_ms: settings.max_timeout.as_millis() as u64,
+            id_expiration_ms: settings.id_expiration.as_millis() as u64,
         }
     }
 }

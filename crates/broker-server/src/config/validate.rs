@@ -118,6 +118,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         topic_defaults: topic_defaults(raw)?,
         replication: replication(raw)?,
         groups: groups(raw)?,
+        transactions: transactions(raw)?,
         raft: raft(raw)?,
         log_filter: raw.log.filter.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -398,6 +399,24 @@ fn slow_disk(does: &str) -> Result<DiskPace, ConfigError> {
             "must be \"stay\" or \"leave\"",
         )),
     }
+}
+
+fn transactions(raw: &RawConfig) -> Result<tidelog_transaction::Settings, ConfigError> {
+    let time = |key, ms: u64| {
+        const RANGE_MS: std::ops::RangeInclusive<u64> = 1000..=366 * 24 * 3_600_000;
+        if RANGE_MS.contains(&ms) {
+            return Ok(Duration::from_millis(ms));
+        }
+        Err(invalid(
+            key,
+            format!("is {ms}, but must be between a second and a year, in milliseconds"),
+        ))
+    };
+    Ok(tidelog_transaction::Settings {
+        max_timeout: time("transactions.max_timeout_ms", raw.transactions.max_timeout_ms)?,
+        id_expiration: time("transactions.id_expiration_ms", raw.transactions.id_expiration_ms)?,
+        ..tidelog_transaction::Settings::default()
+    })
 }
 
 fn groups(raw: &RawConfig) -> Result<GroupTimes, ConfigError> {

@@ -7,6 +7,7 @@ use tidelog_broker::partition::ReplicaManager;
 use tidelog_broker::replication::ReplicationService;
 use tidelog_broker::service::Services;
 use tidelog_broker::share::ShareService;
+use tidelog_broker::transaction::TransactionPeerService;
 use tidelog_broker_grpc::{client_routes, peer_routes};
 use tidelog_broker_kafka::{Kafka, KafkaSettings};
 use tidelog_broker_net::sniff::ListenerHint;
@@ -24,6 +25,7 @@ use super::stall::StallReceiver;
 pub(super) struct Listeners<'a> {
     pub(super) services: &'a Services,
     pub(super) shares: &'a ShareService,
+    pub(super) transactions: &'a TransactionPeerService,
     pub(super) kafka: KafkaSettings,
     pub(super) metadata: &'a Metadata,
     pub(super) controller: &'a Controller,
@@ -64,6 +66,7 @@ impl Listeners<'_> {
             ReplicationService::new(Arc::clone(self.replicas), self.hanging.clone(), self.stop.clone());
         let internal = replication.add_to(internal, check.clone());
         let internal = self.shares.clone().add_to(internal, check.clone());
+        let internal = self.transactions.clone().add_to(internal, check.clone());
         let routes = peer_routes(self.services, internal, hint, check);
         let listener = self.factory.for_peers(socket, Arc::clone(hint), routes);
         listener.start(self.stop.clone());

@@ -104,6 +104,7 @@ impl MetricsCollector {
                 size_bytes: partition.size_bytes(),
                 log_start: status.log_start,
                 end: status.is_leader.then_some(status.high_watermark),
+                stable: status.is_leader.then_some(status.stable_offset),
                 traffic: partition.topic_traffic(),
             };
             Some((partition_of, stat))

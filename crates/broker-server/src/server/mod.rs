@@ -260,7 +260,7 @@ impl Server {
             hanging.clone(),
             disk.handle(),
         ));
-        let (services, shares) = Components {
+        let (services, shares, transactions) = Components {
             config: &config,
             metadata: &metadata,
             replicas: &replicas,
@@ -289,6 +289,7 @@ impl Server {
         let listeners = Listeners {
             services: &services,
             shares: &shares,
+            transactions: &transactions,
             kafka: config.kafka,
             metadata: &metadata,
             controller: &controller,

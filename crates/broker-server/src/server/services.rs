@@ -22,7 +22,9 @@ use tidelog_broker::service::moves::MoveService;
 use tidelog_broker::service::queues::QueueService;
 use tidelog_broker::service::security::SecurityService;
 use tidelog_broker::service::topics::{TopicService, TopicSettings};
+use tidelog_broker::service::transactions::TransactionService;
 use tidelog_broker::share::{self, ShareService};
+use tidelog_broker::transaction::{self, TransactionPeerService};
 use tidelog_broker_grpc::Peers;
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
@@ -52,8 +54,8 @@ pub(super) struct Components<'a> {
 }
 
 impl Components<'_> {
-    /// Starts the coordinators, the services for clients, and the one for other brokers' queues.
-    pub(super) fn start_services(self) -> (Services, ShareService) {
+    /// Starts the coordinators, the services for clients, and those for other brokers.
+    pub(super) fn start_services(self) -> (Services, ShareService, TransactionPeerService) {
         let Self {
             config,
             metadata,
@@ -73,7 +75,18 @@ impl Components<'_> {
         };
         let groups = Groups::new(self.coordinators.start(groups, &host));
         let (dispatcher, shares) = share::start(self.coordinators, &host, groups.clone());
-        let log = LogService::new(Arc::clone(replicas), metadata.clone(), Arc::clone(metrics));
+        let (coordinators, hanging, markers) = transaction::start(
+            self.coordinators,
+            &host,
+            groups.clone(),
+            (config.transactions, metrics),
+        );
+        let log = LogService::new(
+            Arc::clone(replicas),
+            metadata.clone(),
+            coordinators.clone(),
+            Arc::clone(metrics),
+        );
         let others = Arc::new(Peers(metadata.peers().clone()));
         let leaders = Leaders::new(metadata.broker(), log.clone(), others);
         let load = LoadService::new(
@@ -100,13 +113,20 @@ impl Components<'_> {
         );
         self.tasks
             .spawn(Arc::clone(&load).record(queues.clone(), self.stop.clone()));
+        let groups = GroupService::new(groups, Arc::new(move || images.image()));
         let services = Services {
+            transactions: TransactionService::new(
+                metadata.clone(),
+                (coordinators, hanging),
+                log.clone(),
+                groups.clone(),
+            ),
             log,
             queues,
             topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
             moves: MoveService::new(metadata.clone(), Arc::clone(replicas)),
-            groups: GroupService::new(groups, Arc::new(move || images.image())),
+            groups,
             security: SecurityService::new(metadata.clone(), Arc::clone(&authorizer), clock.clone()),
             load,
             logins: Logins::new(
@@ -121,7 +141,7 @@ impl Components<'_> {
             tasks: self.tasks.clone(),
             stop: self.stop.clone(),
         };
-        (services, shares)
+        (services, shares, markers)
     }
 
     fn watch_catching_up(&self) -> watch::Receiver<bool> {

@@ -29,6 +29,8 @@ pub struct LogStat {
     pub log_start: Offset,
     /// The high watermark, if this broker leads the partition.
     pub end: Option<Offset>,
+    /// The offset up to which committed readers may read, if this broker leads the partition.
+    pub stable: Option<Offset>,
     /// The traffic of the log's whole topic.
     pub traffic: Traffic,
 }
@@ -80,7 +82,16 @@ impl LogStats {
                     "Log start offset of a partition",
                     starts.clone(),
                 );
+                let stables = Series::default();
+                registry.register(
+                    "last_stable_offset",
+                    "Offset up to which committed readers may read a partition that this broker leads",
+                    stables.clone(),
+                );
                 for (partition, log) in &self.logs {
+                    if let Some(stable) = log.stable {
+                        set(&stables, of_partition(partition), stable.0);
+                    }
                     set(&sizes, of_partition(partition), log.size_bytes);
                     set(&starts, of_partition(partition), log.log_start.0);
                 }
@@ -271,6 +282,7 @@ mod tests {
                     size_bytes,
                     log_start,
                     end: Some(Offset(9)),
+                    stable: Some(Offset(8)),
                     traffic: Traffic {
                         produced_records: 4,
                         ..Traffic::default()
@@ -321,6 +333,7 @@ mod tests {
         for line in [
             "tidelog_log_size_bytes{topic=\"orders\",partition=\"1\"} 20",
             "tidelog_log_start_offset{topic=\"orders\",partition=\"0\"} 7",
+            "tidelog_last_stable_offset{topic=\"orders\",partition=\"0\"} 8",
         ] {
             assert!(text.contains(line), "{line} in {text}");
         }

@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_group::GroupSummary;
 use tidelog_metadata::Metadata;
-use tidelog_types::{BrokerId, ErrorCode, GroupId, Offset, Refusal, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{
+    BrokerId, ErrorCode, GroupId, Isolation, Offset, Refusal, TopicId, TopicIdPartition, TopicName,
+};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -243,7 +245,10 @@ impl LoadService {
             .iter()
             .filter_map(|name| image.topic_by_name(name).cloned())
             .collect();
-        stats.readable = self.leaders.readable(&topics, QUERY_TIMEOUT).await;
+        stats.readable = self
+            .leaders
+            .readable(&topics, Isolation::Uncommitted, QUERY_TIMEOUT)
+            .await;
         Arc::clone(&cache.insert((Instant::now(), Arc::new(stats))).1)
     }
 

@@ -16,6 +16,7 @@
 //! - [`cluster`]: describes and changes the cluster as a whole
 //! - [`groups`]: consumer groups
 //! - [`queues`]: queues and their workers
+//! - [`transactions`]: begins, ends and describes transactions
 //! - [`security`]: lists and changes users, tokens, rules and quotas
 //! - [`moves`]: moving partitions to other brokers
 //! - [`load`]: sizes, rates and lag, with their history
@@ -32,6 +33,7 @@ pub mod moves;
 pub mod queues;
 pub mod security;
 pub mod topics;
+pub mod transactions;
 
 use std::sync::Arc;
 
@@ -55,6 +57,7 @@ pub struct Services {
     pub moves: moves::MoveService,
     pub groups: groups::GroupService,
     pub queues: queues::QueueService,
+    pub transactions: transactions::TransactionService,
     pub security: security::SecurityService,
     pub load: Arc<load::LoadService>,
     pub logins: Arc<login::Logins>,

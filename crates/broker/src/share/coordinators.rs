@@ -19,7 +19,7 @@ use super::calls::{Answer, Call, unexpected};
 use super::jobs::QueueRequest;
 use super::kind::QueueKind;
 use super::link::Links;
-use crate::coordinator::{PendingReply, ReplicaLog, Runtime, leader};
+use crate::coordinator::{PendingReply, ReplicaLog, Runtime, leader, until_leader_changes};
 use crate::group::{GroupKind, Groups};
 
 /// The first and the longest pause before a request is repeated.
@@ -107,19 +107,14 @@ impl QueueCoordinators {
                 _ => Err(unexpected()),
             }
         };
-        // A frozen coordinator never answers, but the metadata tells of its successor.
-        let moving = async {
-            while images.changed().await.is_ok() {
-                if leader::<QueueKind>(&images.borrow_and_update(), partition) != coordinator {
-                    break;
-                }
-            }
-        };
-        tokio::select! {
-            biased;
-            reply = deciding => reply,
-            () = moving => Err(Refusal::new(ErrorCode::NotCoordinator, "the queue's coordinator has moved; retry")),
-        }
+        let has_moved = |image: &ClusterImage| leader::<QueueKind>(image, partition) != coordinator;
+        let reply = until_leader_changes(images, has_moved, deciding).await;
+        reply.unwrap_or_else(|| {
+            Err(Refusal::new(
+                ErrorCode::NotCoordinator,
+                "the queue's coordinator has moved; retry",
+            ))
+        })
     }
 
     /// Queues a request at one of this broker's coordinators, which takes them in call order.

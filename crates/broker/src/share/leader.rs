@@ -7,10 +7,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
-use tidelog_replica::IfForgotten;
+use tidelog_replica::{Conditions, IfForgotten};
 use tidelog_share::scan::{Scan, ScanResult, ScanStart};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, Offset, RecordOffset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, Isolation, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::{Instant, timeout};
 
 use super::batches::{OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
@@ -71,7 +71,10 @@ impl Leader {
             ScanStart::Time(at_ms) => OffsetQuery::Timestamp(at_ms),
         };
         self.replicas.discard_holds(scan.partition);
-        let start = partition.list_offset(Some(epoch), query).await?.offset;
+        let start = partition
+            .list_offset(Some(epoch), query, Isolation::Committed)
+            .await?
+            .offset;
         Ok(ScanResult::empty(start, log_of(&partition, epoch, None)?))
     }
 
@@ -125,6 +128,7 @@ impl Leader {
             batch,
             acks: Acks::All,
             if_forgotten: IfForgotten::BumpsEpoch,
+            conditions: Conditions::default(),
             purpose: DiskUse::Produce,
         };
         let completion = self.replicas.append(partition, produce)?;

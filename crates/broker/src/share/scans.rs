@@ -13,7 +13,7 @@ use tidelog_record::Record;
 use tidelog_share::digest::Digest;
 use tidelog_share::labels::hash;
 use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, timeout_at};
 
 use super::batches::{Extent, OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
@@ -225,7 +225,7 @@ impl Scans {
 
 /// Waits until the high watermark has risen. Returns false at the deadline.
 async fn grows(partition: &Arc<Partition>, log: LeaderLog, deadline: Instant) -> Result<bool, Refusal> {
-    let risen = partition.high_watermark_above(log.leader_epoch, log.high_watermark);
+    let risen = partition.readable_end_above(log.leader_epoch, Isolation::Committed, log.high_watermark);
     Ok(timeout_at(deadline, risen).await.ok().transpose()?.is_some())
 }
 
@@ -252,14 +252,15 @@ fn describe(mut runs: Runs, batches: Vec<Bytes>) -> Result<Runs, Refusal> {
     Ok(runs)
 }
 
-/// Returns the log's state. `since` is the epoch whose end is asked for.
+/// Returns the log's state. `since` is the epoch whose end is asked for. Queues read committed
+/// records, so the stable offset is their high watermark.
 pub(super) fn log_of(
     partition: &Partition,
     epoch: LeaderEpoch,
     since: Option<LeaderEpoch>,
 ) -> Result<LeaderLog, Refusal> {
     let log_start = partition.log_start()?;
-    let high_watermark = partition.high_watermark(epoch)?;
+    let high_watermark = partition.readable_end(epoch, Isolation::Committed)?;
     let end = partition.end_of_epoch(Some(epoch), since.unwrap_or(epoch))?;
     let (_, end_of_epoch) = end.ok_or_else(|| {
         let text = "the partition's leader has just changed; retrying";

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 pub use tidelog_cluster::security::Operation;
 use tidelog_group::Subscription;
-use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, UserName};
+use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, TransactionalId, UserName};
 
 use self::authorizer::{RefusalKind, Right, SecurityMode};
 pub(super) use self::quota::Meter;
@@ -93,6 +93,15 @@ impl Caller {
         self.require(Right::Group(operation, group.as_str()))
     }
 
+    /// Refuses an operation on a transactional id with TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
+    pub(super) fn authorize_transaction(
+        &self,
+        operation: Operation,
+        id: &TransactionalId,
+    ) -> Result<(), Refusal> {
+        self.require(Right::TransactionalId(operation, id.as_str()))
+    }
+
     /// Refuses an operation on the cluster with CLUSTER_AUTHORIZATION_FAILED.
     pub(super) fn authorize_cluster(&self, operation: Operation) -> Result<(), Refusal> {
         self.require(Right::Cluster(operation))
@@ -156,6 +165,11 @@ impl Caller {
     /// True if [`Self::authorize_group`] would succeed.
     pub fn may_on_group(&self, operation: Operation, group: &GroupId) -> bool {
         self.is_allowed(Right::Group(operation, group.as_str()))
+    }
+
+    /// True if the caller may describe a transactional id.
+    pub fn may_describe_transaction(&self, id: &TransactionalId) -> bool {
+        self.is_allowed(Right::TransactionalId(Operation::Describe, id.as_str()))
     }
 
     /// True if [`Self::authorize_cluster`] would succeed.

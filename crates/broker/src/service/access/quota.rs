@@ -147,6 +147,7 @@ mod tests {
 
     use futures::future::join_all;
     use tidelog_cluster::security::{Entry, Quota};
+    use tidelog_types::Isolation;
     use tidelog_types::Offset;
     use tokio::time::timeout;
 
@@ -180,6 +181,7 @@ mod tests {
             max_wait,
             min_bytes: 1,
             max_bytes: 10 * RATE,
+            isolation: Isolation::Uncommitted,
         }
     }
 

@@ -13,8 +13,8 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_group::{
     ClassicRequest, ClassicResponse, Command, CommitFailure, Coordinator, GroupConfig, GroupDescription,
-    GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetToCommit, Poll, PollResponse,
-    Reply, RequestId, StreamId, Subscription, Topics, limits,
+    GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetPermit, OffsetToCommit, Poll,
+    PollResponse, Reply, RequestId, StreamId, Subscription, Topics, limits,
 };
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::printable::is_printable;
@@ -68,6 +68,8 @@ pub struct GroupOffsets {
     pub from_log_start: BTreeSet<TopicIdPartition>,
     /// The requested topics that the caller may not describe.
     pub refused_topics: Vec<(TopicName, Refusal)>,
+    /// The partitions whose offset a transaction may still change.
+    pub unstable: BTreeSet<TopicIdPartition>,
 }
 
 /// A change of committed offsets that was queued at its coordinator.
@@ -350,7 +352,27 @@ impl<L: StateLog> GroupService<L> {
         group: &GroupId,
         member: AsMember,
         instance_id: Option<InstanceId>,
+        offsets: Vec<OffsetToCommit>,
+    ) -> Result<PendingCommit, Refusal> {
+        self.commit_with(caller, group, (member, instance_id), offsets, None)
+            .await
+    }
+
+    /// Authorizes a commit, and returns the run of the group's coordinator for its permit.
+    pub(super) async fn run(&self, caller: &Caller, group: &GroupId) -> Result<u64, Refusal> {
+        caller.authorize_group(Operation::Read, group)?;
+        let read = self.groups.read(group, |coordinator, _| Ok(coordinator.run()));
+        self.redirecting(group, read).await
+    }
+
+    /// Like [`Self::commit`]. With a permit, the offsets wait for its transaction.
+    pub(super) async fn commit_with(
+        &self,
+        caller: &Caller,
+        group: &GroupId,
+        (member, instance_id): (AsMember, Option<InstanceId>),
         mut offsets: Vec<OffsetToCommit>,
+        permit: Option<OffsetPermit>,
     ) -> Result<PendingCommit, Refusal> {
         tracing::trace!(%caller, %group, offsets = offsets.len(), "commits");
         caller.authorize_group(Operation::Read, group)?;
@@ -364,12 +386,25 @@ impl<L: StateLog> GroupService<L> {
         }
         let failures = rights::take_unreadable(caller, &mut offsets, |one| (&one.topic, one.partition));
         let is_empty = offsets.is_empty();
-        let command = |request| Command::Commit {
-            request,
-            group: group.clone(),
-            member,
-            instance_id,
-            offsets,
+        let command = |request| {
+            let group = group.clone();
+            match permit {
+                None => Command::Commit {
+                    request,
+                    group,
+                    member,
+                    instance_id,
+                    offsets,
+                },
+                Some(permit) => Command::CommitPending {
+                    request,
+                    group,
+                    member,
+                    instance_id,
+                    offsets,
+                    permit,
+                },
+            }
         };
         self.queue(group, command, is_empty, failures).await
     }
@@ -431,7 +466,17 @@ impl<L: StateLog> GroupService<L> {
         let refused_topics = rights::undescribable(caller, named);
         let wanted = wanted.map(|wanted| self.resolve(&wanted)).transpose()?;
         let read = self.groups.read(&group, move |coordinator, group| {
+            let pending = coordinator.committed().pending().partitions(group);
+            let mut unstable: BTreeSet<_> = pending.collect();
+            if let Some(wanted) = &wanted {
+                unstable = wanted
+                    .iter()
+                    .copied()
+                    .filter(|one| unstable.contains(one))
+                    .collect();
+            }
             Ok(GroupOffsets {
+                unstable,
                 committed: coordinator.offsets(group, member.as_ref(), wanted.as_deref())?,
                 from_log_start: coordinator.newer_than(group, wanted.as_deref().unwrap_or_default()),
                 refused_topics,
@@ -442,6 +487,7 @@ impl<L: StateLog> GroupService<L> {
             .committed
             .retain(|found| caller.may_know(&found.partition.topic));
         offsets.from_log_start = known_partitions(caller, &self.topics(), &offsets.from_log_start);
+        offsets.unstable = known_partitions(caller, &self.topics(), &offsets.unstable);
         Ok(offsets)
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_types::{ErrorCode, ProducerEpoch, ProducerId, Refusal};
+use tidelog_types::{ErrorCode, ProducerEpoch, ProducerId, ProducerIdentity, Refusal};
 
 use super::LogService;
 use super::producer_ids::UNSET_ID;
@@ -11,13 +11,6 @@ use crate::service::Caller;
 
 /// Maximum time for reserving a block of ids. The caller's timeout may be shorter.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The id and epoch of an idempotent producer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProducerIdentity {
-    pub id: ProducerId,
-    pub epoch: ProducerEpoch,
-}
 
 impl LogService {
     /// Bumps the epoch of the producer `current`. Allocates a new producer id instead if `current`
@@ -37,6 +30,17 @@ impl LogService {
             tracing::debug!(%caller, id = %raised.id, epoch = %raised.epoch, "bumped a producer's epoch");
             return Ok(raised);
         }
+        let id = self.new_producer_id(within).await?;
+        tracing::debug!(%caller, %id, "assigned a new producer id");
+        Ok(ProducerIdentity {
+            id,
+            epoch: ProducerEpoch(0),
+        })
+    }
+
+    /// Returns a producer id that was never used.
+    pub(in crate::service) async fn new_producer_id(&self, within: Duration) -> Result<ProducerId, Refusal> {
+        let shared = &self.shared;
         let Some(epoch) = shared.replicas.broker_epoch() else {
             let text = "this broker is not registered with the cluster yet; retry, or use another broker";
             return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
@@ -45,12 +49,7 @@ impl LogService {
             broker: shared.replicas.local(),
             epoch,
         };
-        let id = shared.producer_ids.next(broker, within.min(TIMEOUT)).await?;
-        tracing::debug!(%caller, %id, "assigned a new producer id");
-        Ok(ProducerIdentity {
-            id,
-            epoch: ProducerEpoch(0),
-        })
+        shared.producer_ids.next(broker, within.min(TIMEOUT)).await
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use tidelog_cluster::image::TopicImage;
 use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
-use tidelog_types::{BrokerId, Offset, PartitionIndex, Refusal, TopicPartition};
+use tidelog_types::{BrokerId, Isolation, Offset, PartitionIndex, Refusal, TopicPartition};
 
 use super::LogService;
 use super::offsets::PartitionOffsetQuery;
@@ -86,6 +86,7 @@ impl Leaders {
                 self.bounds_at(
                     *leader,
                     part.iter().map(|partition| (&**topic, *partition)).collect(),
+                    Isolation::Uncommitted,
                 )
             })
         });
@@ -103,6 +104,7 @@ impl Leaders {
     pub async fn readable(
         &self,
         topics: &[Arc<TopicImage>],
+        isolation: Isolation,
         within: Duration,
     ) -> BTreeMap<TopicPartition, Range<Offset>> {
         let mut by_leader: BTreeMap<BrokerId, Vec<(&TopicImage, PartitionIndex)>> = BTreeMap::new();
@@ -119,7 +121,7 @@ impl Leaders {
         let mut requests = Vec::new();
         for (leader, partitions) in &by_leader {
             for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
-                requests.push(self.bounds_at(*leader, part.to_vec()));
+                requests.push(self.bounds_at(*leader, part.to_vec(), isolation));
             }
         }
         let found = collect_in_time(requests, within).await.into_iter().flatten();
@@ -148,13 +150,18 @@ impl Leaders {
         served.count() == partitions.len()
     }
 
+    /// For a committed reader, the stable offset takes the high watermark's place.
     async fn bounds_at(
         &self,
         leader: BrokerId,
         partitions: Vec<(&TopicImage, PartitionIndex)>,
+        isolation: Isolation,
     ) -> Vec<(TopicPartition, LogBounds)> {
         let queries = partitions.iter().flat_map(|(topic, partition)| {
-            [OffsetQuery::Earliest, OffsetQuery::Latest].map(|at| query(topic, *partition, at))
+            [OffsetQuery::Earliest, OffsetQuery::Latest].map(|at| PartitionOffsetQuery {
+                isolation,
+                ..query(topic, *partition, at)
+            })
         });
         let answers = self.query_leader(leader, queries.collect(), Duration::ZERO).await;
         let bounds = |(&(topic, partition), pair): (
@@ -223,6 +230,7 @@ fn query(topic: &TopicImage, partition: PartitionIndex, at: OffsetQuery) -> Part
         partition,
         leader_epoch: None,
         at,
+        isolation: Isolation::Uncommitted,
     }
 }
 

@@ -29,6 +29,7 @@ use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::service::access::Operation;
 use crate::service::{Caller, TopicRef};
+use crate::transaction::TransactionCoordinators;
 
 pub use crate::partition::{
     Acks, AppendInfo, DeletedRecords, FetchPermit, FetchRequest, OffsetQuery, PartitionData, PartitionFetch,
@@ -46,6 +47,7 @@ struct LogServiceInner {
     metadata: Metadata,
     producer_ids: ProducerIds,
     validator: BatchValidator,
+    transactions: TransactionCoordinators,
     metrics: Arc<Metrics>,
 }
 
@@ -57,12 +59,18 @@ struct Target {
 
 impl LogService {
     /// Creates the service of one broker.
-    pub fn new(replicas: Arc<ReplicaManager>, metadata: Metadata, metrics: Arc<Metrics>) -> Self {
+    pub fn new(
+        replicas: Arc<ReplicaManager>,
+        metadata: Metadata,
+        transactions: TransactionCoordinators,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let shared = LogServiceInner {
             replicas,
             producer_ids: ProducerIds::new(metadata.clone()),
             metadata,
             validator: BatchValidator::default(),
+            transactions,
             metrics,
         };
         Self {
@@ -92,6 +100,18 @@ impl LogService {
             Some((named, partition.size_bytes()))
         });
         sizes.collect()
+    }
+
+    /// Returns the id of a partition that this broker leads, for a caller that may describe it.
+    pub(super) fn led_here(
+        &self,
+        caller: &Caller,
+        topic: &TopicRef,
+        index: PartitionIndex,
+    ) -> Result<TopicIdPartition, Refusal> {
+        let id = self.resolve(caller, Operation::Describe, topic, index)?.id;
+        self.shared.replicas.target(id)?.log_start()?;
+        Ok(id)
     }
 
     /// Resolves a partition and authorizes the operation on its topic. If another broker leads it,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_types::{
-    ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerState, Refusal, TopicIdPartition,
+    ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, ProducerState, Refusal, TopicIdPartition,
 };
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -33,6 +33,7 @@ pub struct PartitionOffsetQuery {
     pub leader_epoch: Option<LeaderEpoch>,
     /// The offset to look up.
     pub at: OffsetQuery,
+    pub isolation: Isolation,
 }
 
 /// A query for the end offset of a leader epoch.
@@ -126,7 +127,9 @@ impl LogService {
         let query = query.as_ref().map_err(Clone::clone)?;
         let target = self.resolve(caller, Operation::Describe, &query.topic, query.partition)?;
         let partition = self.shared.replicas.target(target.id)?;
-        partition.list_offset(query.leader_epoch, query.at).await
+        partition
+            .list_offset(query.leader_epoch, query.at, query.isolation)
+            .await
     }
 }
 

@@ -1,14 +1,20 @@
 //! Producing: batches are appended in request order, and each response is sent once its batches are
 //! acknowledged.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
+use tidelog_cluster::level;
 use tidelog_record::Batch;
-use tidelog_replica::IfForgotten;
-use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, Sequence};
+use tidelog_replica::{Conditions, IfForgotten, Permit};
+use tidelog_transaction::Join;
+use tidelog_types::{
+    BatchKind, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerIdentity, Refusal, Sequence,
+    TransactionalId,
+};
 
 use super::plain::PlainRecords;
 use super::{LogService, Target, plain};
@@ -21,6 +27,8 @@ use crate::service::{Caller, DecodeResult, TopicRef};
 
 /// Default and maximum time that a produce waits for replicas.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum time that a produce waits for its transaction's coordinator.
+const MAX_JOIN_WAIT: Duration = Duration::from_secs(10);
 
 /// Batches to append.
 #[derive(Debug)]
@@ -34,6 +42,16 @@ pub struct ProduceRequest {
     /// True if a group member's heartbeats or commits may be queued behind this request. A quota
     /// then avoids delaying it.
     pub delays_members: bool,
+    /// Set if the batches belong to a transaction.
+    pub transaction: Option<InTransaction>,
+}
+
+/// The transaction of a request's batches.
+#[derive(Debug)]
+pub struct InTransaction {
+    pub id: TransactionalId,
+    /// False if the client must have added the partitions to its transaction before.
+    pub adds: bool,
 }
 
 /// One partition's batch.
@@ -48,6 +66,8 @@ pub struct PartitionProduce {
     pub continues_sequence: bool,
     /// True if an earlier batch of this producer was refused, and has not been sent again.
     pub follows_refusal: bool,
+    /// The offset at which the batch must begin (R25).
+    pub expected_offset: Option<Offset>,
     pub data: ProduceData,
 }
 
@@ -89,6 +109,17 @@ struct PendingPartition {
     completion: Result<ProduceCompletion, Refusal>,
 }
 
+/// A batch that is authorized and valid.
+struct CheckedBatch {
+    target: Target,
+    batch: Batch,
+    leader_epoch: Option<LeaderEpoch>,
+    if_forgotten: IfForgotten,
+    conditions: Conditions,
+    /// Set if duplicate message ids are left out, and true if every record needs one.
+    needs_ids: Option<bool>,
+}
+
 impl LogService {
     /// Validates and appends a request's batches, waiting only for the caller's quota and for
     /// buffer space. Once this returns, the batches of later requests are appended after these.
@@ -101,36 +132,85 @@ impl LogService {
         }
         let began = Instant::now();
         let acks = request.acks;
+        let timeout = request.timeout.unwrap_or(MAX_TIMEOUT).min(MAX_TIMEOUT);
         let mut partitions = Vec::with_capacity(request.partitions.len());
-        for produce in request.partitions {
-            let mut size_bytes = 0;
-            let completion = match produce {
-                Ok(produce) => {
-                    self.append_one(caller, produce, (acks, began), &mut size_bytes)
-                        .await
-                }
-                Err(refused) => Err(refused),
-            };
-            partitions.push(PendingPartition {
-                size_bytes,
-                completion,
-            });
+        if let Some(transaction) = request.transaction {
+            // Boxed, so that the future of every other produce stays small.
+            let joined = self.join(caller, &transaction, request.partitions, (acks, timeout));
+            for checked in Box::pin(joined).await {
+                partitions.push(self.append_one(checked, acks, began).await);
+            }
+        } else {
+            for produce in request.partitions {
+                let checked = self.check(caller, produce, acks, false).await;
+                partitions.push(self.append_one(checked, acks, began).await);
+            }
         }
         PendingProduce {
-            timeout: request.timeout.unwrap_or(MAX_TIMEOUT).min(MAX_TIMEOUT),
+            timeout,
             began,
             metrics: Arc::clone(&self.shared.metrics),
             partitions,
         }
     }
 
-    async fn append_one(
+    /// Checks a transaction's batches, and gets the permits that they need with one question (R20).
+    async fn join(
         &self,
         caller: &Caller,
-        produce: PartitionProduce,
-        (acks, began): (Acks, Instant),
-        size_bytes: &mut usize,
-    ) -> Result<ProduceCompletion, Refusal> {
+        transaction: &InTransaction,
+        partitions: Vec<DecodeResult<PartitionProduce>>,
+        (acks, timeout): (Acks, Duration),
+    ) -> Vec<Result<CheckedBatch, Refusal>> {
+        let allowed = caller
+            .authorize_transaction(Operation::Write, &transaction.id)
+            .and_then(|()| level::check_transactions(&self.image()));
+        let mut batches = Vec::with_capacity(partitions.len());
+        let mut unjoined: BTreeMap<ProducerIdentity, Vec<_>> = BTreeMap::new();
+        for produce in partitions {
+            let checked = self.check(caller, allowed.clone().and(produce), acks, true).await;
+            if let Ok(CheckedBatch { target, batch, .. }) = &checked
+                && let (Some(partition), Some(stamp)) =
+                    (self.shared.replicas.partition(target.id), batch.info().producer)
+                && let Some(epoch) = partition.needs_permit(&batch.info())
+            {
+                unjoined
+                    .entry(stamp.identity())
+                    .or_default()
+                    .push((batches.len(), target.id, epoch));
+            }
+            batches.push(checked);
+        }
+        let deadline = Instant::now() + timeout.clamp(Duration::from_secs(1), MAX_JOIN_WAIT);
+        for (producer, places) in unjoined {
+            let join = Join {
+                producer,
+                partitions: places.iter().map(|(_, partition, _)| *partition).collect(),
+                adds: transaction.adds,
+            };
+            let within = deadline.saturating_duration_since(Instant::now());
+            let number = self.shared.transactions.join(&transaction.id, join, within).await;
+            for (index, _, leader_epoch) in places {
+                match (&mut batches[index], number.clone()) {
+                    (Ok(checked), Ok(number)) => {
+                        checked.conditions.permit = Some(Permit { number, leader_epoch });
+                    }
+                    (batch, Err(error)) => *batch = Err(not_joined(error)),
+                    (Err(_), Ok(_)) => {}
+                }
+            }
+        }
+        batches
+    }
+
+    async fn check(
+        &self,
+        caller: &Caller,
+        produce: DecodeResult<PartitionProduce>,
+        acks: Acks,
+        is_in_transaction: bool,
+    ) -> Result<CheckedBatch, Refusal> {
+        let produce = produce?;
         let target = self.resolve(caller, Operation::Write, &produce.topic, produce.partition)?;
         let (max_bytes, needs_keys) = (
             target.topic.configs.max_message_bytes(),
@@ -146,7 +226,10 @@ impl LogService {
                 self.shared.validator.check(batch, needs_keys).await?
             }
             ProduceData::Records(records) | ProduceData::Once(records) => {
-                let batch = plain::build(&records, max_bytes, machine_ms())?;
+                let mut batch = plain::build(&records, max_bytes, machine_ms())?;
+                if is_in_transaction {
+                    batch = batch.stamped_in_transaction(records.producer.ok_or_else(without_producer)?);
+                }
                 if needs_keys {
                     self.shared.validator.check(batch, needs_keys).await?
                 } else {
@@ -154,19 +237,12 @@ impl LogService {
                 }
             }
         };
-        *size_bytes = batch.bytes().len();
-        let replicas = &self.shared.replicas;
-        if checks_ids {
-            let once = ProduceOnce {
-                leader_epoch: produce.leader_epoch,
-                batch,
-                acks,
-                window: id_window(&self.image(), target.id.topic_id),
-                needs_ids,
-                began: began.into(),
-            };
-            // Boxed, so that the future of every other produce stays small.
-            return Box::pin(replicas.append_once(target.id, once)).await;
+        if batch.info().kind == BatchKind::Transactional {
+            check_transactional(is_in_transaction, acks)?;
+        }
+        if produce.expected_offset.is_some() {
+            level::check_expected_offsets(&self.image())?;
+            check_conditional(checks_ids, acks)?;
         }
         let if_forgotten = match (produce.continues_sequence, produce.follows_refusal) {
             (_, true) => IfForgotten::MustWait,
@@ -174,18 +250,63 @@ impl LogService {
             _ if self.may_continue_deleted_topic(&target, &batch) => IfForgotten::AlwaysContinues,
             _ => IfForgotten::Continues,
         };
-        let permit = replicas.reserve(*size_bytes).await;
-        replicas.append(
-            target.id,
-            Produce {
-                leader_epoch: produce.leader_epoch,
+        Ok(CheckedBatch {
+            target,
+            batch,
+            leader_epoch: produce.leader_epoch,
+            if_forgotten,
+            conditions: Conditions {
+                permit: None,
+                expected_offset: produce.expected_offset,
+            },
+            needs_ids: checks_ids.then_some(needs_ids),
+        })
+    }
+
+    async fn append_one(
+        &self,
+        checked: Result<CheckedBatch, Refusal>,
+        acks: Acks,
+        began: Instant,
+    ) -> PendingPartition {
+        let size_bytes = checked.as_ref().map_or(0, |checked| checked.batch.bytes().len());
+        let appending = async {
+            let CheckedBatch {
+                target,
+                batch,
+                leader_epoch,
+                if_forgotten,
+                conditions,
+                needs_ids,
+            } = checked?;
+            let replicas = &self.shared.replicas;
+            if let Some(needs_ids) = needs_ids {
+                let once = ProduceOnce {
+                    leader_epoch,
+                    batch,
+                    acks,
+                    window: id_window(&self.image(), target.id.topic_id),
+                    needs_ids,
+                    began: began.into(),
+                };
+                // Boxed, so that the future of every other produce stays small.
+                return Box::pin(replicas.append_once(target.id, once)).await;
+            }
+            let produce = Produce {
+                leader_epoch,
                 batch,
                 acks,
                 if_forgotten,
+                conditions,
                 purpose: DiskUse::Produce,
-                permit,
-            },
-        )
+                permit: replicas.reserve(size_bytes).await,
+            };
+            replicas.append(target.id, produce)
+        };
+        PendingPartition {
+            size_bytes,
+            completion: appending.await,
+        }
     }
 
     /// True if the batch's sequence numbers may continue those that its producer wrote to a deleted
@@ -201,6 +322,47 @@ impl LogService {
                 .deleted_topics()
                 .any(|deleted| deleted.name == target.topic.name)
         }
+    }
+}
+
+fn check_transactional(is_in_transaction: bool, acks: Acks) -> Result<(), Refusal> {
+    if !is_in_transaction {
+        let text = "the batch is transactional, but its request has no transactional id; send that id too";
+        return Err(Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text));
+    }
+    require_all(acks, "a transaction")
+}
+
+fn check_conditional(checks_ids: bool, acks: Acks) -> Result<(), Refusal> {
+    if checks_ids {
+        let text = "an append at an expected offset cannot leave out duplicate message ids; remove the header \
+                    tidelog.message-id, or the expected offset";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+    }
+    require_all(acks, "an append at an expected offset")
+}
+
+fn require_all(acks: Acks, what: &str) -> Result<(), Refusal> {
+    if acks == Acks::All {
+        return Ok(());
+    }
+    let text = format!("{what} needs acks=all; set that");
+    Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text))
+}
+
+fn without_producer() -> Refusal {
+    let text = "the records of a transaction need its producer; send the id and epoch from Transactions.Init";
+    Refusal::new(ErrorCode::InvalidRecord, text)
+}
+
+/// Converts a coordinator's error for a producer. NOT_ENOUGH_REPLICAS is the code that every client
+/// repeats, and that says that nothing was appended.
+fn not_joined(error: Refusal) -> Refusal {
+    if error.code.is_retriable() {
+        let text = format!("nothing was appended: {}", error.message);
+        Refusal::new(ErrorCode::NotEnoughReplicas, text)
+    } else {
+        error
     }
 }
 

@@ -12,7 +12,7 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{QueueImage, configs};
 use tidelog_share::report::{Counts, Hindrance, PartitionReport, QueueReport, Totals, WorkerReport};
 use tidelog_share::{Place, Reply, Request, Span};
-use tidelog_types::{GroupId, Offset, Refusal, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition, TopicName};
 use tokio::time::{Instant, timeout};
 
 use super::{Obstacle, QueueService, dead_letter_queue, kept_topic, topics_of};
@@ -32,7 +32,7 @@ const OLDEST_TTL: Duration = Duration::from_secs(10);
 /// Number of calls that a description makes at once.
 const CONCURRENCY: usize = 200;
 
-/// The offsets that each partition's leader can return.
+/// The offsets that each partition's leader can return. For queues, they end at the stable offset.
 pub(super) type Readable = BTreeMap<TopicIdPartition, Range<Offset>>;
 
 /// A queue's state, as far as its caller may know it.
@@ -196,8 +196,17 @@ impl QueueService {
             .iter()
             .filter_map(|queue| Some(dead_letter_queue(image, queue)?.0));
         let all: Vec<_> = queues.iter().copied().chain(letters).collect();
+        // Without transactions the two are the same. With them, the whole logs are asked for first,
+        // so that they reach beyond a stable offset only if a transaction is open.
+        let whole = match image.topic_by_name(&TopicName::transaction_state()) {
+            Some(_) => {
+                self.readable_with(Isolation::Uncommitted, image, queues, TIMEOUT)
+                    .await
+            }
+            None => Readable::new(),
+        };
         let readable = self.readable(image, &all, TIMEOUT).await;
-        let describe = |queue| self.describe_one(caller, (image, &readable), queue, oldest_ttl);
+        let describe = |queue| self.describe_one(caller, (image, &readable, &whole), queue, oldest_ttl);
         let descriptions: Vec<_> = queues.iter().copied().map(describe).collect();
         stream::iter(descriptions).buffered(CONCURRENCY).collect().await
     }
@@ -205,7 +214,7 @@ impl QueueService {
     async fn describe_one(
         &self,
         caller: Option<&Caller>,
-        (image, readable): (&ClusterImage, &Readable),
+        (image, readable, whole): (&ClusterImage, &Readable, &Readable),
         queue: &Arc<QueueImage>,
         oldest_ttl: Duration,
     ) -> QueueDescription {
@@ -223,7 +232,11 @@ impl QueueService {
         let report = report.unwrap_or_default();
         let partition = |one: &PartitionReport| {
             let topic = kept_topic(image, one.partition.topic_id).filter(|topic| may_know(&topic.name))?;
-            let high_watermark = readable.get(&one.partition).map(|log| log.end);
+            let end_in = |logs: &Readable| logs.get(&one.partition).map(|log| log.end);
+            let stable = end_in(readable);
+            let high_watermark = stable.and(stable.max(end_in(whole)));
+            let counts = counts_of(one, readable);
+            let is_held_up = counts.available == 0 && stable < high_watermark;
             let silent = || {
                 Hindrance::Unreadable(
                     "the partition's leader did not answer, so the queue's counts may be too low".into(),
@@ -244,8 +257,10 @@ impl QueueService {
                 topic: topic.name.clone(),
                 start: one.offsets.map(|(first, _)| first),
                 high_watermark,
-                counts: counts_of(one, readable),
-                obstacle: hindrance.map(|why| Obstacle::of(image, one.partition, &why)),
+                counts,
+                obstacle: hindrance
+                    .map(|why| Obstacle::of(image, one.partition, &why))
+                    .or_else(|| is_held_up.then(|| Obstacle::of_transaction(&topic.name, one.partition))),
             })
         };
         let mut partitions: Vec<_> = report.partitions.iter().filter_map(partition).collect();
@@ -267,10 +282,11 @@ impl QueueService {
                 .collect(),
             counts: error.is_none().then_some(counts),
             oldest_ms: ages.into_iter().flatten().min(),
-            obstacle: error
-                .map(Obstacle::unavailable)
-                .or_else(|| partitions.iter().find_map(|one| one.obstacle.clone()))
-                .or_else(|| Obstacle::of_lost_topic(image, queue)),
+            obstacle: error.map(Obstacle::unavailable).or_else(|| {
+                let all = partitions.iter().filter_map(|one| one.obstacle.clone());
+                let all = all.chain(Obstacle::of_lost_topic(image, queue));
+                all.min_by_key(|it| it.kind == Obstacle::OPEN_TRANSACTION)
+            }),
             dead_letter_topic,
             dead_letters,
             totals: report.totals,
@@ -360,12 +376,28 @@ impl QueueService {
         queues: &[&Arc<QueueImage>],
         within: Duration,
     ) -> Readable {
+        self.readable_with(Isolation::Committed, image, queues, within)
+            .await
+    }
+
+    pub(super) async fn readable_with(
+        &self,
+        isolation: Isolation,
+        image: &ClusterImage,
+        queues: &[&Arc<QueueImage>],
+        within: Duration,
+    ) -> Readable {
         let topics = queues.iter().flat_map(|queue| &queue.topics);
         let topics: BTreeMap<_, _> = topics
             .filter_map(|own| Some((own.id, Arc::clone(image.topic(own.id)?))))
             .collect();
         let topics: Vec<_> = topics.into_values().collect();
-        let found = self.shared.leaders.readable(&topics, within).await.into_iter();
+        let found = self
+            .shared
+            .leaders
+            .readable(&topics, isolation, within)
+            .await
+            .into_iter();
         let by_id = found.filter_map(|(named, offsets)| {
             let (topic_id, partition) = (image.topic_by_name(&named.topic)?.id, named.partition);
             Some((TopicIdPartition { topic_id, partition }, offsets))

@@ -36,7 +36,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_metadata::Metadata;
 use tidelog_share::report::Hindrance;
 use tidelog_share::{Place, Reply, Request};
-use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId, TopicIdPartition};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId, TopicIdPartition, TopicName};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -85,6 +85,19 @@ pub struct Obstacle {
 }
 
 impl Obstacle {
+    const OPEN_TRANSACTION: &'static str = "open_transaction";
+
+    fn of_transaction(topic: &TopicName, partition: TopicIdPartition) -> Self {
+        Self {
+            kind: Self::OPEN_TRANSACTION,
+            message: format!(
+                "in partition {topic}-{}, records wait for an open transaction; if that lasts, see \
+                 `tidelog transaction list`",
+                partition.partition
+            ),
+        }
+    }
+
     fn of(image: &ClusterImage, partition: TopicIdPartition, hindrance: &Hindrance) -> Self {
         let name = kept_topic(image, partition.topic_id).map(|topic| topic.name.as_str());
         Self {

@@ -8,11 +8,13 @@ use std::time::Duration;
 use tidelog_cluster::command::{AlterQueue, CreateQueue, NewExtras};
 use tidelog_cluster::configs::EffectiveConfig;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_cluster::queue::configs::{self, ISOLATION_LEVEL};
+use tidelog_cluster::queue::configs;
 use tidelog_cluster::queue::{QueueImage, QueueSettings};
 use tidelog_cluster::{level, proposal};
 use tidelog_share::Request;
-use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{
+    ErrorCode, GroupId, Isolation, Offset, QueueId, Refusal, TopicId, TopicIdPartition, TopicName,
+};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -118,7 +120,7 @@ impl QueueService {
         &self,
         caller: &Caller,
         authorize: impl Fn() -> Result<(), Refusal> + Sync,
-        (name, mut configs): (&GroupId, BTreeMap<String, String>),
+        (name, configs): (&GroupId, BTreeMap<String, String>),
         deadline: Instant,
     ) -> Result<(), Refusal> {
         self.check_current()?;
@@ -129,9 +131,6 @@ impl QueueService {
                 ErrorCode::DuplicateResource => Refusal::new(ErrorCode::GroupIdNotFound, error.message),
                 _ => error,
             })?;
-        configs
-            .entry(ISOLATION_LEVEL.to_owned())
-            .or_insert_with(|| "read_uncommitted".to_owned());
         let command = CreateQueue {
             queue_id: QueueId(Uuid::new_v4()),
             name: name.clone(),
@@ -221,7 +220,9 @@ impl QueueService {
         queue: &Arc<QueueImage>,
         starts: Vec<(TopicIdPartition, Offset)>,
     ) -> Result<Vec<(TopicIdPartition, Offset)>, Refusal> {
-        let readable = self.readable(image, &[queue], super::PATIENCE).await;
+        let readable = self
+            .readable_with(Isolation::Uncommitted, image, &[queue], super::PATIENCE)
+            .await;
         let within = starts.into_iter().map(|(partition, offset)| {
             let log = readable.get(&partition).ok_or_else(|| {
                 let text = "the queue's start offsets were not set, because a partition's leader did not \

@@ -15,8 +15,8 @@ use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, TopicIdPartition};
 use tonic::{Code, Response, Status, Streaming};
 
 use super::rig::{commit, fetch, join, produce, to_topic};
-use super::walk::Need::{AnyWrite, Cluster, Group, GroupListed, Topic, TopicListed};
-use super::walk::{self, Need, Row, Target};
+use super::walk::Need::{AnyWrite, Cluster, Group, GroupListed, Topic, TopicListed, Transaction};
+use super::walk::{self, Need, Row, TRANSACTIONAL_ID, Target};
 
 fn row<R: Debug, F>(name: &str, needs: &[Need], call: impl Fn(Target) -> F + 'static) -> Row
 where
@@ -329,6 +329,78 @@ fn receipt(target: &Target) -> String {
     receipt.to_string()
 }
 
+fn transaction_rows() -> Vec<Row> {
+    const PRODUCER: v1::TransactionalProducer = v1::TransactionalProducer {
+        producer_id: 7,
+        producer_epoch: 0,
+    };
+    vec![
+        unary!(
+            "Transactions.Init",
+            [Transaction(Write)],
+            transactions.init,
+            |t| {
+                message!(InitTransactionsRequest {
+                    transactional_id: TRANSACTIONAL_ID
+                })
+            }
+        ),
+        unary!("Transactions.End", [Transaction(Write)], transactions.end, |t| {
+            message!(EndTransactionRequest {
+                transactional_id: TRANSACTIONAL_ID,
+                producer: PRODUCER
+            })
+        }),
+        unary!(
+            "Transactions.CommitOffsets",
+            [Transaction(Write), Group(Read)],
+            transactions.commit_offsets,
+            |t| {
+                message!(TransactionOffsetsRequest {
+                    transactional_id: TRANSACTIONAL_ID,
+                    producer: PRODUCER,
+                    commit: commit(t.group, &[t.topic], 0)
+                })
+            }
+        ),
+        unary!("Transactions.List", [], transactions.list, |t| message!(
+            ListTransactionsRequest { all: true }
+        )),
+        unary!(
+            "Transactions.Describe",
+            [Transaction(Describe)],
+            transactions.describe,
+            |t| {
+                message!(TransactionRequest {
+                    transactional_id: TRANSACTIONAL_ID
+                })
+            }
+        ),
+        unary!(
+            "Transactions.Abort",
+            [Transaction(Write)],
+            transactions.abort,
+            |t| {
+                message!(TransactionRequest {
+                    transactional_id: TRANSACTIONAL_ID
+                })
+            }
+        ),
+        unary!(
+            "Transactions.ListHanging",
+            [Cluster(Describe)],
+            transactions.list_hanging,
+            |t| v1::ListHangingRequest {}
+        ),
+        unary!(
+            "Transactions.AbortHanging",
+            [Cluster(Alter)],
+            transactions.abort_hanging,
+            |t| message!(AbortHangingRequest { topic: t.topic })
+        ),
+    ]
+}
+
 fn queue_rows() -> Vec<Row> {
     fn hold() -> [(String, String); 1] {
         [("share.retention.hold".to_owned(), "true".to_owned())]
@@ -461,6 +533,7 @@ fn sec1_every_grpc_method_has_a_row() {
     let in_table: BTreeSet<_> = rows()
         .into_iter()
         .chain(queue_rows())
+        .chain(transaction_rows())
         .map(|row| row.name)
         .collect();
     assert_eq!(in_table, methods.collect());
@@ -469,6 +542,11 @@ fn sec1_every_grpc_method_has_a_row() {
 #[tokio::test]
 async fn sec1_grpc_methods_need_exactly_their_rights() {
     walk::check(&rows()).await;
+}
+
+#[tokio::test]
+async fn sec1_transaction_methods_need_exactly_their_rights() {
+    walk::check(&transaction_rows()).await;
 }
 
 #[tokio::test]

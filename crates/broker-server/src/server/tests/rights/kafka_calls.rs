@@ -12,8 +12,8 @@ use tidelog_cluster::security::Operation::{
 use tidelog_kafka::apis::APIS;
 
 use super::rig::{batch, named};
-use super::walk::Need::{AnyWrite, Cluster, Group, GroupListed, Topic, TopicListed};
-use super::walk::{self, Need, Row, Target};
+use super::walk::Need::{AnyWrite, Cluster, Group, GroupListed, Topic, TopicListed, Transaction};
+use super::walk::{self, Need, Row, TRANSACTIONAL_ID, Target};
 
 /// Kafka's config resource types.
 const TOPIC_CONFIGS: i8 = 2;
@@ -473,6 +473,70 @@ fn security_rows() -> Vec<Row> {
 }
 
 /// Returns the rows of share groups. The last one deletes the queue.
+fn transaction_rows() -> Vec<Row> {
+    let id = || named::<m::TransactionalId>(TRANSACTIONAL_ID);
+    vec![
+        row(&[Transaction(Write)], move |_| {
+            message!(InitProducerIdRequest {
+                transactional_id: Some(id()),
+                transaction_timeout_ms: 1000
+            })
+        }),
+        row(&[Transaction(Write), Topic(Write)], move |t| {
+            let mut request = produce(t.topic, 1);
+            request.transactional_id = Some(id());
+            request
+        }),
+        row(&[Transaction(Write), Topic(Write)], move |t| {
+            let topic = message!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+                name: named(t.topic),
+                partitions: vec![0]
+            });
+            message!(AddPartitionsToTxnRequest {
+                v3_and_below_transactional_id: id(),
+                v3_and_below_topics: vec![topic]
+            })
+        }),
+        row(&[Transaction(Write), Group(Read)], move |t| {
+            message!(AddOffsetsToTxnRequest {
+                transactional_id: id(),
+                group_id: named(t.group)
+            })
+        }),
+        row(&[Transaction(Write), Group(Read)], move |t| {
+            let topic = message!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+                name: named(t.topic),
+                partitions: vec![m::txn_offset_commit_request::TxnOffsetCommitRequestPartition::default()]
+            });
+            message!(TxnOffsetCommitRequest {
+                transactional_id: id(),
+                group_id: named(t.group),
+                topics: vec![topic]
+            })
+        }),
+        row(&[Transaction(Write)], move |_| {
+            message!(EndTxnRequest {
+                transactional_id: id()
+            })
+        }),
+        row(&[Transaction(Describe)], move |_| {
+            message!(DescribeTransactionsRequest {
+                transactional_ids: vec![id()]
+            })
+        }),
+        row(&[Cluster(Alter)], |t| {
+            let topic = message!(write_txn_markers_request::WritableTxnMarkerTopic {
+                name: named(t.topic),
+                partition_indexes: vec![0]
+            });
+            let marker = message!(write_txn_markers_request::WritableTxnMarker { topics: vec![topic] });
+            message!(WriteTxnMarkersRequest {
+                markers: vec![marker]
+            })
+        }),
+    ]
+}
+
 fn share_rows() -> Vec<Row> {
     let fetch = |t: &Target| {
         let one = vec![m::share_fetch_request::FetchPartition::default()];
@@ -587,6 +651,7 @@ fn sec1_every_kafka_api_has_a_row() {
     let in_table: BTreeSet<_> = rows()
         .into_iter()
         .chain(share_rows())
+        .chain(transaction_rows())
         .map(|row| row.name)
         .collect();
     assert_eq!(in_table, apis.map(|api| format!("{:?}", api.key)).collect());
@@ -595,6 +660,11 @@ fn sec1_every_kafka_api_has_a_row() {
 #[tokio::test]
 async fn sec1_kafka_apis_need_exactly_their_rights() {
     walk::check(&rows()).await;
+}
+
+#[tokio::test]
+async fn sec1_transaction_apis_need_exactly_their_rights() {
+    walk::check(&transaction_rows()).await;
 }
 
 #[tokio::test]

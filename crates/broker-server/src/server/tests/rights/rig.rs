@@ -14,6 +14,7 @@ use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_proto::v1::log_client::LogClient;
 use tidelog_proto::v1::queues_client::QueuesClient;
 use tidelog_proto::v1::security_client::SecurityClient;
+use tidelog_proto::v1::transactions_client::TransactionsClient;
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::{TopicId, UserName};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -199,6 +200,10 @@ impl Grpc {
 
     pub(super) fn queues(&self) -> QueuesClient<Login> {
         QueuesClient::new(self.login())
+    }
+
+    pub(super) fn transactions(&self) -> TransactionsClient<Login> {
+        TransactionsClient::new(self.login())
     }
 
     pub(super) fn groups(&self) -> GroupsClient<Login> {

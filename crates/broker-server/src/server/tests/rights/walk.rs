@@ -10,6 +10,8 @@ use tidelog_types::TopicId;
 
 use super::rig::{GROUP, Rig, TOPIC, allow};
 
+pub(super) const TRANSACTIONAL_ID: &str = "billing-1";
+
 /// A right that a call needs, and the way in which its absence shows.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
@@ -17,6 +19,8 @@ pub(super) enum Need {
     Topic(Operation),
     /// The error for a missing right on a group.
     Group(Operation),
+    /// The error for a missing right on a transactional id.
+    Transaction(Operation),
     /// The error for a missing right on the cluster.
     Cluster(Operation),
     /// WRITE on any topic; error 31.
@@ -32,6 +36,7 @@ impl Need {
         match self {
             Self::Topic(operation) => allow(operation, Resource::Topic(TOPIC)),
             Self::Group(operation) => allow(operation, Resource::Group(GROUP)),
+            Self::Transaction(operation) => allow(operation, Resource::TransactionalId(TRANSACTIONAL_ID)),
             Self::Cluster(operation) => allow(operation, Resource::Cluster),
             Self::AnyWrite => Self::Topic(Operation::Write).rule(),
             Self::TopicListed => Self::Topic(Operation::Describe).rule(),
@@ -42,7 +47,12 @@ impl Need {
     /// Returns rules that give every right except this one, and except those on the cluster that
     /// can stand in for a right on a topic.
     fn all_others(self) -> Vec<Rule> {
-        let all = [Resource::Topic("*"), Resource::Group("*"), Resource::Cluster];
+        let all = [
+            Resource::Topic("*"),
+            Resource::Group("*"),
+            Resource::TransactionalId("*"),
+            Resource::Cluster,
+        ];
         let mut denied = self.rule();
         if !matches!(self, Self::Cluster(_)) {
             denied.name = Rule::ANY_NAME.into();
@@ -64,6 +74,7 @@ impl Need {
         match self {
             Self::Topic(_) => Some(29),
             Self::Group(_) => Some(30),
+            Self::Transaction(_) => Some(53),
             Self::Cluster(_) | Self::AnyWrite => Some(31),
             Self::TopicListed | Self::GroupListed => None,
         }
@@ -102,7 +113,7 @@ pub(super) struct Row {
 
 /// Returns the authorization errors in the debug text of a response.
 fn denials(response: &str) -> Vec<u8> {
-    let codes = [29, 30, 31].into_iter();
+    let codes = [29, 30, 31, 53].into_iter();
     codes
         .filter(|code| {
             response.contains(&format!("code: {code},")) || response.contains(&format!("code: {code} "))

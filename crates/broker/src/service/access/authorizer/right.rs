@@ -11,6 +11,7 @@ use tidelog_types::{ErrorCode, Refusal, UserName};
 pub(in crate::service) enum Right<N> {
     Topic(Operation, N),
     Group(Operation, N),
+    TransactionalId(Operation, N),
     Cluster(Operation),
     /// DESCRIBE on every topic name with this prefix.
     Pattern(N),
@@ -25,6 +26,7 @@ impl<N> Right<N> {
         match self {
             Self::Topic(operation, topic) => Right::Topic(*operation, name(topic)),
             Self::Group(operation, group) => Right::Group(*operation, name(group)),
+            Self::TransactionalId(operation, id) => Right::TransactionalId(*operation, name(id)),
             Self::Cluster(operation) => Right::Cluster(*operation),
             Self::Pattern(prefix) => Right::Pattern(name(prefix)),
             Self::ProducerId => Right::ProducerId,
@@ -55,6 +57,7 @@ impl Right<&str> {
         match self {
             Self::Topic(_, topic) => allows(Resource::Topic(topic)),
             Self::Group(_, group) => allows(Resource::Group(group)),
+            Self::TransactionalId(_, id) => allows(Resource::TransactionalId(id)),
             Self::Cluster(_) => allows(Resource::Cluster),
             Self::Pattern(prefix) => security.allows_topic_prefix(user, address, Operation::Describe, prefix),
             Self::ProducerId => {
@@ -64,7 +67,8 @@ impl Right<&str> {
         }
     }
 
-    /// True if this is a right on one topic or group, and no rule denies it to `user`.
+    /// True if this is a right on one topic, group or transactional id, and no rule denies it to
+    /// `user`.
     pub(super) fn is_undenied(
         self,
         security: &SecurityImage,
@@ -74,6 +78,7 @@ impl Right<&str> {
         let resource = match self {
             Self::Topic(_, topic) => Resource::Topic(topic),
             Self::Group(_, group) => Resource::Group(group),
+            Self::TransactionalId(_, id) => Resource::TransactionalId(id),
             _ => return false,
         };
         !security.denies(user, address, self.operation(), resource)
@@ -81,7 +86,10 @@ impl Right<&str> {
 
     pub(super) fn operation(self) -> Operation {
         match self {
-            Self::Topic(operation, _) | Self::Group(operation, _) | Self::Cluster(operation) => operation,
+            Self::Topic(operation, _)
+            | Self::Group(operation, _)
+            | Self::TransactionalId(operation, _)
+            | Self::Cluster(operation) => operation,
             Self::Pattern(_) | Self::Login => Operation::Describe,
             Self::ProducerId => Operation::IdempotentWrite,
         }
@@ -92,6 +100,7 @@ impl Right<&str> {
         match self {
             Self::Topic(_, topic) => format!("topic:{topic}"),
             Self::Group(_, group) => format!("group:{}", Printable(group)),
+            Self::TransactionalId(_, id) => format!("transactional-id:{}", Printable(id)),
             Self::Pattern(prefix) => format!("topic:{prefix}*"),
             Self::Cluster(_) | Self::ProducerId | Self::Login => "cluster".to_owned(),
         }
@@ -103,6 +112,7 @@ impl Right<&str> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@/:".contains(c);
         match self {
             Self::Group(_, group) if !group.chars().all(is_plain) => "group:NAME".to_owned(),
+            Self::TransactionalId(_, id) if !id.chars().all(is_plain) => "transactional-id:NAME".to_owned(),
             Self::Pattern(_) => format!("'{}'", self.resource()),
             _ => self.resource(),
         }
@@ -114,6 +124,7 @@ impl Right<&str> {
         let code = match self {
             Self::Topic(..) | Self::Pattern(_) => ErrorCode::TopicAuthorizationFailed,
             Self::Group(..) => ErrorCode::GroupAuthorizationFailed,
+            Self::TransactionalId(..) => ErrorCode::TransactionalIdAuthorizationFailed,
             Self::Cluster(_) | Self::ProducerId | Self::Login => ErrorCode::ClusterAuthorizationFailed,
         };
         Refusal::new(code, self.sentence(user))
@@ -141,6 +152,7 @@ impl Right<&str> {
             Self::Pattern(_) => " (required by the subscription pattern)",
             Self::Topic(Operation::Describe, _) => " (included in `read` and in `write`)",
             Self::Group(Operation::Describe, _) => " (included in `read`)",
+            Self::TransactionalId(Operation::Describe, _) => " (included in `write`)",
             _ => "",
         };
         format!(

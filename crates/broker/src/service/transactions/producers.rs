@@ -1,0 +1,300 @@
+//! The calls of producers: they begin an instance, add to a transaction, and end it.
+
+use std::time::Duration;
+
+use tidelog_cluster::level;
+use tidelog_cluster::upkeep::transaction_topic;
+use tidelog_group::{InstanceId, OffsetPermit, OffsetToCommit};
+use tidelog_metadata::Metadata;
+use tidelog_transaction::{End, Init, Join, Reply, Request};
+use tidelog_types::printable::is_printable;
+use tidelog_types::{
+    BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, ProducerId, ProducerIdentity, Refusal,
+    TopicId, TopicIdPartition, TopicName, TransactionalId, coordinator_partition,
+};
+use tokio::time::{Instant, timeout};
+
+use crate::service::access::Operation;
+use crate::service::groups::{AsMember, GroupService, PendingCommit};
+use crate::service::log::LogService;
+use crate::service::{Caller, TopicRef};
+use crate::transaction::{HangingTransactions, TransactionCoordinators};
+
+/// Maximum time that a request waits for its coordinator.
+pub const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct TransactionService {
+    pub(super) metadata: Metadata,
+    pub(super) coordinators: TransactionCoordinators,
+    pub(super) hanging: HangingTransactions,
+    pub(super) log: LogService,
+    groups: GroupService,
+}
+
+/// A group's offsets for a transaction.
+#[derive(Debug)]
+pub struct TransactionOffsets {
+    pub producer: ProducerIdentity,
+    /// False if the client must have added the group to its transaction before.
+    pub adds: bool,
+    pub group: GroupId,
+    pub member: AsMember,
+    pub instance_id: Option<InstanceId>,
+    /// The offsets, in parts that each fit in one commit.
+    pub parts: Vec<Vec<OffsetToCommit>>,
+}
+
+impl TransactionService {
+    pub fn new(
+        metadata: Metadata,
+        (coordinators, hanging): (TransactionCoordinators, HangingTransactions),
+        log: LogService,
+        groups: GroupService,
+    ) -> Self {
+        Self {
+            metadata,
+            coordinators,
+            hanging,
+            log,
+            groups,
+        }
+    }
+
+    /// Returns an id's coordinator and its leader epoch. The cluster's first id waits until the
+    /// coordinators' topic is created.
+    pub async fn coordinator(
+        &self,
+        caller: &Caller,
+        id: &TransactionalId,
+    ) -> Result<(BrokerId, LeaderEpoch), Refusal> {
+        caller.authorize_transaction(Operation::Describe, id)?;
+        self.create_topic().await?;
+        TransactionCoordinators::of(&self.metadata.image(), id)
+    }
+
+    async fn create_topic(&self) -> Result<(), Refusal> {
+        let image = self.metadata.image();
+        level::check_transactions(&image)?;
+        if TransactionCoordinators::exist(&image) {
+            return Ok(());
+        }
+        let topic = transaction_topic();
+        let unavailable = |why: &str| {
+            let text = format!("the internal topic {} cannot be created yet: {why}", topic.name);
+            Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        };
+        let replicas = topic.replicas_now(&image, self.metadata.voters().len());
+        let replicas =
+            replicas.ok_or_else(|| unavailable("too few brokers are up; start them, and retry"))?;
+        let creation = topic.creation(TopicId(uuid::Uuid::new_v4()), replicas);
+        let outcome = self.metadata.propose(creation, MAX_WAIT).await;
+        match outcome.map_err(|error| unavailable(&error.to_string()))?.result {
+            Err(refused) if refused.code != ErrorCode::TopicAlreadyExists => {
+                Err(unavailable(&refused.message))
+            }
+            _ => {
+                let mut images = self.metadata.subscribe();
+                let _ = timeout(
+                    MAX_WAIT,
+                    images.wait_for(|image| TransactionCoordinators::exist(image)),
+                )
+                .await;
+                Ok(())
+            }
+        }
+    }
+
+    /// Begins an instance, or gives the producer `has` a new epoch.
+    pub async fn init(
+        &self,
+        caller: &Caller,
+        id: &TransactionalId,
+        (timeout, has): (Duration, Option<ProducerIdentity>),
+        within: Duration,
+    ) -> Result<ProducerIdentity, Refusal> {
+        caller.authorize_transaction(Operation::Write, id)?;
+        if !id.as_str().chars().all(is_printable) {
+            let text = format!(
+                "transactional id {:?} is not allowed: it contains control characters",
+                id.as_str()
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        self.create_topic().await?;
+        let init = |fresh| Request::Init(Init { timeout, has, fresh });
+        match self.decide(id, init, within).await? {
+            Reply::Producer(producer) => Ok(producer),
+            other => unreachable!("unexpected reply to an init: {other:?}"),
+        }
+    }
+
+    /// Commits or aborts, and returns the next transaction's producer. Returns `None` if the
+    /// request may be meant for an earlier transaction. Its connection must then be closed.
+    pub async fn end(
+        &self,
+        caller: &Caller,
+        id: &TransactionalId,
+        end: End,
+        within: Duration,
+    ) -> Result<Option<ProducerIdentity>, Refusal> {
+        self.admit(caller, id)?;
+        match self
+            .decide(id, |fresh| Request::End(End { fresh, ..end }), within)
+            .await?
+        {
+            Reply::Producer(producer) => Ok(Some(producer)),
+            Reply::Late => Ok(None),
+            other => unreachable!("unexpected reply to an end: {other:?}"),
+        }
+    }
+
+    /// Adds partitions to the producer's transaction: all of them, or none. Results are in their
+    /// order.
+    pub async fn add_partitions(
+        &self,
+        caller: &Caller,
+        (id, producer): (&TransactionalId, ProducerIdentity),
+        partitions: &[(TopicRef, PartitionIndex)],
+    ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+        self.admit(caller, id)?;
+        let image = self.metadata.image();
+        let resolve = |(topic, partition): &(TopicRef, PartitionIndex)| {
+            let found = topic.find_authorized(&image, caller, Operation::Write)?;
+            let text = || format!("topic {} has no partition {partition}", found.name);
+            found
+                .partition(*partition)
+                .ok_or_else(|| Refusal::new(ErrorCode::UnknownTopicOrPartition, text()))?;
+            Ok(TopicIdPartition {
+                topic_id: found.id,
+                partition: *partition,
+            })
+        };
+        let resolved: Vec<Result<_, Refusal>> = partitions.iter().map(resolve).collect();
+        let joined = if resolved.iter().all(Result::is_ok) {
+            Ok(self
+                .add(id, producer, resolved.iter().flatten().copied().collect())
+                .await?)
+        } else {
+            let text = "another partition of the request was refused";
+            Err(Refusal::new(ErrorCode::OperationNotAttempted, text))
+        };
+        Ok(resolved.into_iter().map(|one| one.and(joined.clone())).collect())
+    }
+
+    /// Adds a group's coordinator to the producer's transaction.
+    pub async fn add_group(
+        &self,
+        caller: &Caller,
+        (id, producer): (&TransactionalId, ProducerIdentity),
+        group: &GroupId,
+    ) -> Result<(), Refusal> {
+        self.admit(caller, id)?;
+        caller.authorize_group(Operation::Read, group)?;
+        self.add(id, producer, vec![self.partition_of(group)?]).await
+    }
+
+    async fn add(
+        &self,
+        id: &TransactionalId,
+        producer: ProducerIdentity,
+        partitions: Vec<TopicIdPartition>,
+    ) -> Result<(), Refusal> {
+        let join = Request::Join(Join {
+            producer,
+            partitions,
+            adds: true,
+        });
+        self.coordinators.decide_here(id, join, MAX_WAIT).await.map(drop)
+    }
+
+    /// Queues a transaction's offsets at their group's coordinator, which must be this broker. Wait
+    /// for each part with [`GroupService::committed`].
+    pub async fn commit_offsets(
+        &self,
+        caller: &Caller,
+        id: &TransactionalId,
+        offsets: TransactionOffsets,
+        within: Duration,
+    ) -> Result<Vec<PendingCommit>, Refusal> {
+        self.admit(caller, id)?;
+        let TransactionOffsets {
+            producer,
+            adds,
+            group,
+            ..
+        } = offsets;
+        let run = self.groups.run(caller, &group).await?;
+        let partitions = vec![self.partition_of(&group)?];
+        let joined = self.coordinators.join(
+            id,
+            Join {
+                producer,
+                partitions,
+                adds,
+            },
+            within.min(MAX_WAIT),
+        );
+        let number = joined.await.map_err(|error| match error.code {
+            // A client would take the other codes for news of the group's coordinator.
+            code if code.is_retriable() => Refusal::new(ErrorCode::CoordinatorLoadInProgress, error.message),
+            _ => error,
+        })?;
+        let permit = OffsetPermit {
+            producer: producer.id,
+            number,
+            run,
+        };
+        let mut pending = Vec::new();
+        for part in offsets.parts {
+            let member = (offsets.member.clone(), offsets.instance_id.clone());
+            pending.push(
+                self.groups
+                    .commit_with(caller, &group, member, part, Some(permit))
+                    .await?,
+            );
+        }
+        Ok(pending)
+    }
+
+    fn admit(&self, caller: &Caller, id: &TransactionalId) -> Result<(), Refusal> {
+        caller.authorize_transaction(Operation::Write, id)?;
+        level::check_transactions(&self.metadata.image())
+    }
+
+    fn partition_of(&self, group: &GroupId) -> Result<TopicIdPartition, Refusal> {
+        let image = self.metadata.image();
+        let topic = image
+            .topic_by_name(&TopicName::consumer_offsets())
+            .ok_or_else(|| {
+                let text = format!("group {group} currently has no coordinator; retry");
+                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+            })?;
+        Ok(TopicIdPartition {
+            topic_id: topic.id,
+            partition: coordinator_partition(group),
+        })
+    }
+
+    /// Makes a request, and repeats it with an unused producer id if it needs one.
+    async fn decide(
+        &self,
+        id: &TransactionalId,
+        request: impl Fn(Option<ProducerId>) -> Request,
+        within: Duration,
+    ) -> Result<Reply, Refusal> {
+        let deadline = Instant::now() + within.min(MAX_WAIT);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let reply = self.coordinators.decide_here(id, request(None), left()).await?;
+        if reply != Reply::NeedsProducerId {
+            return Ok(reply);
+        }
+        let fresh = self.log.new_producer_id(left()).await;
+        let fresh =
+            fresh.map_err(|error| Refusal::new(ErrorCode::CoordinatorLoadInProgress, error.message))?;
+        self.coordinators
+            .decide_here(id, request(Some(fresh)), left())
+            .await
+    }
+}
