@@ -41,6 +41,8 @@ impl Deref for KafkaApi {
 /// State shared by the requests of one connection.
 #[derive(Default)]
 pub(crate) struct Connection {
+    /// A later connection to this broker has a higher number.
+    pub(crate) number: u64,
     pub(crate) members: ConnectionMembers,
     pub(crate) share_sessions: tokio::sync::Mutex<HashMap<MemberKey, ShareSession>>,
     /// Batches that were refused immediately, when the broker tried to append them.

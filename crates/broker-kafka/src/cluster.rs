@@ -342,25 +342,32 @@ pub(crate) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
 }
 
 pub(crate) async fn find_coordinator(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    let image = call.api.groups.image();
-    let nodes = nodes(&call, &image);
-    let find = |key: &StrBytes| {
-        let found = coordinator(&call, &nodes, request.key_type, key);
-        found.unwrap_or_else(|refused| {
+    let keys = match call.version() {
+        4.. => request.coordinator_keys,
+        _ => vec![request.key],
+    };
+    let mut brokers = Vec::with_capacity(keys.len());
+    for key in &keys {
+        brokers.push(coordinator_of(&call, request.key_type, key).await);
+    }
+    let nodes = nodes(&call, &call.api.groups.image());
+    let found = keys.into_iter().zip(brokers).map(|(key, broker)| {
+        let found = broker.and_then(|broker| coordinator(&nodes, &key, broker));
+        let found = found.unwrap_or_else(|refused| {
             let (code, message) = call.code_and_message(&refused);
             Coordinator::default()
                 .with_node_id(NodeId(-1))
                 .with_port(-1)
                 .with_error_code(code)
                 .with_error_message(message)
-        })
-    };
+        });
+        found.with_key(key)
+    });
+    let mut found: Vec<_> = found.collect();
     if call.version() >= 4 {
-        let coordinators = request.coordinator_keys.iter();
-        let coordinators = coordinators.map(|key| find(key).with_key(key.clone()));
-        return FindCoordinatorResponse::default().with_coordinators(coordinators.collect());
+        return FindCoordinatorResponse::default().with_coordinators(found);
     }
-    let found = find(&request.key);
+    let found = found.pop().unwrap_or_default();
     FindCoordinatorResponse::default()
         .with_error_code(found.error_code)
         .with_error_message(found.error_message)
@@ -369,37 +376,44 @@ pub(crate) async fn find_coordinator(call: Call, request: FindCoordinatorRequest
         .with_port(found.port)
 }
 
-fn coordinator(
-    call: &Call,
-    nodes: &BTreeMap<BrokerId, Node>,
-    key_type: i8,
-    key: &StrBytes,
-) -> Result<Coordinator, Refusal> {
-    let broker = match key_type {
-        GROUP => {
-            let group = group_id(key)?;
-            call.api.groups.coordinator(&call.caller, &group)?.0
+async fn coordinator_of(call: &Call, key_type: i8, key: &StrBytes) -> Result<BrokerId, Refusal> {
+    let found = match key_type {
+        GROUP => call.api.groups.coordinator(&call.caller, &group_id(key)?),
+        TRANSACTION => match key.parse() {
+            Ok(id) => call.api.transactions.coordinator(&call.caller, &id).await,
+            // librdkafka would retry until its timeout, and stops at InitProducerId's refusal.
+            Err(_) if call.version() < 4 => return Ok(call.api.cluster.local()),
+            Err(invalid) => Err(Refusal::from(invalid)),
+        },
+        _ => {
+            let text = "unsupported coordinator type; only group and transaction coordinators are available";
+            Err(Refusal::new(ErrorCode::InvalidRequest, text))
         }
-        // Refuse transactions here rather than in InitProducerId, whose response has no field for
-        // an error message. The Java client displays the message if the code is INVALID_REQUEST.
-        TRANSACTION if call.version() >= 4 => {
-            return Err(Refusal::new(ErrorCode::InvalidRequest, no_transactions().message));
-        }
-        TRANSACTION if call.connection.shows_coordinator_error.load(Ordering::Relaxed) => {
-            return Err(no_transactions());
+    };
+    match found {
+        Ok((broker, _)) => Ok(broker),
+        Err(refused) if refused.code != ErrorCode::UnsupportedVersion => Err(refused),
+        // The feature level has no transactions. The response of InitProducerId has no field for
+        // that message, and the Java client displays it here if the code is INVALID_REQUEST.
+        Err(refused) if call.version() >= 4 => Err(Refusal::new(ErrorCode::InvalidRequest, refused.message)),
+        Err(refused) if call.connection.shows_coordinator_error.load(Ordering::Relaxed) => {
+            Err(as_final(refused))
         }
         // The remaining clients do not display an error from FindCoordinator. Return this broker as
         // the coordinator, so that they get the error from InitProducerId instead.
-        TRANSACTION => call.api.cluster.local(),
-        _ => {
-            let text = "unsupported coordinator type; only consumer group coordinators are available";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
-        }
-    };
+        Err(_) => Ok(call.api.cluster.local()),
+    }
+}
+
+fn coordinator(
+    nodes: &BTreeMap<BrokerId, Node>,
+    key: &StrBytes,
+    broker: BrokerId,
+) -> Result<Coordinator, Refusal> {
     let node = nodes.get(&broker).cloned().ok_or_else(|| {
         let text = format!(
-            "the coordinator of group {key} is broker {broker}, which is down or has no address for this \
-             listener; retry"
+            "the coordinator of {key} is broker {broker}, which is down or has no address for this listener; \
+             retry"
         );
         Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
     })?;
@@ -410,12 +424,15 @@ fn coordinator(
         .with_port(node.port))
 }
 
-/// Builds the error for transactional requests. The code is one that clients treat as fatal. With
-/// any other code, some clients would retry until their transaction times out.
-pub(crate) fn no_transactions() -> Refusal {
-    let text =
-        "transactions are not supported; remove transactional.id (an idempotent producer does not need it)";
-    Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text)
+/// Gives the refusal of transactions below their feature level a code that clients treat as fatal.
+/// With any other code, some clients would retry until their transaction times out.
+pub(crate) fn as_final(refused: Refusal) -> Refusal {
+    match refused.code {
+        ErrorCode::UnsupportedVersion => {
+            Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, refused.message)
+        }
+        _ => refused,
+    }
 }
 
 #[cfg(test)]

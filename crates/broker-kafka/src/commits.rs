@@ -36,20 +36,29 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
     Box::pin(async move {
         let committed = async {
             let (group, parts) = queued?;
-            let mut failures = Vec::new();
-            for part in parts {
-                failures.extend(
-                    call.api
-                        .groups
-                        .committed(&group, part, MAX_REPLICATION_WAIT)
-                        .await?,
-                );
-            }
-            Ok(failures)
+            wait(&call, &group, parts).await
         };
         let committed = committed.await;
         call.respond::<OffsetCommitRequest>(&response(&call, message, &committed))
     })
+}
+
+/// Waits until every part of a commit is replicated, and returns the refused partitions.
+pub(crate) async fn wait(
+    call: &Call,
+    group: &GroupId,
+    parts: Vec<PendingCommit>,
+) -> Result<Vec<CommitFailure>, Refusal> {
+    let mut failures = Vec::new();
+    for part in parts {
+        failures.extend(
+            call.api
+                .groups
+                .committed(group, part, MAX_REPLICATION_WAIT)
+                .await?,
+        );
+    }
+    Ok(failures)
 }
 
 /// Queues the commit at its coordinator, in parts if it is large.
@@ -75,7 +84,7 @@ async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, V
 
 /// Splits a commit into parts that are small enough for the coordinator. The records of one commit
 /// must fit in one batch, and the Kafka protocol has no way to make a client send smaller commits.
-fn split(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
+pub(crate) fn split(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
     let mut parts = vec![Vec::new()];
     let mut metadata_bytes = 0;
     for offset in offsets {
@@ -121,7 +130,10 @@ fn response(
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-fn to_commit(topic: &TopicName, partition: &OffsetCommitRequestPartition) -> DecodeResult<OffsetToCommit> {
+pub(crate) fn to_commit(
+    topic: &TopicName,
+    partition: &OffsetCommitRequestPartition,
+) -> DecodeResult<OffsetToCommit> {
     let metadata = partition.committed_metadata.as_ref();
     Ok(OffsetToCommit {
         topic: topic

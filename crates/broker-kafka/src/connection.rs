@@ -12,6 +12,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -43,6 +44,9 @@ const STARTUP_WAIT: Duration = Duration::from_millis(1500);
 /// Time between the refusal of a login and the end of its connection. kafka-python 3.0
 /// drops a response that arrives together with the end, and then cannot report the reason.
 const CLOSE_DELAY: Duration = Duration::from_millis(250);
+
+/// The number of the next connection, to any listener.
+static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(0);
 
 /// A request in the response queue.
 struct QueuedRequest {
@@ -232,7 +236,10 @@ impl KafkaProtocol {
         });
         let invalidated = sasl.invalidated();
         let frames = Frames::new(reads, usage, message_timeout);
-        let connection = Arc::<Connection>::default();
+        let connection = Arc::new(Connection {
+            number: NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed),
+            ..Connection::default()
+        });
         let client = Client {
             caller: Arc::clone(&caller),
             connection: Arc::clone(&connection),

@@ -15,7 +15,8 @@ use crate::frames::MemoryGuard;
 use crate::response::{PendingResponse, immediate, run_to_completion};
 use crate::{
     acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups, members,
-    moves, offsets, partitions, produce, producers, quotas, share, tools, topics, unsupported,
+    moves, offsets, partitions, produce, producers, quotas, share, tools, topics, transaction_admin,
+    transactions, unsupported,
 };
 
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
@@ -95,7 +96,13 @@ async fn route(call: Call, request: Request, held: &mut MemoryGuard) -> PendingR
         ApiKey::AlterUserScramCredentials => handle(call, request, credentials::alter),
         ApiKey::UpdateFeatures => handle(call, request, unsupported::update_features),
         ApiKey::DescribeProducers => handle(call, request, producers::describe),
-        ApiKey::ListTransactions => handle(call, request, unsupported::list_transactions),
+        ApiKey::AddPartitionsToTxn => handle(call, request, transactions::add_partitions),
+        ApiKey::AddOffsetsToTxn => handle(call, request, transactions::add_offsets),
+        ApiKey::TxnOffsetCommit => handle(call, request, transactions::commit_offsets),
+        ApiKey::EndTxn => Box::pin(transactions::end(call, request)),
+        ApiKey::ListTransactions => handle(call, request, transaction_admin::list),
+        ApiKey::DescribeTransactions => handle(call, request, transaction_admin::describe),
+        ApiKey::WriteTxnMarkers => handle(call, request, transaction_admin::abort_hanging),
         // The connection handles SASL itself, and ApiVersions does not advertise the other APIs.
         key => {
             let refused = ProtocolError::Unsupported {

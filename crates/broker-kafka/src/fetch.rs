@@ -13,7 +13,7 @@ use tidelog_kafka::messages::FetchRequest;
 use tidelog_kafka::messages::fetch_request::FetchPartition;
 use tidelog_kafka::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use tidelog_kafka::{Request, messages};
-use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{BrokerId, ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
 
 use crate::call::{Call, Connection};
 use crate::cluster::{node_id, nodes};
@@ -110,6 +110,7 @@ fn decode(message: FetchRequest) -> (Vec<TopicKey>, Fetch<PartitionRef>) {
         max_wait: millis(message.max_wait_ms),
         min_bytes: bytes(message.min_bytes),
         max_bytes: bytes(message.max_bytes),
+        isolation: Isolation::of(message.isolation_level != 0),
         partitions,
     };
     (keys, fetch)
@@ -182,6 +183,7 @@ fn encode_one(
             index,
             error_code: 0,
             high_watermark: read.high_watermark.0.cast_signed(),
+            last_stable_offset: read.stable_offset.0.cast_signed(),
             log_start_offset: read.log_start.0.cast_signed(),
             leader: None,
             batches: read.batches,
@@ -197,6 +199,7 @@ fn encode_one(
                 index,
                 error_code: call.code(refused.code),
                 high_watermark: -1,
+                last_stable_offset: -1,
                 log_start_offset: -1,
                 leader,
                 batches: Vec::new(),

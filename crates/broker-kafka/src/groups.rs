@@ -148,7 +148,8 @@ pub(crate) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetc
                     .collect()
             });
             let member = member(group.member_id.as_deref().unwrap_or_default(), group.member_epoch);
-            let (topics, error_code) = fetch_one(&call, &group.group_id, member, wanted).await;
+            let (topics, error_code) =
+                fetch_one(&call, &group.group_id, member, (wanted, request.require_stable)).await;
             let topics = topics.into_iter().map(|(name, partitions)| {
                 let partitions = partitions.into_iter().map(|found| {
                     OffsetFetchResponsePartitions::default()
@@ -178,7 +179,13 @@ pub(crate) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetc
             .map(|topic| (topic.name, topic.partition_indexes))
             .collect()
     });
-    let (topics, error_code) = fetch_one(&call, &request.group_id, Ok(None), wanted).await;
+    let (topics, error_code) = fetch_one(
+        &call,
+        &request.group_id,
+        Ok(None),
+        (wanted, request.require_stable),
+    )
+    .await;
     let topics = topics.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|found| {
             OffsetFetchResponsePartition::default()
@@ -203,10 +210,10 @@ async fn fetch_one(
     call: &Call,
     group: &str,
     member: Result<AsMember, Refusal>,
-    wanted: Option<RequestedPartitions>,
+    (wanted, must_be_stable): (Option<RequestedPartitions>, bool),
 ) -> (Vec<(TopicName, Vec<OffsetEntry>)>, i16) {
     let found = match (group_id(group), member) {
-        (Ok(group), Ok(member)) => committed(call, group, member, wanted.as_ref()).await,
+        (Ok(group), Ok(member)) => committed(call, group, member, (wanted.as_ref(), must_be_stable)).await,
         (Err(refused), _) | (_, Err(refused)) => Err(refused),
     };
     let ((known, refused_topics), code) = match found {
@@ -255,7 +262,7 @@ async fn committed(
     call: &Call,
     group: GroupId,
     member: AsMember,
-    wanted: Option<&RequestedPartitions>,
+    (wanted, must_be_stable): (Option<&RequestedPartitions>, bool),
 ) -> Result<(BTreeMap<(String, i32), OffsetEntry>, HashMap<String, i16>), Refusal> {
     let partitions = |numbers: &[i32]| {
         let numbers = numbers.iter().filter_map(|number| u32::try_from(*number).ok());
@@ -308,9 +315,24 @@ async fn committed(
         };
         Some((place, found))
     });
+    let unstable = offsets.unstable.iter().filter(|_| must_be_stable);
+    let unstable = unstable.filter_map(|partition| {
+        let (place, index) = place(&name(partition.topic_id)?, partition.partition);
+        let found = OffsetEntry {
+            index,
+            offset: -1,
+            leader_epoch: -1,
+            metadata: String::new(),
+            error_code: call.code(ErrorCode::UnstableOffsetCommit),
+        };
+        Some((place, found))
+    });
     let refused = offsets.refused_topics.iter();
     let refused = refused.map(|(topic, refusal)| (topic.to_string(), call.code(refusal.code)));
-    Ok((added.chain(committed).collect(), refused.collect()))
+    Ok((
+        added.chain(committed).chain(unstable).collect(),
+        refused.collect(),
+    ))
 }
 
 /// Returns the log start offset of each of `partitions`. It is 0 for a partition whose leader does

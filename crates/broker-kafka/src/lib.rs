@@ -21,6 +21,7 @@
 //! - [`consumer_heartbeat`], [`connection_members`]: KIP-848 groups
 //! - [`share`], [`share_members`], [`share_session`]: share groups, which are queues
 //! - [`commits`], [`groups`]: committed offsets
+//! - [`transactions`], [`transaction_admin`]: transactions, for producers and for tools
 //! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration
 //! - [`acls`], [`credentials`], [`quotas`]: administration of security
 //! - [`tools`]: other APIs that Kafka's tools use
@@ -64,6 +65,8 @@ mod share_members;
 mod share_session;
 mod tools;
 mod topics;
+mod transaction_admin;
+mod transactions;
 mod unsupported;
 
 pub use front_end::Kafka;

@@ -17,7 +17,7 @@ use tidelog_kafka::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
+use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
 
 use crate::call::Call;
 use crate::convert::{change_timeout, partition_index};
@@ -42,6 +42,7 @@ pub(crate) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsets
             partition: partition_index(index)?,
             leader_epoch: epoch_of(epoch),
             at: at(timestamp)?,
+            isolation: Isolation::of(request.isolation_level != 0),
         })
     };
     let mut queries = Vec::new();

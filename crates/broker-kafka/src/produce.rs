@@ -1,26 +1,32 @@
 //! Produce and InitProducerId. Batches are appended on arrival and acknowledged in request order.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_broker::service::access::authorizer::Direction;
-use tidelog_broker::service::log::init_producer::{self, ProducerIdentity};
-use tidelog_broker::service::log::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
+use tidelog_broker::service::log::init_producer;
+use tidelog_broker::service::log::produce::{
+    InTransaction, PartitionProduce, ProduceData, ProduceRequest as Produce,
+};
+use tidelog_broker::service::log::producer_ids::UNSET_ID;
 use tidelog_broker::service::log::{Acks, AppendInfo};
+use tidelog_broker::service::transactions::MAX_WAIT;
 use tidelog_broker::service::{DecodeResult, TopicRef};
 use tidelog_kafka::Request;
+use tidelog_kafka::errors::is_new_dialect;
 use tidelog_kafka::messages::init_producer_id_request::InitProducerIdRequest;
 use tidelog_kafka::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 use tidelog_kafka::messages::{
-    InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId as KafkaId, TopicName,
+    ApiKey, InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId as KafkaId, TopicName,
 };
 use tidelog_record::{BatchHeader, Compression};
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{ErrorCode, ProducerIdentity, Refusal, TransactionalId};
 
 use crate::call::Call;
-use crate::cluster::{no_transactions, node_id, nodes};
+use crate::cluster::{as_final, node_id, nodes};
 use crate::convert::{millis, partition_index};
 use crate::frames::MemoryGuard;
 use crate::overtaking::SentBatch;
@@ -98,12 +104,10 @@ fn decode(
     acks: Result<Acks, Refusal>,
     message: ProduceRequest,
 ) -> (TopicKeys, Produce) {
-    let is_transactional = message.transactional_id.is_some();
-    let refused = acks
-        .as_ref()
-        .err()
-        .cloned()
-        .or_else(|| is_transactional.then(no_transactions));
+    // Parsing copies the id, so that it does not keep the request's frame shared.
+    let id = message.transactional_id.map(|id| id.parse::<TransactionalId>());
+    let id = id.transpose().map_err(Refusal::from);
+    let refused = acks.as_ref().err().or(id.as_ref().err()).cloned();
     let mut keys = Vec::with_capacity(message.topic_data.len());
     let mut partitions = Vec::new();
     for topic in message.topic_data {
@@ -126,6 +130,10 @@ fn decode(
         timeout: Some(millis(message.timeout_ms)),
         partitions,
         delays_members: false,
+        transaction: id.ok().flatten().map(|id| InTransaction {
+            id,
+            adds: is_new_dialect(ApiKey::Produce, version),
+        }),
     };
     (keys, produce)
 }
@@ -172,6 +180,7 @@ fn decode_one(
         leader_epoch: None,
         continues_sequence: true,
         follows_refusal: false,
+        expected_offset: None,
         data: ProduceData::Batch(records),
     })
 }
@@ -265,15 +274,22 @@ fn log_start(call: &Call, topic: &TopicRef, index: i32, refused: &Refusal) -> i6
 }
 
 pub(crate) async fn init_producer(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    let given = match check_idempotent(&request) {
-        Ok(()) => new_identity(&call).await,
-        Err(refused) => {
-            // Log the reason, because the InitProducerId response has no field for an error
-            // message.
-            tracing::warn!(caller = %call.caller, error = %refused, "rejected a producer's request");
-            Err(refused)
+    let given = match (producer_of(&request), &request.transactional_id) {
+        (Err(refused), _) => Err(refused),
+        // Like Kafka's broker, Tidelog does not reuse the id and epoch in a request without a
+        // transactional id. Some clients always send id 0 and epoch 0, and would otherwise be
+        // given another producer's id.
+        (Ok(_), None) => new_identity(&call).await,
+        (Ok(has), Some(id)) => {
+            init_transactions(&call, id, (millis(request.transaction_timeout_ms), has)).await
         }
     };
+    if let Err(refused) = &given
+        && !refused.code.is_retriable()
+    {
+        // Log the reason, because the InitProducerId response has no field for an error message.
+        tracing::warn!(caller = %call.caller, error = %refused, "rejected a producer's request");
+    }
     match given {
         Ok(producer) => InitProducerIdResponse::default()
             .with_producer_id(KafkaId(producer.id.0.cast_signed()))
@@ -303,21 +319,28 @@ async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
     retry_until_ready(init_producer::TIMEOUT, NOT_YET, attempt).await
 }
 
-/// Checks that the request is for a new producer id, without transactions. Like Kafka's broker,
-/// Tidelog does not reuse the id and epoch in a request without a transactional id. Some clients
-/// always send id 0 and epoch 0, and would otherwise be given another producer's id.
-fn check_idempotent(request: &InitProducerIdRequest) -> Result<(), Refusal> {
-    match &request.transactional_id {
-        Some(id) if id.is_empty() => {
-            let text = "transactional.id is empty; omit it";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
-        }
-        Some(_) => return Err(no_transactions()),
-        None => {}
-    }
+async fn init_transactions(
+    call: &Call,
+    id: &str,
+    (timeout, has): (Duration, Option<ProducerIdentity>),
+) -> Result<ProducerIdentity, Refusal> {
+    // Id 0 is never given out, so a client that sends it has none.
+    let has = has.filter(|has| has.id != UNSET_ID);
+    let (service, id) = (&call.api.transactions, id.parse()?);
+    service
+        .init(&call.caller, &id, (timeout, has), MAX_WAIT)
+        .await
+        .map_err(as_final)
+}
+
+/// Returns the producer that the client says it has.
+fn producer_of(request: &InitProducerIdRequest) -> Result<Option<ProducerIdentity>, Refusal> {
     if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
         let text = "producer id and producer epoch must be set together";
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }
-    Ok(())
+    Ok(ProducerIdentity::from_wire(
+        request.producer_id.0,
+        request.producer_epoch,
+    ))
 }

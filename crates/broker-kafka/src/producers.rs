@@ -46,5 +46,10 @@ fn described(producer: &ProducerState) -> DescribedProducer {
         .with_last_sequence(last.map_or(-1, |batch| batch.last_sequence().to_wire()))
         .with_last_timestamp(producer.last_timestamp_ms)
         .with_coordinator_epoch(-1)
-        .with_current_txn_start_offset(-1)
+        .with_current_txn_start_offset(
+            producer
+                .transaction
+                .open_from()
+                .map_or(-1, |from| from.0.cast_signed()),
+        )
 }

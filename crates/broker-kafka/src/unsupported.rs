@@ -1,11 +1,8 @@
-//! Handlers for Kafka features that Tidelog lacks. Requests to list something return an empty list,
-//! and requests to change something are refused with a reason. Without these handlers, a tool would
-//! only print that the node does not support the API.
+//! Handlers for Kafka features that Tidelog lacks. A request is refused with a reason. Without a
+//! handler, a tool would only print that the node does not support the API.
 
 use tidelog_kafka::messages::update_features_response::UpdatableFeatureResult;
-use tidelog_kafka::messages::{
-    ListTransactionsRequest, ListTransactionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
-};
+use tidelog_kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use tidelog_kafka::versions;
 
 use crate::call::Call;
@@ -30,8 +27,4 @@ pub(crate) async fn update_features(call: Call, request: UpdateFeaturesRequest) 
         answer.results = results.collect();
     }
     answer
-}
-
-pub(crate) async fn list_transactions(_: Call, _: ListTransactionsRequest) -> ListTransactionsResponse {
-    ListTransactionsResponse::default()
 }

@@ -4,7 +4,7 @@
 use kafka_protocol::messages::{self, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
-use crate::shape::{Shape, cluster, groups, records, share, tools};
+use crate::shape::{Shape, cluster, groups, records, share, tools, transactions};
 
 /// A Kafka API and the versions in which it is served.
 #[derive(Debug)]
@@ -60,7 +60,8 @@ macro_rules! apis {
 // - Produce 13, OffsetCommit 10 and OffsetFetch 10 identify topics by id only.
 // - Fetch 17 and 18 are for followers.
 // - ListOffsets 9 queries remote storage.
-// - FindCoordinator 5 and InitProducerId 5 are for transactions.
+// - FindCoordinator 6 finds share coordinators, which only brokers ask for.
+// - AddPartitionsToTxn 4 and 5 are for brokers.
 // - Metadata 13 only adds an error.
 apis! {
     Produce 0 (3) to 12, ProduceRequest => ProduceResponse, records::PRODUCE;
@@ -69,7 +70,7 @@ apis! {
     Metadata 0 to 12, MetadataRequest => MetadataResponse, cluster::METADATA;
     OffsetCommit 2 to 9, OffsetCommitRequest => OffsetCommitResponse, groups::OFFSET_COMMIT;
     OffsetFetch 1 to 9, OffsetFetchRequest => OffsetFetchResponse, groups::OFFSET_FETCH;
-    FindCoordinator 0 to 4,
+    FindCoordinator 0 to 5,
         FindCoordinatorRequest => FindCoordinatorResponse, groups::FIND_COORDINATOR;
     JoinGroup 0 to 9, JoinGroupRequest => JoinGroupResponse, groups::JOIN_GROUP;
     Heartbeat 0 to 4, HeartbeatRequest => HeartbeatResponse, groups::HEARTBEAT;
@@ -83,10 +84,16 @@ apis! {
     CreateTopics 2 to 7, CreateTopicsRequest => CreateTopicsResponse, cluster::CREATE_TOPICS;
     DeleteTopics 1 to 6, DeleteTopicsRequest => DeleteTopicsResponse, cluster::DELETE_TOPICS;
     DeleteRecords 0 to 2, DeleteRecordsRequest => DeleteRecordsResponse, records::DELETE_RECORDS;
-    InitProducerId 0 to 4,
+    InitProducerId 0 to 5,
         InitProducerIdRequest => InitProducerIdResponse, records::INIT_PRODUCER_ID;
     OffsetForLeaderEpoch 2 to 4,
         OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse, records::OFFSET_FOR_LEADER_EPOCH;
+    AddPartitionsToTxn 0 to 3,
+        AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, transactions::ADD_PARTITIONS;
+    AddOffsetsToTxn 0 to 4, AddOffsetsToTxnRequest => AddOffsetsToTxnResponse, transactions::ADD_OFFSETS;
+    EndTxn 0 to 5, EndTxnRequest => EndTxnResponse, transactions::END;
+    WriteTxnMarkers 1 to 1, WriteTxnMarkersRequest => WriteTxnMarkersResponse, transactions::WRITE_MARKERS;
+    TxnOffsetCommit 0 to 5, TxnOffsetCommitRequest => TxnOffsetCommitResponse, transactions::OFFSET_COMMIT;
     DescribeAcls 1 to 3, DescribeAclsRequest => DescribeAclsResponse, tools::DESCRIBE_ACLS;
     CreateAcls 1 to 3, CreateAclsRequest => CreateAclsResponse, tools::CREATE_ACLS;
     DeleteAcls 1 to 3, DeleteAclsRequest => DeleteAclsResponse, tools::DELETE_ACLS;
@@ -124,8 +131,10 @@ apis! {
     DescribeProducers 0 to 0,
         DescribeProducersRequest => DescribeProducersResponse, tools::DESCRIBE_PRODUCERS;
     UnregisterBroker 0 to 0, UnregisterBrokerRequest => UnregisterBrokerResponse, tools::UNREGISTER_BROKER;
+    DescribeTransactions 0 to 0,
+        DescribeTransactionsRequest => DescribeTransactionsResponse, transactions::DESCRIBE;
     ListTransactions 0 to 2,
-        ListTransactionsRequest => ListTransactionsResponse, tools::LIST_TRANSACTIONS;
+        ListTransactionsRequest => ListTransactionsResponse, transactions::LIST;
     ConsumerGroupHeartbeat 0 to 1,
         ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, groups::CONSUMER_GROUP_HEARTBEAT;
     ConsumerGroupDescribe 0 to 1,

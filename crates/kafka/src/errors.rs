@@ -9,6 +9,8 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
     let known = match error {
         // Kafka has no code for a full disk. Its clients retry after a storage error.
         ErrorCode::DiskFull => ErrorCode::StorageError,
+        // No Kafka request names an expected offset.
+        ErrorCode::OffsetMismatch => ErrorCode::InvalidRequest,
         // These errors are used only between brokers.
         ErrorCode::StaleBrokerEpoch | ErrorCode::InvalidUpdateVersion | ErrorCode::IneligibleReplica => {
             ErrorCode::UnknownServerError
@@ -33,9 +35,43 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
         // The commit is for a partition that the member has just lost. The Java consumer
         // understands no other code for this case.
         (ErrorCode::FencedMemberEpoch, ApiKey::OffsetCommit) => ErrorCode::UnknownMemberId,
-        (known, _) => known,
+        (known, _) => in_transaction(known, api, version),
     };
     i16::try_from(compatible.number()).expect("Kafka error codes fit in 16 bits")
+}
+
+/// True if the request is of the new dialect of transactions (KIP-890), in which a partition's
+/// leader adds it to the transaction, and every end raises the producer's epoch.
+pub const fn is_new_dialect(api: ApiKey, version: i16) -> bool {
+    match api {
+        ApiKey::Produce => version >= 12,
+        ApiKey::EndTxn | ApiKey::TxnOffsetCommit => version >= 5,
+        _ => false,
+    }
+}
+
+/// Picks the codes after which a transactional producer retries, aborts or stops as it should.
+fn in_transaction(error: ErrorCode, api: ApiKey, version: i16) -> ErrorCode {
+    use ApiKey::{AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit};
+    match (error, api) {
+        // After these codes, a client of the old dialect aborts. It asks for a new epoch only after
+        // UNKNOWN_PRODUCER_ID, so its next transaction may fail too.
+        (ErrorCode::TransactionAbortable, _) if !is_new_dialect(api, version) => match api {
+            Produce => ErrorCode::InvalidTxnState,
+            TxnOffsetCommit => ErrorCode::IllegalGeneration,
+            _ => ErrorCode::UnknownProducerId,
+        },
+        (ErrorCode::ProducerFenced, Produce | TxnOffsetCommit) => ErrorCode::InvalidProducerEpoch,
+        (ErrorCode::ProducerFenced, InitProducerId) if version <= 3 => ErrorCode::InvalidProducerEpoch,
+        (ErrorCode::ProducerFenced, AddPartitionsToTxn | AddOffsetsToTxn | EndTxn) if version <= 1 => {
+            ErrorCode::InvalidProducerEpoch
+        }
+        (ErrorCode::FencedMemberEpoch | ErrorCode::StaleMemberEpoch, TxnOffsetCommit) => {
+            ErrorCode::IllegalGeneration
+        }
+        (ErrorCode::StorageError, TxnOffsetCommit) => ErrorCode::CoordinatorNotAvailable,
+        _ => error,
+    }
 }
 
 #[cfg(test)]

@@ -45,9 +45,10 @@ pub struct FetchedPartition {
     pub index: i32,
     /// The error code, or 0 for none.
     pub error_code: i16,
-    /// End of the range that consumers may read. Without transactions this is also the last stable
-    /// offset.
+    /// End of the range that consumers may read.
     pub high_watermark: i64,
+    /// End of the range that committed readers may read.
+    pub last_stable_offset: i64,
     /// The first retained offset. Sent from version 5 on.
     pub log_start_offset: i64,
     /// The current leader, if it is not this broker. Sent from version 12 on.
@@ -134,11 +135,11 @@ impl ChunkEncoder {
         self.out.put_i32(partition.index);
         self.out.put_i16(partition.error_code);
         self.out.put_i64(partition.high_watermark);
-        self.out.put_i64(partition.high_watermark);
+        self.out.put_i64(partition.last_stable_offset);
         if self.version >= 5 {
             self.out.put_i64(partition.log_start_offset);
         }
-        // No aborted transactions.
+        // No aborted transactions: the broker has left their records out.
         self.count(0);
         if self.version >= 11 {
             // No preferred read replica.
@@ -253,6 +254,7 @@ mod tests {
             log_start_offset: 4,
             leader,
             batches,
+            last_stable_offset: 450,
         };
         let endpoint = |id| {
             NodeEndpoint::default()
@@ -287,7 +289,7 @@ mod tests {
                 .with_partition_index(partition.index)
                 .with_error_code(partition.error_code)
                 .with_high_watermark(500)
-                .with_last_stable_offset(500)
+                .with_last_stable_offset(450)
                 .with_log_start_offset(if version >= 5 { 4 } else { -1 })
                 .with_aborted_transactions(Some(Vec::new()))
                 .with_current_leader(leader.unwrap_or_default())

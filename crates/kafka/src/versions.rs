@@ -15,12 +15,14 @@ pub type Feature = (&'static str, i16);
 
 const GROUP_VERSION: Feature = ("group.version", 1);
 const SHARE_VERSION: Feature = ("share.version", 2);
+/// Clients choose their dialect of transactions by this feature, not by the versions of APIs.
+const TRANSACTION_VERSION: Feature = ("transaction.version", 2);
 
-/// Returns a cluster's features. KIP-848 groups are always enabled, and share groups come with
-/// queues.
+/// Returns a cluster's features. KIP-848 groups are always enabled. Share groups and transactions
+/// come with the feature level that has queues.
 pub const fn features(has_queues: bool) -> &'static [Feature] {
     if has_queues {
-        &[GROUP_VERSION, SHARE_VERSION]
+        &[GROUP_VERSION, SHARE_VERSION, TRANSACTION_VERSION]
     } else {
         &[GROUP_VERSION]
     }

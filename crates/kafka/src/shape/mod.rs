@@ -10,6 +10,7 @@ pub(crate) mod groups;
 pub(crate) mod records;
 pub(crate) mod share;
 pub(crate) mod tools;
+pub(crate) mod transactions;
 mod walk;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Layouts of admin requests other than for topics: log directories, elections, the quorum, ACLs
 //! and quotas.
 
-use super::{NEVER, Shape, bytes, flag, int8, int16, int32, int32s, int64, int64s, list, maybe, text, texts};
+use super::{NEVER, Shape, bytes, flag, int8, int16, int32, int32s, int64, list, maybe, text};
 
 pub(crate) const SASL_HANDSHAKE: Shape = Shape {
     compact_from: NEVER,
@@ -183,14 +183,4 @@ pub(crate) const UPDATE_FEATURES: Shape = Shape {
 pub(crate) const DESCRIBE_PRODUCERS: Shape = Shape {
     compact_from: 0,
     fields: &[list("topics", &[text("name"), int32s("partition_indexes")])],
-};
-
-pub(crate) const LIST_TRANSACTIONS: Shape = Shape {
-    compact_from: 0,
-    fields: &[
-        texts("state_filters"),
-        int64s("producer_id_filters"),
-        int64("duration_filter").from(1),
-        text("transactional_id_pattern").from(2),
-    ],
 };
