@@ -66,6 +66,7 @@ pub struct Error {
     security_hint: Option<SecurityHint>,
     /// The address that did not respond, and the cause alone.
     no_response: Option<Arc<(String, String)>>,
+    end_offset: Option<u64>,
 }
 
 /// The part that TLS may have in a failed connection.
@@ -92,6 +93,7 @@ impl Error {
             is_unsent: false,
             security_hint: None,
             no_response: None,
+            end_offset: None,
         }
     }
 
@@ -202,6 +204,21 @@ impl Error {
         }
     }
 
+    /// Returns the partition's end, if [`Producer::send_at`](crate::Producer::send_at) expected
+    /// another offset. Every record below it is committed.
+    pub fn end_offset(&self) -> Option<u64> {
+        self.end_offset
+    }
+
+    /// Returns true if a newer instance has taken over the transactional id, or if the cluster has
+    /// forgotten the id. The program should stop.
+    pub fn is_fenced(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping)
+        )
+    }
+
     /// Returns the message, without the error code's name.
     pub fn message(&self) -> &str {
         &self.message
@@ -232,6 +249,7 @@ impl Error {
                     ErrorCode::TopicAuthorizationFailed
                         | ErrorCode::GroupAuthorizationFailed
                         | ErrorCode::ClusterAuthorizationFailed
+                        | ErrorCode::TransactionalIdAuthorizationFailed
                 )
         )
     }
@@ -274,7 +292,10 @@ impl Error {
 
 impl From<Refusal> for Error {
     fn from(error: Refusal) -> Self {
-        Self::new(ErrorKind::Refused(error.code), error.message)
+        Self {
+            end_offset: error.end_offset.map(|end| end.0),
+            ..Self::new(ErrorKind::Refused(error.code), error.message)
+        }
     }
 }
 

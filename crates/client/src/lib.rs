@@ -30,6 +30,8 @@
 //! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from manually
 //!   assigned partitions ([`Client::consumer`])
 //! - [`Producer`]: sends records and returns acknowledgements
+//! - [`TransactionalProducer`]: sends records and commits offsets, all or nothing
+//!   ([`Client::transactions`])
 //! - [`Worker`]: works off a queue, record by record ([`Client::queue`])
 //!
 //! # Depending on it
@@ -67,6 +69,7 @@
 //! | `order_service` | one publishing and three consuming services, which are scaled, killed and restarted; payment is a queue |
 //! | `graceful_shutdown` | shutdown on Ctrl-C or SIGTERM: nothing is lost, and partitions are handed over at once |
 //! | `dead_letter` | retries, and a dead-letter topic for records that cannot be processed |
+//! | `billing` | a transaction for each order: exactly one invoice, whatever crashes |
 //! | `json` | values in JSON with serde |
 //! | `headers` | headers, timestamps, null values |
 //! | `errors` | how to handle each [`ErrorKind`] |
@@ -93,6 +96,7 @@ mod reachability;
 mod record;
 #[cfg(test)]
 mod testing;
+mod transactions;
 mod wire;
 
 pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers};
@@ -116,6 +120,7 @@ pub use admin_types::security::{
     IssuedSecret, MissingRight, OwnRights, Password, PasswordReceipt, QuotaListing, QuotaRate,
     RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
 };
+pub use admin_types::transactions::{HangingTransaction, TransactionDescription};
 pub use admin_types::{
     BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,
     ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
@@ -136,3 +141,4 @@ pub use queue_types::{
     RecordPosition,
 };
 pub use record::{ConsumedRecord, Header, OnceMetadata, Record, RecordMetadata};
+pub use transactions::{Transaction, TransactionalProducer, TransactionsBuilder};

@@ -8,11 +8,12 @@ pub(crate) mod queues;
 pub(crate) mod read;
 pub(crate) mod retry;
 mod security;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_types::{ErrorCode, TopicPartition};
+use tidelog_types::{ErrorCode, Isolation, TopicPartition};
 use tokio::time::Instant;
 
 pub(crate) use self::retry::Retry;
@@ -27,7 +28,7 @@ use crate::error::Result;
 use crate::leaders;
 use crate::offsets::{OffsetAt, PartitionOffset};
 use crate::wire::admin as wire;
-use crate::wire::log::{DeleteBefore, LeaderOperation, PartitionQuery};
+use crate::wire::log::{DeleteBefore, FindOffset, LeaderOperation, PartitionQuery};
 
 /// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -302,7 +303,16 @@ impl Admin {
         &self,
         queries: impl IntoIterator<Item = (TopicPartition, OffsetAt)>,
     ) -> Result<BTreeMap<TopicPartition, PartitionOffset>> {
-        self.query_leaders(queries).await
+        self.query_leaders(finding(queries, Isolation::Uncommitted)).await
+    }
+
+    /// Like [`list_offsets`](Self::list_offsets), but each partition ends at its first open
+    /// transaction, as it does for a consumer.
+    pub async fn list_committed_offsets(
+        &self,
+        queries: impl IntoIterator<Item = (TopicPartition, OffsetAt)>,
+    ) -> Result<BTreeMap<TopicPartition, PartitionOffset>> {
+        self.query_leaders(finding(queries, Isolation::Committed)).await
     }
 
     /// Deletes each partition's records below the given offset. An offset above the high watermark
@@ -402,6 +412,16 @@ impl Admin {
         let tries = LagRetry::for_topics(self.timeout);
         tries.call_any_broker(&self.client, attempt, call).await
     }
+}
+
+fn finding(
+    queries: impl IntoIterator<Item = (TopicPartition, OffsetAt)>,
+    isolation: Isolation,
+) -> Vec<(TopicPartition, FindOffset)> {
+    let queries = queries.into_iter();
+    queries
+        .map(|(partition, at)| (partition, FindOffset(at, isolation)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -65,8 +65,9 @@ impl Admin {
     /// records. The first batch may begin below `offset`. This suits browsing; a
     /// [`Consumer`](crate::Consumer) is faster for reading in order.
     ///
-    /// The excerpt is empty only at the partition's end. If a fetch quota holds the records back
-    /// for longer than the timeout, the error is [`ErrorKind::TimedOut`].
+    /// The excerpt is empty only at the partition's end, or at its first open transaction. Aborted
+    /// records are left out. If a fetch quota holds the records back for
+    /// longer than the timeout, the error is [`ErrorKind::TimedOut`].
     pub async fn read(
         &self,
         partition: &TopicPartition,

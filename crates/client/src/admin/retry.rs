@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
+use crate::wire::RefusalWithHint;
 
 /// Time for which a request that fails with an unknown-topic error is retried, in case the broker's
 /// metadata is lagging.
@@ -69,6 +70,49 @@ impl Retry {
         }
         tokio::time::sleep_until(wake).await;
         Ok(())
+    }
+}
+
+/// Finds the one broker that serves a call, by following the refusals of the others.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Redirects {
+    address: Option<String>,
+}
+
+impl Redirects {
+    /// Retries a call for at most `timeout`. `attempt` is the timeout of one attempt.
+    pub(crate) async fn call<T, F: Future<Output = Result<T, RefusalWithHint>>>(
+        &mut self,
+        client: &Client,
+        (timeout, attempt): (Duration, Duration),
+        call: impl Fn(Channel, Duration) -> F,
+    ) -> Result<T> {
+        let (inner, mut tries, mut was_redirected) = (&client.inner, Retry::within(timeout), false);
+        loop {
+            inner.metadata.check_cluster()?;
+            let address = self.address.take().or_else(|| inner.metadata.address(None));
+            let address = address.ok_or_else(|| inner.metadata.unreachable())?;
+            let refusal = match call(inner.connections.to(&address)?, tries.left().min(attempt)).await {
+                Ok(response) => {
+                    self.address = Some(address);
+                    return Ok(response);
+                }
+                Err(refusal) => refusal,
+            };
+            if !refusal.error.needs_metadata() && !refusal.error.is_lost_connection() {
+                self.address = Some(address);
+            } else if let Some(hint) = refusal.leader {
+                let named = Some(hint.address).filter(|named| !named.is_empty());
+                self.address = named.or_else(|| inner.address_of(hint.broker).ok());
+                // Only the first is followed at once, because two brokers may name each other.
+                if !std::mem::replace(&mut was_redirected, true) {
+                    continue;
+                }
+            } else {
+                inner.metadata.request_refresh();
+            }
+            tries.backoff(refusal.error).await?;
+        }
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod load;
 pub(crate) mod moves;
 pub(crate) mod queues;
 pub(crate) mod security;
+pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

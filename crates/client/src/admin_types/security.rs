@@ -170,7 +170,7 @@ pub enum AclResource {
     Group(AclNames),
     /// The cluster as a whole.
     Cluster,
-    /// Kafka's transactional ids. Tidelog stores such rules, and never needs them.
+    /// The transactional ids whose names match.
     TransactionalId(AclNames),
 }
 

@@ -72,6 +72,7 @@ impl Committer {
     /// the cluster refuses the commit permanently. Dropping the future is safe: the next commit
     /// covers the same records.
     pub async fn commit(&self) -> Result<()> {
+        self.check_not_transactional()?;
         self.commit_marked(None).await
     }
 
@@ -82,6 +83,7 @@ impl Committer {
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, O)>,
     ) -> Result<()> {
+        self.check_not_transactional()?;
         let _one_at_a_time = self.shared.commits.lock().await;
         let wanted: Vec<PendingCommit> = offsets
             .into_iter()
@@ -95,6 +97,20 @@ impl Committer {
             }
         });
         Ok(())
+    }
+
+    fn check_not_transactional(&self) -> Result<()> {
+        if self.shared.with_slots(|slots| slots.orphans.is_none()) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "transactions commit the offsets of this member of group {}; commit a transaction instead",
+            self.group
+        )))
+    }
+
+    pub(super) fn group(&self) -> Arc<str> {
+        Arc::clone(&self.group)
     }
 
     /// Returns all offsets that any member of the group has committed.

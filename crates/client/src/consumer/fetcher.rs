@@ -303,7 +303,9 @@ impl Fetcher {
         }
         let client = Arc::clone(&self.client.inner);
         if !in_log.is_empty() {
-            self.lookups.spawn(look_up_log(Arc::clone(&client), in_log));
+            let isolation = self.shared.isolation();
+            self.lookups
+                .spawn(look_up_log(Arc::clone(&client), in_log, isolation));
         }
         if let Some(group) = self.group.clone().filter(|_| !committed.is_empty()) {
             let identity = self.shared.identity();

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset};
+use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 use super::shared::Identity;
@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::leaders::request_once;
 use crate::offsets::OffsetAt;
 use crate::wire::groups::{self as wire, Committer};
-use crate::wire::log::PartitionQuery;
+use crate::wire::log::{FindOffset, PartitionQuery};
 use crate::wire::session::AssignedPartition;
 
 /// Timeout for a lookup.
@@ -47,14 +47,18 @@ enum StartPosition {
 }
 
 /// Looks up log offsets at the partitions' leaders.
-pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) -> Vec<LookupResult> {
+pub(super) async fn look_up_log(
+    client: Arc<Inner>,
+    targets: Vec<LookupTarget>,
+    isolation: Isolation,
+) -> Vec<LookupResult> {
     let query = |target: &LookupTarget| PartitionQuery {
         partition: target.read.partition.clone(),
         topic_id: Some(target.read.topic_id),
         leader_epoch: target.leader_epoch,
         operation: match target.lookup {
-            Lookup::Log(at) => at,
-            Lookup::Committed => OffsetAt::Latest,
+            Lookup::Log(at) => FindOffset(at, isolation),
+            Lookup::Committed => FindOffset(OffsetAt::Latest, isolation),
         },
     };
     let answers = request_once(&client, targets.iter().map(query).collect(), TIMEOUT).await;
@@ -144,6 +148,16 @@ pub(super) async fn look_up_committed(
 impl LookupResult {
     pub(super) fn apply(self, slots: &mut Slots, group: Option<&str>, now: Instant) {
         let Self { target, outcome } = self;
+        let rewound_to = slots.by_id.get(&target.slot).and_then(|slot| slot.rewound_to);
+        let outcome = match (outcome, rewound_to) {
+            (Ok(StartPosition::AtLogStart | StartPosition::ByResetPolicy), Some(start)) => {
+                slots.with(target.slot, |slot| {
+                    slot.must_commit_start |= slot.start == Start::InFlight(target.lookup);
+                });
+                Ok(StartPosition::At(start, None))
+            }
+            (outcome, _) => outcome,
+        };
         match outcome {
             Ok(StartPosition::At(offset, epoch)) => {
                 slots.on_lookup_result(target.slot, target.lookup, offset, epoch);

@@ -135,6 +135,11 @@ impl Marks {
         entry.map(|(_, epoch)| *epoch)
     }
 
+    /// Returns the offset that the coordinator last acknowledged, or else the start offset.
+    pub(super) const fn last_committed(&self) -> Offset {
+        self.committed
+    }
+
     /// Notes the offset that the coordinator acknowledged.
     pub(super) fn committed(&mut self, offset: Offset) {
         self.committed = self.committed.max(offset);

@@ -10,6 +10,7 @@
 //! | `fetcher`, `broker_stream`, `lookups` | the tasks that fetch |
 //! | `membership` | the tasks that keep a member in its group |
 //! | `committer`, `offset`, `listener` | commits and hooks |
+//! | `source` | offsets that transactions commit |
 
 mod broker_stream;
 mod buffer;
@@ -27,6 +28,7 @@ mod plan;
 mod shared;
 mod slot;
 mod slots;
+mod source;
 #[cfg(test)]
 mod tests;
 mod throttled_error;
@@ -48,7 +50,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::leaders;
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
-use crate::wire::log::PartitionQuery;
+use crate::wire::log::{FindOffset, PartitionQuery};
 use crate::wire::session::AssignedPartition;
 
 pub use builder::{AssignedConsumerBuilder, GroupConsumerBuilder};
@@ -58,6 +60,7 @@ pub use offset::OffsetAndMetadata;
 pub use options::{OffsetReset, StartAt};
 
 use shared::Shared;
+pub(crate) use source::{Positions, Source};
 
 /// End offsets by partition. Each is the offset after the last record.
 pub type Ends = BTreeMap<TopicPartition, u64>;
@@ -237,13 +240,14 @@ impl Consumer {
         self.shared.lag(partition)
     }
 
-    /// Fetches the current high watermarks of all assigned partitions.
+    /// Fetches the current ends of all assigned partitions. A partition ends at its high watermark,
+    /// or at its first open transaction unless this consumer reads uncommitted records.
     pub async fn end_offsets(&self) -> Result<Ends> {
         let end = |read: AssignedPartition| PartitionQuery {
             partition: read.partition,
             topic_id: Some(read.topic_id),
             leader_epoch: None,
-            operation: OffsetAt::Latest,
+            operation: FindOffset(OffsetAt::Latest, self.shared.isolation()),
         };
         let ends = self.shared.read().into_iter().map(end).collect();
         let deadline = Instant::now() + END_OFFSETS_TIMEOUT;
@@ -307,6 +311,14 @@ impl Consumer {
     pub async fn leave(self, deadline: Duration) -> Result<()> {
         self.shared.leave_permanently();
         self.close(deadline).await
+    }
+
+    /// Hands the commits of this member over to transactions.
+    pub(crate) fn source(&self) -> Result<Source> {
+        Ok(Source::new(
+            self.member()?.committer.group(),
+            Arc::clone(&self.shared),
+        ))
     }
 
     fn member(&self) -> Result<&Member> {

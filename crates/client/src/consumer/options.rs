@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidelog_types::Isolation;
 use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
 
 use crate::error::{Error, Result};
@@ -71,6 +72,7 @@ pub(super) struct FetchOptions {
     pub(super) auto_offset_reset: OffsetReset,
     /// If `None`, [`Self::on_trimmed`] derives it from `auto_offset_reset`.
     pub(super) on_trimmed: Option<OffsetReset>,
+    pub(super) isolation: Isolation,
 }
 
 impl Default for FetchOptions {
@@ -82,6 +84,7 @@ impl Default for FetchOptions {
             max_partition_bytes: 1024 * 1024,
             auto_offset_reset: OffsetReset::default(),
             on_trimmed: None,
+            isolation: Isolation::Committed,
         }
     }
 }
@@ -148,6 +151,19 @@ macro_rules! fetch_setters {
         #[must_use]
         pub fn max_partition_fetch_bytes(mut self, bytes: u32) -> Self {
             self.fetch.max_partition_bytes = bytes;
+            self
+        }
+
+        /// Sets whether the records of open and aborted transactions are read too; false by
+        /// default. Without them, a partition is read up to its first open transaction.
+        #[must_use]
+        pub fn read_uncommitted(mut self, uncommitted: bool) -> Self {
+            use tidelog_types::Isolation;
+            self.fetch.isolation = if uncommitted {
+                Isolation::Uncommitted
+            } else {
+                Isolation::Committed
+            };
             self
         }
 

@@ -174,6 +174,7 @@ impl Slots {
             id: fetch_id,
             max_wait: self.options.max_wait,
             min_bytes: self.options.min_bytes,
+            isolation: self.options.isolation,
             max_bytes: max_bytes as u32,
             partitions,
         }

@@ -5,7 +5,7 @@
 //! the lock, so a pending `recv` call never returns a record of a partition that was just revoked.
 
 use parking_lot::Mutex;
-use tidelog_types::{Offset, TopicPartition};
+use tidelog_types::{Isolation, Offset, TopicPartition};
 use tokio::sync::{Notify, futures::Notified, watch};
 use tokio::time::Instant;
 
@@ -149,6 +149,15 @@ impl Shared {
     /// Returns the error of the last attempt to join or resume, if it failed.
     pub(super) fn join_error(&self) -> Option<Error> {
         self.state.lock().join_error.clone()
+    }
+
+    pub(super) fn isolation(&self) -> Isolation {
+        self.state.lock().slots.options.isolation
+    }
+
+    /// Wakes the tasks that wait in [`Shared::progress`].
+    pub(super) fn report_progress(&self) {
+        self.progress.notify_waiters();
     }
 
     pub(super) fn has_ended(&self) -> bool {

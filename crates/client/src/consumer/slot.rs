@@ -95,6 +95,10 @@ pub(super) struct Slot {
     /// if its offset lies beyond the end of the log. The new position must be committed, so that
     /// any later owner of the partition starts at the same offset.
     pub(super) must_commit_start: bool,
+    /// The last record that was delivered, unless a transaction has committed or rewound it.
+    pub(super) delivered: Option<Offset>,
+    /// The offset from which to read after a failed transaction, if the group has committed none.
+    pub(super) rewound_to: Option<Offset>,
     misses: u8,
     buffer: Buffer,
     /// The error to return after the buffered records. A non-retriable error stops reading.
@@ -124,6 +128,8 @@ impl Slot {
             was_reset: false,
             is_out_of_range: false,
             must_commit_start: false,
+            delivered: None,
+            rewound_to: None,
             misses: 0,
             buffer: Buffer::default(),
             failure: None,
@@ -143,6 +149,14 @@ impl Slot {
             StartAt::Offset(offset) => self.begin_at(Offset(offset)),
             StartAt::At(at) => self.start = Start::Needed(Lookup::Log(at)),
         }
+    }
+
+    /// Goes back to the group's offset, because the delivered records' transaction has failed.
+    pub(super) fn rewind(&mut self) {
+        let start = self.marks.last_committed();
+        self.seek(StartAt::Offset(start.0));
+        (self.start, self.delivered) = (Start::Needed(Lookup::Committed), None);
+        self.rewound_to = Some(start);
     }
 
     /// Begins to read at an offset.
@@ -323,6 +337,7 @@ impl Slot {
             if is_wanted {
                 self.position = record.offset.next();
                 self.marks.handed_out(record.offset, epoch);
+                self.delivered = Some(record.offset);
             }
             self.pass_finished();
             if is_wanted {

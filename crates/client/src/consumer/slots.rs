@@ -62,6 +62,9 @@ pub(super) struct Slots {
     pub(super) starved: bool,
     /// True if any offset has been committed, or one beyond the end of a log must be replaced.
     pub(super) commits: bool,
+    /// `Some` if transactions commit the offsets. It holds the partitions that were taken away with
+    /// a delivered record that is not committed, each with that record's offset.
+    pub(super) orphans: Option<HashMap<SlotId, (TopicPartition, Offset)>>,
 }
 
 impl Slots {
@@ -77,6 +80,7 @@ impl Slots {
             reserved_bytes: 0,
             starved: false,
             commits: false,
+            orphans: None,
         }
     }
 
@@ -123,6 +127,9 @@ impl Slots {
             self.by_name.remove(&slot.partition);
             self.todo.remove(&id);
             self.ready.retain(|ready| *ready != id);
+            if let (Some(orphans), Some(delivered)) = (&mut self.orphans, slot.delivered) {
+                orphans.insert(id, (slot.partition, delivered));
+            }
         }
     }
 
@@ -327,11 +334,14 @@ impl Slots {
 
     /// Returns the offsets to commit for the partitions in `of`, or for all partitions if it is
     /// `None`. Uncommitted start offsets are included only if the application has ever marked a
-    /// record or committed an offset.
+    /// record or committed an offset. There are none if transactions commit the offsets.
     pub(super) fn committable(
         &self,
         of: Option<&BTreeSet<SlotId>>,
     ) -> Vec<(SlotId, AssignedPartition, Committable)> {
+        if self.orphans.is_some() {
+            return Vec::new();
+        }
         let commits = self.commits || self.by_id.values().any(|slot| slot.marks.any());
         let of_slot = |slot: &Slot| {
             let start = || slot.marks.uncommitted_start().filter(|_| commits);

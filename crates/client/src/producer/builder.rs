@@ -134,6 +134,6 @@ impl ProducerBuilder {
     )]
     pub async fn build(self) -> Result<Producer> {
         self.settings.check()?;
-        Ok(Producer::start(self.client, self.settings))
+        Ok(Producer::start(self.client, self.settings, None))
     }
 }

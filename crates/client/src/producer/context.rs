@@ -1,6 +1,7 @@
 //! The driver's streams, timers and producer id, which all partitions use.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -8,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use tidelog_producer::Identity;
 use tokio::time::Instant;
 
+use super::enlistment::Enlistment;
 use super::links::Links;
 use super::settings::Settings;
 use super::stall::StallWarnings;
@@ -27,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) links: Links,
+    /// `None` unless the producer sends transactions.
+    pub(crate) enlistment: Option<Arc<Enlistment>>,
     pub(crate) stalls: StallWarnings,
     pub(crate) started: Instant,
     /// The producer id and epoch that new send queues start with.
@@ -37,14 +41,20 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(client: Client, settings: Settings, links: Links) -> Self {
+    pub(crate) fn new(
+        client: Client,
+        settings: Settings,
+        links: Links,
+        enlistment: Option<Arc<Enlistment>>,
+    ) -> Self {
         Self {
             client,
             settings,
             links,
             stalls: StallWarnings::default(),
             started: Instant::now(),
-            identity: None,
+            identity: enlistment.as_ref().map(|enlistment| enlistment.identity()),
+            enlistment,
             identities: FuturesUnordered::new(),
             identity_failures: 0,
             timers: BTreeSet::new(),

@@ -138,6 +138,11 @@ impl DeliveryFuture {
             slot: None,
         }
     }
+
+    /// Returns the record's batch, if the record is its first.
+    pub(crate) fn new_batch(&self) -> Option<Arc<Completion>> {
+        (self.offset_delta == 0).then(|| Arc::clone(&self.batch))
+    }
 }
 
 impl Future for DeliveryFuture {

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::context::Context;
+use super::enlistment::Enlistment;
 use super::links::{LinkEvent, LinkUpdates, Links};
 use super::partition::Partition;
 use super::settings::Settings;
@@ -32,9 +33,18 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(client: Client, settings: Settings, shared: Arc<Shared>) -> Self {
-        let (links, events) = Links::new(client.clone(), &settings);
-        let context = Context::new(client, settings, links);
+    pub(crate) fn new(
+        client: Client,
+        settings: Settings,
+        shared: Arc<Shared>,
+        enlistment: Option<Arc<Enlistment>>,
+    ) -> Self {
+        let (links, events) = Links::new(
+            client.clone(),
+            &settings,
+            enlistment.as_ref().map(|enlistment| enlistment.id.clone()),
+        );
+        let context = Context::new(client, settings, links, enlistment);
         Self {
             shared,
             context,
@@ -50,7 +60,7 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let sent = Arc::clone(&self.context.links.sent);
         let mut metadata = self.context.client.inner.metadata.subscribe();
-        if self.context.settings.idempotent {
+        if self.context.settings.idempotent && self.context.identity.is_none() {
             self.context.request_identity(None, Duration::ZERO);
         }
         loop {
@@ -113,9 +123,11 @@ impl Driver {
     ///
     /// A deleted topic may be restored, and its partitions then still remember this producer's
     /// sequence numbers. To avoid a clash, send queues created from now on use a new producer id.
+    /// A transaction cannot change its id, so it fails if it has written to the topic.
     fn fail_retired(&mut self) {
         let retired = self.shared.topics.drain_retired();
-        if !retired.is_empty() && self.context.identity.take().is_some() {
+        if !retired.is_empty() && self.context.enlistment.is_none() && self.context.identity.take().is_some()
+        {
             self.context.request_identity(None, Duration::ZERO);
         }
         for (topic, error) in retired {

@@ -9,15 +9,17 @@ use tidelog_types::{ErrorCode, TopicName};
 use tokio::sync::{SemaphorePermit, TryAcquireError};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::conditional::ConditionalAppend;
 use super::delivery::DeliveryFuture;
 use super::driver::Driver;
+use super::enlistment::Enlistment;
 use super::lanes::OnceFuture;
 use super::once::{OnceSender, no_window};
 use super::send_error::SendError;
 use super::settings::Settings;
 use super::shared::Shared;
-use super::topics::Topic;
 use super::topics::queue::{EnqueueError, closed};
+use super::topics::{Topic, goes_anywhere};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{OnceMetadata, Record, RecordMetadata};
@@ -85,10 +87,10 @@ impl Drop for Handle {
 }
 
 impl Producer {
-    pub(crate) fn start(client: Client, settings: Settings) -> Self {
+    pub(crate) fn start(client: Client, settings: Settings, enlistment: Option<Arc<Enlistment>>) -> Self {
         let metadata = Arc::clone(&client.inner.metadata);
         let shared = Arc::new(Shared::new(metadata, &settings));
-        tokio::spawn(Driver::new(client.clone(), settings, Arc::clone(&shared)).run());
+        tokio::spawn(Driver::new(client.clone(), settings, Arc::clone(&shared), enlistment).run());
         let handle = Handle {
             shared,
             settings,
@@ -209,6 +211,92 @@ impl Producer {
             tokio::spawn(OnceSender::new(producer, queue.id, queue.partition.clone(), topic.id).run());
         }
         Ok(outcome)
+    }
+
+    /// Stores a record only if it gets `offset`, that is, if its partition ends there. Of writers
+    /// that expect the same offset, at most one succeeds. The others fail with `OFFSET_MISMATCH`,
+    /// and [`Error::end_offset`] is the partition's end.
+    ///
+    /// ```no_run
+    /// # async fn example(producer: tidelog_client::Producer) -> tidelog_client::Result<()> {
+    /// use tidelog_client::Record;
+    ///
+    /// match producer.send_at(Record::to("accounts").partition(0).value("withdraw 20"), 42).await {
+    ///     Ok(_) => println!("stored"),
+    ///     Err(error) if error.end_offset().is_some() => println!("read the newer records, and decide again"),
+    ///     Err(error) => return Err(error),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// - Expect your consumer's [position](crate::Consumer::position). The markers of transactions
+    ///   take offsets too.
+    /// - The record needs a key or a partition, unless the topic has only one.
+    /// - It is always acknowledged by all in-sync replicas, and is not compressed.
+    /// - It has no order with the records of other calls, and [`flush`](Self::flush) does not wait
+    ///   for it. If the call is cancelled, it may still be stored.
+    pub async fn send_at(&self, record: Record, offset: u64) -> Result<RecordMetadata> {
+        self.send_all_at(vec![record], offset).await
+    }
+
+    /// Like [`send_at`](Self::send_at), but stores all of these records or none. They must belong
+    /// to one partition and fit into one batch. Returns the place of the first.
+    pub async fn send_all_at(&self, mut records: Vec<Record>, offset: u64) -> Result<RecordMetadata> {
+        let Handle {
+            shared,
+            settings,
+            client,
+        } = &*self.handle;
+        let first = records
+            .first()
+            .ok_or_else(|| Error::invalid("there are no records to send; pass at least one"))?;
+        let topic = self.topic(&first.topic).await?;
+        let partition = topic.queue_for(first)?.partition.clone();
+        let (has_choice, mut charge) = (topic.queues().len() > 1, 0_usize);
+        for record in &mut records {
+            let is_elsewhere =
+                record.topic != topic.name().as_str() || topic.queue_for(record)?.partition != partition;
+            if is_elsewhere || (has_choice && goes_anywhere(record)) {
+                return Err(Error::invalid(format!(
+                    "the records for offset {offset} of topic {} do not name one partition; give all of them \
+                     the same key or partition",
+                    topic.name()
+                )));
+            }
+            charge += self.charge(record)? as usize;
+            record.timestamp_ms.get_or_insert_with(now_ms);
+        }
+        let limit = settings.max_request_size.min(settings.buffer_memory);
+        if charge > limit {
+            return Err(Error::invalid(format!(
+                "the records for {partition} have {charge} bytes, and one batch may have {limit}; send \
+                 fewer, or raise max_request_size and buffer_memory"
+            )));
+        }
+        let _room = self.reserve(charge as u32).await?;
+        let stored = RecordMetadata {
+            topic: partition.topic.clone(),
+            partition: partition.partition.0,
+            offset,
+            timestamp_ms: records[0].timestamp_ms.unwrap_or_default(),
+        };
+        let append = ConditionalAppend {
+            partition,
+            topic_id: topic.id,
+            expected: offset,
+            records,
+        };
+        shared
+            .writers
+            .append(&client.inner, &append, settings.delivery_timeout)
+            .await?;
+        Ok(stored)
+    }
+
+    /// Returns the size to which brokers have limited this producer's batches, in bytes.
+    pub(crate) fn batch_limit(&self) -> usize {
+        self.handle.shared.topics.batch_limit()
     }
 
     /// Returns the topic's `message.id.window.ms`. Zero means that it has none, which a broker has

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_producer::BatchId;
+use tidelog_types::TransactionalId;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
@@ -38,6 +39,7 @@ const MAX_QUEUED_EVENTS: usize = 64;
 pub(crate) struct Links {
     client: Client,
     acks: Acks,
+    transactional_id: Option<TransactionalId>,
     request_timeout: Duration,
     by_address: HashMap<String, Link>,
     events: mpsc::Sender<LinkEvent>,
@@ -138,11 +140,16 @@ pub(crate) enum Outcome {
 }
 
 impl Links {
-    pub(crate) fn new(client: Client, settings: &Settings) -> (Self, mpsc::Receiver<LinkEvent>) {
+    pub(crate) fn new(
+        client: Client,
+        settings: &Settings,
+        transactional_id: Option<TransactionalId>,
+    ) -> (Self, mpsc::Receiver<LinkEvent>) {
         let (events, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
         let links = Self {
             client,
             acks: settings.acks,
+            transactional_id,
             request_timeout: settings.request_timeout,
             by_address: HashMap::new(),
             events,
@@ -210,7 +217,12 @@ impl Links {
             if !link.outgoing.is_empty() {
                 let correlation_id = self.next_correlation_id;
                 self.next_correlation_id += 1;
-                link.dispatch(correlation_id, self.acks, self.request_timeout, now);
+                link.dispatch(
+                    correlation_id,
+                    (self.acks, self.transactional_id.clone()),
+                    self.request_timeout,
+                    now,
+                );
             }
             if let State::Open(requests) = &link.state
                 && requests.capacity() > 0
@@ -319,7 +331,13 @@ impl Link {
         self.unanswered.values().next().map(|oldest| oldest.deadline)
     }
 
-    fn dispatch(&mut self, correlation_id: u64, acks: Acks, request_timeout: Duration, now: Duration) {
+    fn dispatch(
+        &mut self,
+        correlation_id: u64,
+        (acks, transactional_id): (Acks, Option<TransactionalId>),
+        request_timeout: Duration,
+        now: Duration,
+    ) {
         let outgoing = std::mem::take(&mut self.outgoing);
         self.outgoing_bytes = 0;
         let batches = outgoing.iter().map(|one| (one.queue, one.batch)).collect();
@@ -329,6 +347,7 @@ impl Link {
         let request = ProduceRequest {
             correlation_id,
             acks,
+            transactional_id,
             // The broker gets a shorter timeout than the client uses. A broker with slow followers
             // can then return a timeout error before the client considers it dead.
             timeout: request_timeout.mul_f64(0.75),

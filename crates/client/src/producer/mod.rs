@@ -10,12 +10,14 @@
 //!    sent, retried or failed.
 //!
 //! Records whose message id is to be checked share only the buffer memory with that path. They wait
-//! in [`lanes`], and [`once`] sends them.
+//! in [`lanes`], and [`once`] sends them. So do [`conditional`] appends, which do not wait.
 
 mod builder;
+mod conditional;
 mod context;
 mod delivery;
 mod driver;
+mod enlistment;
 mod handle;
 mod lanes;
 mod links;
@@ -30,6 +32,10 @@ mod sticky;
 #[cfg(test)]
 mod tests;
 mod topics;
+
+pub(crate) use delivery::Completion;
+pub(crate) use enlistment::Enlistment;
+pub(crate) use settings::Settings;
 
 pub use builder::ProducerBuilder;
 pub use delivery::DeliveryFuture;

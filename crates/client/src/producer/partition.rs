@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_producer::{AttemptOutcome, BatchId, Cause, Effect, FailureReason, NewBatch, Part, SendQueue};
+use tidelog_producer::{
+    AttemptOutcome, BatchId, Cause, Effect, FailureReason, Identity, NewBatch, Part, SendQueue,
+};
 use tidelog_record::{Batch, BatchBuilder, BuildError};
 use tidelog_types::advice::with_advice;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerStamp, TopicPartition};
@@ -46,6 +48,8 @@ pub(crate) struct Partition {
     wake: Option<Duration>,
     /// The time since which the partition has had pending records without any acknowledgement.
     waits_since: Option<Duration>,
+    /// The producer id and epoch of the last transaction that sent a batch here.
+    transaction: Option<Identity>,
 }
 
 #[derive(Debug)]
@@ -116,6 +120,7 @@ impl Partition {
             leader: None,
             wake: None,
             waits_since: None,
+            transaction: None,
         }
     }
 
@@ -132,6 +137,13 @@ impl Partition {
         let expired = self.send_queue.expire(now);
         self.perform(expired, None, context);
         self.expire_waiting(context);
+        if let Some(error) = context
+            .enlistment
+            .as_ref()
+            .and_then(|enlistment| enlistment.failure())
+        {
+            self.deny(error);
+        }
         let halt = if self.has_work() {
             self.advance(context, now)
         } else {
@@ -198,6 +210,9 @@ impl Partition {
                     .map_or(1, |in_flight| in_flight.record_count);
                 let into = self.split(batch, &refusal, context);
                 let error = with_size_advice(refusal, record_count);
+                if context.enlistment.is_some() && error.code() != Some(ErrorCode::OutOfOrderSequenceNumber) {
+                    self.send_queue.note_error(&error);
+                }
                 match into {
                     Some(into) => AttemptOutcome::Split { error, into },
                     None => AttemptOutcome::Refused { error, at_once },
@@ -263,6 +278,11 @@ impl Partition {
 
     /// Fails all batches because the topic was deleted, and stops the timer.
     pub(crate) fn retire(&mut self, error: &Error, context: &mut Context) {
+        if let Some(enlistment) = &context.enlistment
+            && self.transaction == Some(enlistment.identity())
+        {
+            enlistment.fail(error.clone().context(&self.queue.partition));
+        }
         self.abort(error);
         context.set_timer(self.queue.id, &mut self.wake, None);
     }
@@ -344,6 +364,14 @@ impl Partition {
         let id = self.next_batch;
         self.next_batch += 1;
         let record_count = batch.builder.record_count();
+        if let Some(identity) = context
+            .enlistment
+            .as_ref()
+            .map(|enlistment| enlistment.identity())
+            && self.transaction.replace(identity) != Some(identity)
+        {
+            self.send_queue.set_identity(identity);
+        }
         let effect = self.send_queue.send(NewBatch {
             id,
             record_count,
@@ -371,6 +399,7 @@ impl Partition {
                     self.settle(batch, Err(error.with_maybe_written(maybe_written)));
                 }
                 Effect::Split { batch, error } => self.replace(batch, error),
+                Effect::RaiseEpoch(_) if context.enlistment.is_some() => self.fail_transaction(context),
                 Effect::RaiseEpoch(identity) => {
                     tracing::debug!(
                         partition = %self.queue.partition,
@@ -380,6 +409,18 @@ impl Partition {
                     context.request_identity(Some((self.queue.id, identity)), Duration::ZERO);
                 }
             }
+        }
+    }
+
+    /// Fails the transaction after a gap in the sequences, which only a new epoch can close.
+    fn fail_transaction(&mut self, context: &Context) {
+        let error = self.send_queue.last_error().cloned().unwrap_or_else(|| {
+            let text = "a batch of the transaction was not stored; abort the transaction, and repeat it";
+            Error::new(ErrorKind::Refused(ErrorCode::TransactionAbortable), text)
+        });
+        self.deny(&error);
+        if let Some(enlistment) = &context.enlistment {
+            enlistment.fail(error.context(&self.queue.partition));
         }
     }
 
@@ -393,7 +434,7 @@ impl Partition {
         let Some(in_flight) = self.batches.get_mut(&batch) else {
             return;
         };
-        match in_flight.payload.stamped(stamp) {
+        match in_flight.payload.stamped(stamp, context.enlistment.is_some()) {
             Ok(sealed) => {
                 in_flight.settler.sent = true;
                 let data = BatchToProduce {
@@ -456,10 +497,17 @@ impl Partition {
 impl Payload {
     /// Returns the batch, sealed with the given producer stamp (id, epoch and sequence number). The
     /// batch is built only once. Later calls rewrite the stamp only if it has changed.
-    fn stamped(&mut self, stamp: Option<ProducerStamp>) -> Result<&Batch, BuildError> {
+    fn stamped(
+        &mut self,
+        stamp: Option<ProducerStamp>,
+        is_transactional: bool,
+    ) -> Result<&Batch, BuildError> {
         let nothing = Self::Open(BatchBuilder::new(tidelog_record::Compression::None));
         let sealed = match std::mem::replace(self, nothing) {
-            Self::Open(builder) => builder.build(stamp)?,
+            Self::Open(builder) => match stamp.filter(|_| is_transactional) {
+                Some(stamp) => builder.build(None)?.stamped_in_transaction(stamp),
+                None => builder.build(stamp)?,
+            },
             Self::Sealed(batch) if batch.info().producer == stamp => batch,
             Self::Sealed(batch) => batch.stamped(stamp),
         };

@@ -50,7 +50,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let bound = |name: &str, value: usize, min: usize, max: usize| {
             if (min..=max).contains(&value) {
                 return Ok(());

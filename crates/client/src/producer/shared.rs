@@ -7,6 +7,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::conditional::Writers;
 use super::delivery::Completion;
 use super::lanes::Lanes;
 use super::settings::Settings;
@@ -19,6 +20,7 @@ use crate::metadata::Metadata;
 pub(crate) struct Shared {
     pub(crate) topics: Topics,
     pub(super) lanes: Lanes,
+    pub(super) writers: Writers,
     pub(super) started: Instant,
     /// Semaphore with one permit per free byte of buffer memory. It is closed once the producer
     /// stops accepting records.
@@ -40,6 +42,7 @@ impl Shared {
         Self {
             topics: Topics::new(metadata, settings.batches()),
             lanes: Lanes::default(),
+            writers: Writers::default(),
             started: Instant::now(),
             room: Arc::new(Semaphore::new(settings.buffer_memory)),
             scheduled: Mutex::default(),

@@ -148,6 +148,13 @@ impl Topics {
         topics.flat_map(of_topic).collect()
     }
 
+    /// Returns the lowest limit on batches that any topic has learned, in bytes.
+    pub(crate) fn batch_limit(&self) -> usize {
+        let by_name = self.by_name.read();
+        let limits = by_name.values().map(|topic| topic.batch_limit());
+        limits.min().unwrap_or(usize::MAX)
+    }
+
     fn grow(&self, topic: &Topic, count: u32) {
         if topic.queues.read().len() >= count as usize {
             return;

@@ -184,5 +184,6 @@ pub(super) fn refusal(code: ErrorCode) -> v1::Error {
         message: "as the test wants".to_owned(),
         leader: None,
         records: Vec::new(),
+        end_offset: None,
     }
 }

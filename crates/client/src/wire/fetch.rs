@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_proto::v1;
-use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use tidelog_types::{Isolation, LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,6 +23,7 @@ pub(crate) struct FetchRequest {
     pub(crate) max_wait: Duration,
     pub(crate) min_bytes: u32,
     pub(crate) max_bytes: u32,
+    pub(crate) isolation: Isolation,
     pub(crate) partitions: Vec<PartitionRequest>,
 }
 
@@ -92,6 +93,7 @@ fn request(fetch: FetchRequest) -> v1::FetchRequest {
         min_bytes: fetch.min_bytes,
         max_bytes: fetch.max_bytes,
         plain_records: false,
+        uncommitted: fetch.isolation == Isolation::Uncommitted,
         partitions: fetch.partitions.into_iter().map(partition).collect(),
     }
 }

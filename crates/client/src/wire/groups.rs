@@ -69,6 +69,15 @@ pub(crate) async fn commit(
     offsets: Vec<OffsetToCommit>,
     timeout: Duration,
 ) -> Result<Vec<(TopicPartition, Error)>, RefusalWithHint> {
+    let message = commit_request(group, committer, offsets);
+    commit_failures(groups_client(channel).commit(request(message, timeout)).await)
+}
+
+pub(super) fn commit_request(
+    group: &str,
+    committer: Committer,
+    offsets: Vec<OffsetToCommit>,
+) -> v1::CommitRequest {
     let offset = |offset: OffsetToCommit| v1::OffsetToCommit {
         topic: offset.partition.topic.into(),
         partition: offset.partition.partition.0,
@@ -77,13 +86,17 @@ pub(crate) async fn commit(
         leader_epoch: offset.leader_epoch,
         metadata: offset.metadata,
     };
-    let message = v1::CommitRequest {
+    v1::CommitRequest {
         group_id: group.to_owned(),
         member_id: committer.member_id,
         member_epoch: committer.member_epoch,
         offsets: offsets.into_iter().map(offset).collect(),
-    };
-    let result = groups_client(channel).commit(request(message, timeout)).await;
+    }
+}
+
+pub(super) fn commit_failures(
+    result: Result<tonic::Response<v1::CommitResponse>, tonic::Status>,
+) -> Result<Vec<(TopicPartition, Error)>, RefusalWithHint> {
     let response = result
         .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
@@ -124,6 +137,8 @@ pub(crate) async fn offsets(
 ) -> Result<GroupOffsets, RefusalWithHint> {
     let mut message = v1::OffsetsRequest {
         group_id: group.to_owned(),
+        // A member is about to read from these offsets.
+        stable: !committer.member_id.is_empty(),
         member_id: committer.member_id,
         member_epoch: committer.member_epoch,
         partitions: by_topic(of),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidelog_proto::v1;
 use tidelog_proto::v1::log_client::LogClient;
-use tidelog_types::{LeaderEpoch, TopicId, TopicPartition};
+use tidelog_types::{Isolation, LeaderEpoch, TopicId, TopicPartition};
 
 use super::{RefusalWithHint, id_bytes, refused, request, status_error, topic_partition};
 use crate::connection::Channel;
@@ -56,7 +56,11 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time that the client waits for the leader's response in addition to `DELETE_TIMEOUT`.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 
-impl LeaderOperation for OffsetAt {
+/// Operation that looks up an offset among those that a reader with this isolation can read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FindOffset(pub(crate) OffsetAt, pub(crate) Isolation);
+
+impl LeaderOperation for FindOffset {
     type Output = PartitionOffset;
 
     async fn request(
@@ -70,10 +74,11 @@ impl LeaderOperation for OffsetAt {
             partition: partition_query.partition.partition.0,
             topic_id: partition_query.topic_id.map(id_bytes),
             leader_epoch: partition_query.leader_epoch.map(|epoch| epoch.0),
-            at: Some(match partition_query.operation {
-                Self::Earliest => At::Earliest(true),
-                Self::Latest => At::Latest(true),
-                Self::Timestamp(timestamp_ms) => At::TimestampMs(timestamp_ms),
+            committed: partition_query.operation.1 == Isolation::Committed,
+            at: Some(match partition_query.operation.0 {
+                OffsetAt::Earliest => At::Earliest(true),
+                OffsetAt::Latest => At::Latest(true),
+                OffsetAt::Timestamp(timestamp_ms) => At::TimestampMs(timestamp_ms),
             }),
         };
         let message = v1::ListOffsetsRequest {
@@ -171,8 +176,12 @@ impl LeaderOperation for ReadAt {
         let item = |item: v1::PartitionFetched| {
             Ok(PartitionResult {
                 partition: topic_partition(&item.topic, item.partition)?,
-                outcome: refused(item.error)
-                    .map(|()| (item.log_start_offset..item.high_watermark, item.batches)),
+                outcome: refused(item.error).map(|()| {
+                    (
+                        item.log_start_offset..item.stable_offset.unwrap_or(item.high_watermark),
+                        item.batches,
+                    )
+                }),
             })
         };
         response.partitions.into_iter().map(item).collect()

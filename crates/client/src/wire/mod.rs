@@ -13,6 +13,7 @@ pub(crate) mod queue_messages;
 pub(crate) mod queues;
 pub(crate) mod security;
 pub(crate) mod session;
+pub(crate) mod transactions;
 pub(crate) mod work;
 
 use std::error::Error as _;
@@ -216,6 +217,7 @@ mod tests {
                 address: "two:7171".into(),
             }),
             records: vec![3],
+            end_offset: None,
         });
         assert_eq!(refusal.error.code(), Some(ErrorCode::NotLeaderOrFollower));
         assert_eq!(refusal.records, [3]);

@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_producer::Identity;
 use tidelog_proto::v1;
-use tidelog_types::{LeaderEpoch, Offset, ProducerStamp, RecordOffset, TopicId, TopicPartition};
+use tidelog_types::{
+    LeaderEpoch, Offset, ProducerStamp, RecordOffset, TopicId, TopicPartition, TransactionalId,
+};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -31,6 +33,7 @@ pub(crate) struct BatchToProduce {
 pub(crate) struct ProduceRequest {
     pub(crate) correlation_id: u64,
     pub(crate) acks: Acks,
+    pub(crate) transactional_id: Option<TransactionalId>,
     pub(crate) timeout: Duration,
     pub(crate) batches: Vec<BatchToProduce>,
 }
@@ -97,6 +100,7 @@ fn message(request: ProduceRequest) -> v1::ProduceRequest {
         acks: acks(request.acks).into(),
         timeout_ms: (request.timeout.as_millis() as u32).max(1),
         partitions: request.batches.into_iter().map(partition).collect(),
+        transactional_id: request.transactional_id.map(String::from).unwrap_or_default(),
     }
 }
 
@@ -125,51 +129,101 @@ pub(crate) async fn produce_once(
     once: OnceRequest,
 ) -> Result<Vec<RecordOffset>, RefusalWithHint> {
     let count = once.records.len();
-    let record = |record: Record| {
-        let headers = record.headers.into_iter();
-        v1::Record {
-            key: record.key,
-            value: record.value,
-            headers: headers
-                .map(|header| v1::Header {
-                    key: header.key,
-                    value: header.value,
-                })
-                .collect(),
-            timestamp_ms: record.timestamp_ms,
-            ..Default::default()
-        }
-    };
     let records = v1::PlainRecords {
         records: once.records.into_iter().map(record).collect(),
         producer: None,
     };
-    let message = v1::ProduceRequest {
-        correlation_id: 0,
-        acks: acks(once.acks).into(),
-        // Nine tenths of the client's timeout, so that the leader can report its own timeout first.
-        timeout_ms: u32::try_from(once.timeout.as_millis() / 10 * 9)
-            .unwrap_or(u32::MAX)
-            .max(1),
-        partitions: vec![v1::PartitionProduce {
-            topic: once.partition.topic.into(),
-            partition: once.partition.partition.0,
-            topic_id: Some(id_bytes(once.topic_id)),
-            leader_epoch: Some(once.leader_epoch.0),
-            data: Some(v1::partition_produce::Data::Once(records)),
-        }],
+    let part = v1::PartitionProduce {
+        topic: once.partition.topic.into(),
+        partition: once.partition.partition.0,
+        topic_id: Some(id_bytes(once.topic_id)),
+        leader_epoch: Some(once.leader_epoch.0),
+        data: Some(v1::partition_produce::Data::Once(records)),
     };
-    let response = log::client(channel).produce(request(message, once.timeout)).await;
-    let response = response.map_err(|status| RefusalWithHint::new(status_error(&status)))?;
-    let invalid = || RefusalWithHint::new(malformed("list of offsets").with_maybe_written(true));
-    let produced = response.into_inner().partitions.pop().ok_or_else(invalid)?;
-    refused(produced.error)?;
+    let produced = produce_one(channel, part, once.acks, once.timeout).await?;
     let place = |(index, offset): (u32, &u64)| RecordOffset {
         offset: Offset(*offset),
         is_duplicate: produced.duplicates.binary_search(&index).is_ok(),
     };
     let places: Vec<_> = (0..).zip(&produced.offsets).map(place).collect();
-    (places.len() == count).then_some(places).ok_or_else(invalid)
+    (places.len() == count)
+        .then_some(places)
+        .ok_or_else(lacks_offsets)
+}
+
+/// Records that must begin at an offset.
+#[derive(Debug)]
+pub(crate) struct ConditionalRequest {
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) expected: u64,
+    pub(crate) stamp: ProducerStamp,
+    pub(crate) timeout: Duration,
+    pub(crate) records: Vec<Record>,
+}
+
+/// Appends the records if the partition ends at the expected offset.
+pub(crate) async fn produce_at(channel: Channel, at: ConditionalRequest) -> Result<(), RefusalWithHint> {
+    let records = v1::PlainRecords {
+        records: at.records.into_iter().map(record).collect(),
+        producer: Some(v1::ProducerStamp {
+            producer_id: at.stamp.id.0,
+            producer_epoch: at.stamp.epoch.0.into(),
+            base_sequence: at.stamp.base_sequence.to_wire().unsigned_abs(),
+        }),
+    };
+    let part = v1::PartitionProduce {
+        topic: at.partition.topic.into(),
+        partition: at.partition.partition.0,
+        topic_id: Some(id_bytes(at.topic_id)),
+        leader_epoch: Some(at.leader_epoch.0),
+        data: Some(v1::partition_produce::Data::At(v1::ConditionalAppend {
+            expected_offset: at.expected,
+            data: Some(v1::conditional_append::Data::Records(records)),
+        })),
+    };
+    produce_one(channel, part, Acks::All, at.timeout).await.map(drop)
+}
+
+async fn produce_one(
+    channel: Channel,
+    part: v1::PartitionProduce,
+    level: Acks,
+    timeout: Duration,
+) -> Result<v1::PartitionProduced, RefusalWithHint> {
+    let message = v1::ProduceRequest {
+        acks: acks(level).into(),
+        // Nine tenths of the client's timeout, so that the leader can report its own timeout first.
+        timeout_ms: u32::try_from(timeout.as_millis() / 10 * 9)
+            .unwrap_or(u32::MAX)
+            .max(1),
+        partitions: vec![part],
+        ..Default::default()
+    };
+    let response = log::client(channel).produce(request(message, timeout)).await;
+    let response = response.map_err(|status| RefusalWithHint::new(status_error(&status)))?;
+    let mut produced = response.into_inner().partitions.pop().ok_or_else(lacks_offsets)?;
+    refused(produced.error.take())?;
+    Ok(produced)
+}
+
+fn lacks_offsets() -> RefusalWithHint {
+    RefusalWithHint::new(malformed("list of offsets").with_maybe_written(true))
+}
+
+fn record(record: Record) -> v1::Record {
+    let headers = record.headers.into_iter().map(|header| v1::Header {
+        key: header.key,
+        value: header.value,
+    });
+    v1::Record {
+        key: record.key,
+        value: record.value,
+        headers: headers.collect(),
+        timestamp_ms: record.timestamp_ms,
+        ..Default::default()
+    }
 }
 
 /// Requests a new producer id, or the epoch after `current`.
@@ -187,11 +241,11 @@ pub(crate) async fn init_producer(
         .await;
     let answer = result.map_err(|status| status_error(&status))?.into_inner();
     super::accepted(answer.error)?;
-    let fields = || {
-        let id = i64::try_from(answer.producer_id).ok()?;
-        let epoch = i16::try_from(answer.producer_epoch).ok()?;
-        ProducerStamp::from_wire(id, epoch, 0)
-    };
+    identity(answer.producer_id, answer.producer_epoch)
+}
+
+pub(super) fn identity(id: u64, epoch: u32) -> Result<Identity> {
+    let fields = || ProducerStamp::from_wire(i64::try_from(id).ok()?, i16::try_from(epoch).ok()?, 0);
     let stamp = fields().ok_or_else(|| malformed("producer id or epoch"))?;
     Ok(Identity {
         id: stamp.id,
