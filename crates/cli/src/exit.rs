@@ -126,6 +126,7 @@ fn of_client(error: &tidelog_client::Error) -> Exit {
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
             | ErrorCode::GroupIdNotFound
+            | ErrorCode::TransactionalIdNotFound
             | ErrorCode::ResourceNotFound,
         ) => Exit::NotFound,
         ErrorKind::Refused(

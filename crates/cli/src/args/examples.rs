@@ -179,6 +179,21 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog queue delete payment payment-dead --yes",
     ),
     (
+        "transaction list",
+        "  tidelog transaction list --longer-than 5m
+  tidelog transaction list --hanging -o json",
+    ),
+    (
+        "transaction describe",
+        "  tidelog transaction describe billing-1
+  tidelog transaction describe billing-1 -o json",
+    ),
+    (
+        "transaction abort",
+        "  tidelog transaction abort billing-1
+  tidelog transaction abort --hanging invoices-3",
+    ),
+    (
         "cluster status",
         "  tidelog cluster status
   tidelog cluster status --bootstrap 10.0.0.1:7171,10.0.0.2:7171 -o json",

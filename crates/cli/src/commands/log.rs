@@ -15,9 +15,10 @@ use tidelog_broker_server::read_topic_names;
 use tidelog_log::StoredPartition;
 use tidelog_record::{Batch, MAX_OPENED_BYTES};
 use tidelog_storage::{ReadOnlyStore, RocksStore};
-use tidelog_types::{BatchInfo, Offset, plural};
+use tidelog_types::{BatchInfo, BatchKind, Offset, TransactionOutcome, plural};
 use uuid::Uuid;
 
+use super::log_outcomes::UncommittedSpans;
 use crate::exit::{Exit, Failure};
 use crate::output::{
     self, Columns, FORMAT_HELP, Format, OutputFlag, OutputFormat, ShownHeader, ShownRecord, write_json_line,
@@ -58,6 +59,9 @@ pub(crate) struct DumpFlags {
     /// Print records instead of batches, as JSON or in the format given by --format
     #[arg(long)]
     records: bool,
+    /// Also print the records of open and aborted transactions
+    #[arg(long, requires = "records")]
+    uncommitted: bool,
     #[arg(short, long, value_name = "FORMAT", requires = "records", help = FORMAT_HELP)]
     format: Option<Format>,
     #[command(flatten)]
@@ -87,6 +91,9 @@ struct ShownBatch {
     size: u32,
     crc: String,
     sha256: String,
+    /// `data` for a batch of a transaction, and `commit` or `abort` for its marker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transaction: Option<&'static str>,
     #[serde(skip)]
     compression: &'static str,
     #[serde(skip)]
@@ -108,6 +115,12 @@ impl ShownBatch {
             size: info.size_bytes,
             crc: format!("{:08x}", header.crc),
             sha256: hex::encode(Sha256::digest(bytes)),
+            transaction: match info.kind {
+                BatchKind::Plain => None,
+                BatchKind::Transactional => Some("data"),
+                BatchKind::Marker(marker) if marker.outcome == TransactionOutcome::Commit => Some("commit"),
+                BatchKind::Marker(_) => Some("abort"),
+            },
             compression: header
                 .attributes
                 .compression()
@@ -202,6 +215,7 @@ fn dump(flags: &DumpFlags) -> Result<()> {
         // Skip data below the log start offset. Brokers physically remove that data at different
         // times, so their dumps would differ.
         let log_start = store.load(partition.local)?.log_start;
+        let mut uncommitted = None;
         for bytes in store.batches(partition.local, log_start)? {
             // The store knows a partition only by its local id.
             let bytes = bytes.map_err(|error| {
@@ -210,6 +224,15 @@ fn dump(flags: &DumpFlags) -> Result<()> {
             })?;
             let batch = Batch::framed(bytes.clone()).map_err(damaged)?;
             if flags.records {
+                let info = batch.info();
+                if info.kind == BatchKind::Transactional && !flags.uncommitted {
+                    if uncommitted.is_none() {
+                        uncommitted = Some(uncommitted_from(&store, partition, info.base_offset)?);
+                    }
+                    if uncommitted.as_ref().is_some_and(|found| found.contains(&info)) {
+                        continue;
+                    }
+                }
                 let place = (name.as_str(), partition.partition.partition.0);
                 dump_records(place, &batch, log_start, flags.format.as_ref(), &mut out)?;
                 continue;
@@ -229,6 +252,20 @@ fn dump(flags: &DumpFlags) -> Result<()> {
     check_complete(&store)
 }
 
+/// Reads ahead for the outcomes of transactions, up to the log's end or its first damage.
+fn uncommitted_from(
+    store: &ReadOnlyStore,
+    partition: StoredPartition,
+    from: Offset,
+) -> Result<UncommittedSpans> {
+    let mut found = UncommittedSpans::default();
+    let batches = store.batches(partition.local, from)?;
+    for batch in batches.map_while(|bytes| Batch::framed(bytes.ok()?).ok()) {
+        found.note(&batch.info());
+    }
+    Ok(found)
+}
+
 fn batch_columns(wide: bool) -> Columns {
     let mut names = vec![
         "TOPIC-ID",
@@ -242,7 +279,7 @@ fn batch_columns(wide: bool) -> Columns {
         "SHA256",
     ];
     if wide {
-        names.extend(["TIMESTAMP", "COMPRESSION", "PRODUCER"]);
+        names.extend(["TIMESTAMP", "COMPRESSION", "PRODUCER", "TRANSACTION"]);
     }
     names.push("TOPIC");
     Columns::new(&names)
@@ -267,7 +304,12 @@ fn cells(batch: &ShownBatch, wide: bool) -> Vec<String> {
             .producer
             .map(|(id, epoch, sequence)| format!("{id}/{epoch}@{sequence}"));
         let timestamp = batch.max_timestamp.to_string();
-        cells.extend([timestamp, batch.compression.to_owned(), output::or_dash(producer)]);
+        cells.extend([
+            timestamp,
+            batch.compression.to_owned(),
+            output::or_dash(producer),
+            output::or_dash(batch.transaction),
+        ]);
     }
     cells.push(output::or_dash(batch.topic.as_ref()));
     cells

@@ -13,12 +13,14 @@ mod dev;
 mod each;
 mod group;
 mod log;
+mod log_outcomes;
 mod produce;
 mod queue;
 mod recover;
 mod security;
 mod server;
 mod topic;
+mod transaction;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
@@ -53,6 +55,9 @@ pub(crate) enum Command {
     /// Work off topics record by record, with retries and dead letters
     #[command(subcommand)]
     Queue(queue::Command),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Transaction(transaction::Command),
     /// Show cluster status and health, and finalize upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -97,6 +102,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Consume(flags) => consume::run(flags),
         Command::Group(command) => group::run(command),
         Command::Queue(command) => queue::run(command),
+        Command::Transaction(command) => transaction::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::User(command) => security::user::run(command),
         Command::Token(command) => security::token::run(command),

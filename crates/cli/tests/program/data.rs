@@ -79,6 +79,7 @@ impl Fixture {
                 },
                 producers: Vec::new(),
                 append_ms: 0,
+                aborts: Vec::new(),
             });
         }
         store.close().unwrap();

@@ -71,7 +71,12 @@ async fn oldest_ms(admin: &Admin, queue: &QueueSummary) -> Option<i64> {
 }
 
 fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
-    let (name, message) = (&queue.name, &queue.hindrance.as_ref()?.message);
+    // Open transactions are part of normal work.
+    let hindrance = queue
+        .hindrance
+        .as_ref()
+        .filter(|it| it.kind != "open_transaction")?;
+    let (name, message) = (&queue.name, &hindrance.message);
     let (effect, action) = (message.split_once("; ")).unwrap_or((message, "look at the queue's partitions"));
     let title = format!("Queue \"{name}\" is held up");
     Some(HealthFinding {

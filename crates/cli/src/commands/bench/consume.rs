@@ -28,14 +28,16 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     let common = &flags.common;
     let (mut consumer, wanted) = super::prepared(signalled, prepare(flags)).await?;
     let progress = Progress::start("read", None, Some(wanted));
+    let ends = consumer.end_offsets().await?;
     let began = Instant::now();
     let (mut records, mut bytes) = (0, 0);
     while records < wanted {
         let record = tokio::select! {
             biased;
-            record = consumer.recv() => record?,
-            () = signalled.cancelled() => break,
+            record = consumer.recv_until(&ends) => record?,
+            () = signalled.cancelled() => None,
         };
+        let Some(record) = record else { break };
         records += 1;
         progress.set(records);
         bytes += record.value.as_ref().map_or(0, Bytes::len) as u64;
@@ -46,7 +48,7 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     super::ended(signalled, 0)
 }
 
-/// Returns a consumer positioned at the log start, and the number of records to read.
+/// Returns a consumer positioned at the log start, and the most records that it can read.
 async fn prepare(flags: &Flags) -> Result<(Consumer, u64)> {
     let common = &flags.common;
     let client = common.connect.client().await?;
@@ -58,8 +60,6 @@ async fn prepare(flags: &Flags) -> Result<(Consumer, u64)> {
     let ends = admin.list_offsets(at(OffsetAt::Latest)).await?;
     let offsets =
         |found: &BTreeMap<_, PartitionOffset>| found.values().map(|found| found.offset).sum::<u64>();
-    // Count every offset as a record. A benchmark topic has no gaps from transactions or
-    // compaction.
     let wanted = (offsets(&ends) - offsets(&starts)).min(flags.records.unwrap_or(u64::MAX));
     let from = StartAt::from(OffsetAt::Earliest);
     let assigned = partitions.into_iter().map(|partition| (partition, from));

@@ -22,6 +22,8 @@ pub(super) struct EndsQuery<'a> {
     pub(super) partitions: &'a [TopicPartition],
     /// The log end, or the first record at or after a timestamp.
     pub(super) at: OffsetAt,
+    /// False if a partition ends at its first open transaction.
+    pub(super) uncommitted: bool,
     pub(super) timeout: Duration,
 }
 
@@ -52,7 +54,11 @@ impl Ends {
             None => BTreeMap::new(),
         };
         let starts = admin.list_offsets(at(OffsetAt::Earliest)).await?;
-        let ends = admin.list_offsets(at(query.at)).await?;
+        let ends = if query.uncommitted {
+            admin.list_offsets(at(query.at)).await?
+        } else {
+            admin.list_committed_offsets(at(query.at)).await?
+        };
         let ends: BTreeMap<_, _> = ends
             .into_iter()
             .map(|(partition, end)| (partition, end.offset))

@@ -18,6 +18,7 @@ use tidelog_client::{Client, Consumer, OffsetAt, OffsetReset, TopicPartition};
 use tidelog_group::Subscription;
 use tokio_util::sync::CancellationToken;
 
+use super::transaction::warn_of_open;
 use super::with_cluster;
 use crate::args::{ConnectFlags, moment};
 use crate::exit::{Exit, Failure};
@@ -33,6 +34,8 @@ use topics::TopicFlags;
 
 /// Default timeout for joining a group.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for finding out whether open transactions end the reading early.
+const OPEN_TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Flags of `tidelog consume`.
 #[derive(Debug, Args)]
@@ -60,14 +63,15 @@ pub(crate) struct Flags {
     /// Same as --from beginning
     #[arg(long, hide = true, conflicts_with_all = ["from", "tail"])]
     from_beginning: bool,
-    /// Begin this many records before the end of each partition
+    /// Begin this many offsets before the end of each partition; transactions and compaction leave
+    /// offsets without a record
     #[arg(long, value_name = "N", conflicts_with_all = ["from", "group"])]
     tail: Option<u64>,
     /// Stop after this many records
     #[arg(short = 'n', long = "records", alias = "max-messages", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
-    /// Stop at the current end offsets; in a group, wait until this member has read or other
-    /// members have committed all records up to there
+    /// Stop at the current end offsets, or at an open transaction; in a group, wait until this
+    /// member has read or other members have committed all records up to there
     #[arg(long)]
     until_end: bool,
     /// Stop each partition at the first record at or after this time; same syntax as --from
@@ -79,6 +83,9 @@ pub(crate) struct Flags {
         conflicts_with = "until_end"
     )]
     until: Option<i64>,
+    /// Also print the records of open and aborted transactions
+    #[arg(long)]
+    uncommitted: bool,
     #[command(flatten)]
     filter: FilterFlags,
     /// Output format
@@ -188,6 +195,13 @@ async fn prepare(flags: &Flags) -> Result<Setup> {
         }
         None => None,
     };
+    if flags.until_end && !flags.uncommitted {
+        let _ = tokio::time::timeout(
+            OPEN_TRANSACTIONS_TIMEOUT,
+            warn_of_early_ends(&client, &partitions),
+        )
+        .await;
+    }
     let consumer = match &flags.group {
         Some(group) => join(flags, &client, group, &partitions, reset).await?,
         None => assign(flags, &client, &partitions).await?,
@@ -198,6 +212,16 @@ async fn prepare(flags: &Flags) -> Result<Setup> {
         ends,
         consumer,
     })
+}
+
+async fn warn_of_early_ends(client: &Client, partitions: &[TopicPartition]) {
+    let admin = client.admin();
+    for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
+        if let Ok(topic) = admin.describe_topic(of_topic[0].topic.as_str()).await {
+            let is_read = |number| of_topic.iter().any(|read| read.partition.0 == number);
+            warn_of_open(&admin, &topic, is_read).await;
+        }
+    }
 }
 
 impl Flags {
@@ -211,6 +235,7 @@ impl Flags {
             group: self.group.as_deref(),
             partitions,
             at: OffsetAt::Latest,
+            uncommitted: self.uncommitted,
             timeout: self.connect.timeout(),
         }
     }
@@ -240,6 +265,7 @@ async fn join(
         .group(group)
         .topics(flags.topics.topics.iter().map(String::as_str))
         .auto_offset_reset(reset)
+        .read_uncommitted(flags.uncommitted)
         .enable_auto_commit(true);
     if let Some(regex) = flags.topics.topic_regex.as_ref().and_then(Subscription::regex) {
         member = member.topic_regex(regex);
@@ -270,5 +296,10 @@ async fn assign(flags: &Flags, client: &Client, partitions: &[TopicPartition]) -
         .or(flags.start())
         .unwrap_or(From::Latest);
     let assigned = start::of_partitions(client, partitions, from, flags.connect.timeout()).await?;
-    Ok(client.consumer().assign(assigned).build().await?)
+    Ok(client
+        .consumer()
+        .assign(assigned)
+        .read_uncommitted(flags.uncommitted)
+        .build()
+        .await?)
 }

@@ -1,6 +1,7 @@
 //! `tidelog produce`: sends one record per input line.
 
 mod acks;
+mod conditional;
 mod encoding;
 mod input;
 mod line;
@@ -45,6 +46,10 @@ pub(crate) struct Flags {
     /// Send at most this many records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
+    /// Store the whole input as one batch that begins at this offset, or fail if the partition ends
+    /// elsewhere
+    #[arg(long, value_name = "N", conflicts_with_all = ["rate", "id_header", "acks", "no_idempotence", "compression", "linger", "batch_size"])]
+    expect_offset: Option<u64>,
     #[command(flatten)]
     connect: ConnectFlags,
 }
@@ -157,7 +162,10 @@ async fn produce(flags: &Flags, signalled: CancellationToken) -> Result<()> {
         acks: (flags.output == AckFormat::Json).then(|| acks::Acks::new(has_offsets)),
         sources,
     };
-    Run::new(settings).run(&signalled).await
+    match flags.expect_offset {
+        Some(offset) => conditional::run(settings, offset, &signalled).await,
+        None => Run::new(settings).run(&signalled).await,
+    }
 }
 
 /// Connects. Fails before any input is sent if the topic or the partition does not exist.

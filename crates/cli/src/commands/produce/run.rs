@@ -181,13 +181,7 @@ impl<'a> Run<'a> {
             while let Some(lines) = self.next_lines().await? {
                 self.unsent += lines.len() as u64;
                 for line in lines {
-                    let number = line.number;
-                    let record = self.settings.input.record(self.settings.topic, line.bytes);
-                    let record = record.map_err(|InvalidRecord { why, after }| {
-                        let text = format!("line {} of {name} is not a valid record: {why}", number + after);
-                        Failure::new(Exit::Failed, text)
-                    })?;
-                    match record {
+                    match record_of(line, (self.settings.input, self.settings.topic), &name)? {
                         Some(record) => {
                             has_key |= record.key.is_some();
                             self.send(record).await?;
@@ -401,6 +395,23 @@ impl<'a> Run<'a> {
         }
         report!("{}", self.tally.figures(self.began.elapsed()));
     }
+}
+
+/// Parses a line of the source `name`. Returns `None` if the line is to be skipped.
+pub(super) fn record_of(
+    line: Line,
+    (input, topic): (&InputFlags, &str),
+    name: &str,
+) -> Result<Option<Record>, Failure> {
+    input
+        .record(topic, line.bytes)
+        .map_err(|InvalidRecord { why, after }| {
+            let text = format!(
+                "line {} of {name} is not a valid record: {why}",
+                line.number + after
+            );
+            Failure::new(Exit::Failed, text)
+        })
 }
 
 /// True if a record failed permanently because its topic or partition no longer exists.

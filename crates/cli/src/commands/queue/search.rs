@@ -74,7 +74,7 @@ impl Search<'_> {
         });
         let offsets = |at| {
             self.admin
-                .list_offsets(partitions.clone().map(move |one| (one, at)))
+                .list_committed_offsets(partitions.clone().map(move |one| (one, at)))
         };
         let (start, lowest) = match from {
             Position::Beginning => (OffsetAt::Earliest, 0),

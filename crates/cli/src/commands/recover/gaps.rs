@@ -76,6 +76,7 @@ pub(super) fn fill(store: &RocksStore, gaps: Gaps) -> Result<()> {
             }],
             epochs: vec![epoch],
             producers: Vec::new(),
+            aborts: Vec::new(),
             append_ms: jiff::Timestamp::now().as_millisecond(),
         });
     }

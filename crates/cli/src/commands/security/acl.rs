@@ -15,7 +15,7 @@ use crate::output::{self, Columns};
 /// `tidelog acl …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Allow or deny operations on topics, groups or the cluster
+    /// Allow or deny operations on topics, groups, transactional ids or the cluster
     Add(RuleFlags),
     /// Remove rules; takes the same arguments as `acl add`
     Remove(RuleFlags),
@@ -41,7 +41,8 @@ pub(crate) struct RuleFlags {
     /// alter-configs, idempotent-write and all, separated by commas
     #[arg(value_parser = operations)]
     operations: Operations,
-    /// topic:NAME, group:NAME or cluster; 'topic:PREFIX*' for a prefix, 'topic:*' for all
+    /// topic:NAME, group:NAME, transactional-id:NAME or cluster; 'topic:PREFIX*' for a prefix,
+    /// 'topic:*' for all
     #[arg(required = true, value_parser = resource)]
     resources: Vec<AclResource>,
     /// Deny instead of allow; deny rules take precedence over allow rules
@@ -129,6 +130,7 @@ fn check_operations(operations: &[AclOperation], resources: &[AclResource]) -> R
         let specific = match resource {
             AclResource::Topic(_) => AclOperation::OF_TOPIC,
             AclResource::Group(_) => AclOperation::OF_GROUP,
+            AclResource::TransactionalId(_) => AclOperation::OF_TRANSACTIONAL_ID,
             AclResource::Cluster => AclOperation::OF_CLUSTER,
             _ => continue,
         };

@@ -11,6 +11,7 @@ use tidelog_client::{ConfigSource, PartitionDescription, TopicConfig, TopicDescr
 use super::configs::without_effect;
 use super::retention::kept;
 use crate::args::ConnectFlags;
+use crate::commands::transaction::warn_of_open;
 use crate::output::{self, Columns, OutputFlag, join, or_dash};
 use crate::report;
 use crate::staleness::refuse_stale;
@@ -88,6 +89,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             topic.name
         );
     }
+    warn_of_open(&admin, &topic, |_| true).await;
     let shown = ShownTopic::from(topic);
     output::show_all(flags.output.output, &shown, |_| {
         vec![summary(&shown), configs(&shown), partitions(&shown)]
