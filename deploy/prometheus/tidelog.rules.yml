@@ -111,6 +111,16 @@ groups:
           summary: A queue hands out no new records, because too many are unfinished.
           docs: docs/queues.md
 
+      - alert: TidelogTransactionHoldsUpReaders
+        expr: >-
+          max by (job) (tidelog_transaction_oldest_seconds) > 900
+          or max by (job) (tidelog_transactions_hanging) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A transaction is old or hangs, and readers wait. See `tidelog transaction list`.
+          docs: docs/transactions.md#finding-what-holds-up-readers
+
       - alert: TidelogMovesStall
         expr: >-
           max by (job) (tidelog_reassigning_partitions) > 0

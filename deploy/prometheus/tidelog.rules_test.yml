@@ -126,6 +126,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogQueueListFull", job="tidelog", sharegroup="payment"}', value: 1}
 
+  - name: TransactionHoldsUpReaders
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_transaction_oldest_seconds{job="tidelog", instance="a"}', values: 0+60x60}
+      - {series: 'tidelog_transaction_oldest_seconds{job="tidelog-busy", instance="a"}', values: 30x60}
+      - {series: 'tidelog_transactions_hanging{job="tidelog-unclean", instance="a"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogTransactionHoldsUpReaders", job="tidelog"}', value: 1}
+          - {labels: '{alertname="TidelogTransactionHoldsUpReaders", job="tidelog-unclean"}', value: 1}
+
   - name: MovesStall
     interval: 1m
     input_series:

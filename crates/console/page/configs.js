@@ -33,7 +33,7 @@ const MEANINGS = new Map([
   ['share.fair', 'With key or header:NAME, the tenant with the fewest acquired records goes first.'],
   ['share.filter.headers', 'Headers that a record needs for this queue, such as type=paid.'],
   ['share.filter.subjects', 'Patterns of the subjects that this queue delivers.'],
-  ['share.isolation.level', "Kafka's setting for transactions, which Tidelog does not have."],
+  ['share.isolation.level', 'Always read_committed: a queue delivers only committed records.'],
   ['share.message.ttl.ms', "Time from a record's timestamp until it is dead, unless it is acquired."],
   ['share.order', 'With key, a record waits for the older records of its key.'],
   ['share.partition.max.record.locks', 'Records of one partition that workers may hold at once.'],

@@ -27,6 +27,18 @@ const facts = (data) => {
   ].filter(Boolean).map((fact) => fact.replace(/(?<=\d) /g, '\xa0')).join(' · ');
 };
 
+// Transactions that are younger than this are part of normal work.
+const NOTICE_AFTER_MS = 5000;
+
+const holdups = ({ partitions, transactions }) => {
+  const held = partitions.filter((one) => one.stable_offset !== null);
+  const place = (ones) => (ones.length === 1 ? `partition ${ones[0].partition} at offset ${count(ones[0].stable_offset)}` : counted(ones.length, 'partition'));
+  const named = transactions.filter((one) => Date.now() - one.since > NOTICE_AFTER_MS).slice(0, 3).map((one) =>
+    `A transaction of ${one.id} has been open for ${duration(Date.now() - one.since)}, and holds up readers in ${place(held.filter(({ partition }) => one.partitions.includes(partition)))}. Its timeout is ${duration(one.timeout_ms)}.`);
+  const unnamed = held.length > 0 && transactions.length === 0 && `An open transaction holds up readers in ${place(held)}. An administrator finds it with tidelog transaction list, or with --hanging.`;
+  return [...named, unnamed].filter(Boolean).map((text) => h('p', { class: 'warn' }, text));
+};
+
 const partitions = (page, name) => (data) => [
   h('div', {}, chart(page, 'Records a second', [['written', data.history.records_per_second]], { unit: rate })),
   h('div', { class: 'bar' }, page.may('alter', 'topic') && addPartitions(page, data)),
@@ -69,6 +81,7 @@ export const topic = (page, name, tab = '', offset) => {
     draw: (data) => [
       h('h1', {}, name),
       h('p', { class: 'quiet full' }, facts(data)),
+      h('div', { role: 'status' }, holdups(data)),
       h('nav', { class: 'tabs', 'aria-label': 'This topic' }, TABS.map(([path, text]) =>
         h('a', { href: href(['topics', name, ...(path ? [path] : [])]), 'aria-current': path === (other ? tab : '') && 'page' }, text))),
       draw(data),

@@ -112,6 +112,7 @@ impl From<Error> for ApiError {
             | Code::NonEmptyGroup
             | Code::UnknownMemberId
             | Code::DuplicateResource
+            | Code::OffsetMismatch
             | Code::InvalidRecordState => StatusCode::CONFLICT,
             Code::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Code::CorruptMessage => StatusCode::BAD_GATEWAY,
@@ -120,8 +121,12 @@ impl From<Error> for ApiError {
             code if code.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
         };
+        let end = error.end_offset().map(|end| ("end", end.into()));
         Self {
-            detail: error.maybe_written().then(|| ("maybe_written", true.into())),
+            detail: error
+                .maybe_written()
+                .then(|| ("maybe_written", true.into()))
+                .or(end),
             ..Self::new(status, code, error.message())
         }
     }

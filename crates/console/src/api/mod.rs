@@ -13,6 +13,7 @@ mod quotas;
 mod record;
 mod records;
 mod topics;
+mod transactions;
 mod users;
 
 use std::sync::Arc;

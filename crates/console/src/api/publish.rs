@@ -28,6 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(23);
 /// The text of the records that are parsed at a time, in bytes.
 const PARSED_BYTES: usize = 256 * 1024;
+/// The largest body whose records are appended at an expected offset, as one batch.
+const MAX_CONDITIONAL_BYTES: usize = 1024 * 1024;
 
 /// The place of a stored record.
 #[derive(Default, Serialize)]
@@ -62,7 +64,8 @@ pub(super) async fn publish(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+    query.allow(&["expected_offset"])?;
+    let expected: Option<u64> = query.get("expected_offset")?;
     let began = Instant::now();
     // A caller who may not even see the topic gets no room.
     check(&session, &topic, 0).await?;
@@ -82,7 +85,20 @@ pub(super) async fn publish(
         && timeout_at(began + TIMEOUT, session.publisher.has_window(&producer, &topic))
             .await
             .map_err(|_| ApiError::unavailable("looking up the topic timed out; nothing was published"))??;
+    if expected.is_some() && (checks_ids || upload.lines.size_bytes() > MAX_CONDITIONAL_BYTES) {
+        return Err(ApiError::invalid(
+            "`expected_offset` takes at most 1 MiB of records, and checks no message ids; nothing was published",
+        ));
+    }
     let sending = async move {
+        if let Some(expected) = expected {
+            let records = parse_all(&session, &upload.lines, &topic).await;
+            let outcomes = send_at(&producer, records, expected, began + TIMEOUT).await;
+            return match outcomes {
+                Ok(outcomes) => respond(&outcomes, upload),
+                Err(error) => error.into_response(),
+            };
+        }
         let outcomes = send(
             &session,
             &producer,
@@ -187,14 +203,9 @@ async fn settle(deliveries: Vec<Delivery>, outcomes: &mut Vec<Outcome>, deadline
                     Either::Right(once) => once.await.map(|sent| (sent.stored, Some(sent.is_duplicate))),
                 }
             };
-            let (stored, duplicate) = timeout_at(deadline, acknowledged).await.map_err(|_| {
-                ApiError::unavailable(
-                    "timed out waiting for the broker to acknowledge the record; it may have been written, \
-                     so a retry may duplicate it",
-                )
-                .with_status(StatusCode::GATEWAY_TIMEOUT)
-                .with_detail("maybe_written", true)
-            })??;
+            let (stored, duplicate) = timeout_at(deadline, acknowledged)
+                .await
+                .map_err(|_| unacknowledged())??;
             Ok(Receipt {
                 duplicate,
                 offset: stored.offset,
@@ -204,6 +215,50 @@ async fn settle(deliveries: Vec<Delivery>, outcomes: &mut Vec<Outcome>, deadline
         };
         outcomes.push(outcome.await);
     }
+}
+
+/// Stores all records from the offset `expected` on, or none.
+async fn send_at(
+    producer: &Producer,
+    mut records: Vec<Record>,
+    expected: u64,
+    deadline: Instant,
+) -> Result<Vec<Outcome>, ApiError> {
+    let now = records::now_ms();
+    let timestamps: Vec<_> = records
+        .iter_mut()
+        .map(|record| *record.timestamp_ms.get_or_insert(now))
+        .collect();
+    let first = timeout_at(deadline, producer.send_all_at(records, expected))
+        .await
+        .map_err(|_| unacknowledged())??;
+    let receipts = timestamps
+        .into_iter()
+        .zip(first.offset..)
+        .map(|(timestamp, offset)| Receipt {
+            duplicate: None,
+            offset,
+            partition: first.partition,
+            timestamp,
+        });
+    Ok(receipts.map(Ok).collect())
+}
+
+fn unacknowledged() -> ApiError {
+    ApiError::unavailable(
+        "timed out waiting for the broker to acknowledge the record; it may have been written, so a retry \
+         may duplicate it",
+    )
+    .with_status(StatusCode::GATEWAY_TIMEOUT)
+    .with_detail("maybe_written", true)
+}
+
+async fn parse_all(session: &Session, lines: &Arc<Lines>, topic: &str) -> Vec<Record> {
+    let mut records = Vec::with_capacity(lines.count());
+    while records.len() < lines.count() {
+        records.extend(parse(session, lines, records.len(), topic).await);
+    }
+    records
 }
 
 /// Returns the next few records. Those of a large body are parsed on another thread.

@@ -113,6 +113,17 @@ async fn read(session: &Session, (name, partition, offset): Place) -> Result<Sin
             deleted
         });
     }
+    let held_up = session.admin().held_up_partitions(&topic).await?;
+    if let Some(stable) = held_up.get(&partition).filter(|stable| offset >= **stable) {
+        return Err(gone(format!(
+            "offset {offset} cannot be read yet; partition {partition} has an open transaction from offset {stable}"
+        )));
+    }
     let record = SingleRecord::read(session, &topic, (partition, offset)).await?;
-    record.ok_or_else(|| gone(format!("the record at offset {offset} was removed by compaction")))
+    record.ok_or_else(|| {
+        gone(format!(
+            "the record at offset {offset} was removed by compaction, or aborted, or is the marker of a \
+             transaction"
+        ))
+    })
 }

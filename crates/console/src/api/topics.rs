@@ -13,6 +13,7 @@ use tidelog_toolkit::units::without_unit;
 
 use super::Answer;
 use super::input::{MAX_ROWS, Object, PathParts, Query};
+use super::transactions::Holdups;
 use crate::error::ApiError;
 use crate::history::{Histories, tenths};
 use crate::sessions::Session;
@@ -81,6 +82,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         .iter()
         .find(|config| config.name == "cleanup.policy");
     let offsets = sum(|partition| Some(partition.high_watermark?.saturating_sub(partition.log_start?)));
+    let holdups = Holdups::find(&session, &topic).await;
     let partitions = topic.partitions.iter().map(|partition| {
         json!({
             "partition": partition.partition,
@@ -89,6 +91,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
             "isr": partition.isr,
             "start": partition.log_start,
             "end": partition.high_watermark,
+            "stable_offset": holdups.stable_offsets.get(&partition.partition),
             "size_bytes": partition.size_bytes,
         })
     });
@@ -119,6 +122,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         "partitions": partitions.collect::<Vec<_>>(),
         "configs": configs.collect::<Vec<_>>(),
         "groups": groups.collect::<Vec<_>>(),
+        "transactions": holdups.transactions,
         "brokers_missing": snapshot.brokers_missing,
     })))
 }

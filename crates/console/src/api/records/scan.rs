@@ -38,6 +38,9 @@ pub(super) struct Gaps {
     /// Partitions without a leader that answers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions_missing: Vec<u32>,
+    /// Partitions that are read only up to an open transaction.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    partitions_held_up: Vec<u32>,
     /// Partitions whose start was found by time, because they had no leader for the cursor.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions_estimated: Vec<u32>,
@@ -75,7 +78,14 @@ impl Scan {
         topic: &TopicDescription,
         wish: &Wish,
     ) -> Result<Self, ApiError> {
-        let (readable, missing) = readable(topic, wish.partition)?;
+        let (mut readable, missing) = readable(topic, wish.partition)?;
+        let mut held_up = source.admin.held_up_partitions(topic).await?;
+        held_up.retain(|partition, _| readable.contains_key(partition));
+        for (partition, Readable { offsets, .. }) in &mut readable {
+            offsets.end = held_up
+                .get(partition)
+                .map_or(offsets.end, |stable| offsets.start.max(*stable));
+        }
         let has_leader = |partition: &u32| readable.contains_key(partition);
         let now = Place::Time(now_ms());
         let lower = lower(source, wish, (&readable, &missing), now).await?;
@@ -129,6 +139,7 @@ impl Scan {
         let lane =
             |one @ (key, own): (&u32, &Readable)| Lane::new(*key, range(one), span, own.bytes_per_offset);
         gaps.partitions_missing = missing;
+        gaps.partitions_held_up = held_up.into_keys().collect();
         Ok(Self {
             lanes: readable.iter().map(lane).collect(),
             planned: readable.iter().map(range).collect(),
