@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionRegistration,
+    BatchKind, BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionRegistration,
     ProducerStamp, ProducerState, RecordOffset, TopicId, TopicIdPartition,
 };
 
 use crate::label_scheme::LabelScheme;
+pub use crate::transaction_event::{Owner, TransactionEvent, TransactionId};
+pub use crate::value::Value;
 
 /// One event of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,33 +24,6 @@ pub struct Event {
     /// Time since the start of the run.
     pub at: Duration,
     pub kind: EventKind,
-}
-
-/// A record's identity, chosen by its sender. It is unique among all sent records and stays the
-/// same across retries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Value(pub u64);
-
-impl Value {
-    /// Placeholder for a record that compaction removed from a batch.
-    pub const GONE: Self = Self(u64::MAX);
-    /// Number of distinct record keys in a workload.
-    pub const KEYS: u64 = 12;
-
-    /// Returns the record's key, which compaction uses.
-    pub const fn key(self) -> u64 {
-        self.0 % Self::KEYS
-    }
-
-    /// True if the record is a tombstone, which deletes its key. A quarter of all records are.
-    pub const fn deletes_key(self) -> bool {
-        self.0 / Self::KEYS % 4 == 3
-    }
-
-    /// True if both are the same record, or if either was removed by compaction.
-    pub(crate) fn agrees_with(self, other: Self) -> bool {
-        self == other || self == Self::GONE || other == Self::GONE
-    }
 }
 
 /// Identifies a producer in the test workload. This is not the Kafka producer id, which may change
@@ -88,6 +63,8 @@ pub struct Entry {
     pub values: Vec<Value>,
     /// The producer stamp, if the producer is idempotent.
     pub producer: Option<ProducerStamp>,
+    /// A marker has the one value [`Value::GONE`].
+    pub kind: BatchKind,
 }
 
 impl Entry {
@@ -343,6 +320,10 @@ pub enum EventKind {
     // ---- queues
     /// An event of the queue with this name.
     Queue { queue: Name, event: Box<QueueEvent> },
+
+    // ---- transactions
+    /// An event of a transactional producer, a committed reader, or a log that they use.
+    Transaction(Box<TransactionEvent>),
 
     // ---- inside replicas
     /// A broker process started and recovered this log from its disk.

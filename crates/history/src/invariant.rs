@@ -5,14 +5,15 @@ use std::fmt;
 macro_rules! invariants {
     ($($name:ident: $statement:literal,)*) => {
         /// An invariant. The letter gives its scope: `C` for clients, `G` for groups, `P` for
-        /// partition replicas, `M` for metadata, `L` for liveness, `Q` for queues.
+        /// partition replicas, `M` for metadata, `L` for liveness, `Q` for queues, `T` for
+        /// transactions.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Invariant {
             $(#[doc = $statement] $name,)*
         }
 
         impl Invariant {
-            /// All invariants, ordered by number. Those of queues count apart, and come last.
+            /// All invariants, ordered by number. Those of queues and of transactions count apart.
             pub const ALL: [Self; [$(Self::$name,)*].len()] = [$(Self::$name,)*];
 
             /// Returns a one-line statement of the invariant.
@@ -84,6 +85,15 @@ invariants! {
     Q11: "in a healed cluster whose workers accept, only dead records remain",
     Q12: "retention by age deletes nothing that a holding queue has open, also after a redrive",
     Q13: "no grant passes over a record that it could take and that ranks higher",
+    T1: "after healing, committed readers have all of a transaction or nothing, as its producer learned",
+    T2: "committed readers never get a record of a transaction that is open or aborted",
+    T3: "once a new instance has begun, nothing of an older one takes effect",
+    T4: "each input has exactly one output, and the group's offset follows the last",
+    T5: "after healing, every transaction ends, and the stable offset reaches the high watermark",
+    T6: "a transaction has one outcome, in all logs",
+    T7: "a log has one marker of a transaction, and no batch of it behind that",
+    T8: "the stable offset is at most the high watermark, and never falls in a leadership",
+    T9: "a log's open and aborted transactions equal a replay of the log",
 }
 
 impl fmt::Display for Invariant {

@@ -56,6 +56,15 @@ mod q10_ids_stored_once;
 mod q11_all_worked_off;
 mod q12_retention_waits;
 mod q13_urgent_first;
+mod t01_all_or_nothing;
+mod t02_only_committed;
+mod t03_one_instance;
+mod t04_once_for_each_input;
+mod t05_all_end;
+mod t06_one_outcome;
+mod t07_one_marker;
+mod t08_stable_offset_rises;
+mod t09_transactions_replayed;
 #[cfg(test)]
 mod tests;
 
@@ -139,4 +148,13 @@ checks! {
     Q11: q11_all_worked_off::AllWorkedOff,
     Q12: q12_retention_waits::RetentionWaits,
     Q13: q13_urgent_first::UrgentFirst,
+    T1: t01_all_or_nothing::AllOrNothing,
+    T2: t02_only_committed::OnlyCommitted,
+    T3: t03_one_instance::OneInstance,
+    T4: t04_once_for_each_input::OnceForEachInput,
+    T5: t05_all_end::AllEnd,
+    T6: t06_one_outcome::OneOutcome,
+    T7: t07_one_marker::OneMarker,
+    T8: t08_stable_offset_rises::StableOffsetRises,
+    T9: t09_transactions_replayed::TransactionsReplayed,
 }

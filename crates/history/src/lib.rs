@@ -68,6 +68,8 @@ mod paged;
 mod render;
 #[cfg(test)]
 mod script;
+mod transaction_event;
+mod value;
 mod world;
 
 pub use checker::{Checker, Violation, check};

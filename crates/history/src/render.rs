@@ -249,6 +249,7 @@ impl EventKind {
                     List(partitions)
                 )
             }
+            Self::Transaction(event) => write!(f, "transactions: {event:?}"),
             Self::Queue { queue, event } => write!(f, "queue {queue:?}: {event}"),
             _ => return None,
         })

@@ -1,13 +1,14 @@
 //! Helpers for writing test histories with three brokers, one topic and small numbers.
 
 pub(crate) mod queue;
+pub(crate) mod transaction;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, PartitionRegistration, ProducerEpoch,
-    ProducerId, ProducerStamp, Sequence, TopicId, TopicIdPartition,
+    BatchKind, BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, PartitionRegistration,
+    ProducerEpoch, ProducerId, ProducerStamp, Sequence, TopicId, TopicIdPartition,
 };
 
 use crate::event::{
@@ -220,6 +221,7 @@ pub(crate) fn entry(base: u64, epoch: u32, numbers: &[u64]) -> Arc<Entry> {
         leader_epoch: LeaderEpoch(epoch),
         values: values(numbers),
         producer: None,
+        kind: BatchKind::Plain,
     })
 }
 

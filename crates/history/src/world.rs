@@ -6,12 +6,15 @@ mod comparison;
 mod partition;
 mod queue;
 mod replica;
+mod transaction;
 
 use std::time::Duration;
 
 use tidelog_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-use crate::event::{EventKind, Name, Place, QueueEvent, QueueMessage, SendId, Sender, Value};
+use crate::event::{
+    EventKind, Name, Place, QueueEvent, QueueMessage, SendId, Sender, TransactionEvent, Value,
+};
 use crate::hash::Map;
 use crate::paged::PagedMap;
 
@@ -19,6 +22,7 @@ pub(crate) use comparison::Comparison;
 pub(crate) use partition::Partition;
 pub(crate) use queue::{Acknowledgement, Queue, Receive, Record};
 pub(crate) use replica::{Floor, Replica};
+use transaction::Transactions;
 
 /// An event and its position in the history.
 pub(crate) struct Moment<'a> {
@@ -44,6 +48,7 @@ pub(crate) struct World {
     compared: Comparison,
     disks: Map<BrokerId, Disk>,
     queues: Map<Name, Queue>,
+    pub(crate) transactions: Transactions,
 }
 
 /// A send and its outcome, as seen by the sender.
@@ -255,6 +260,7 @@ impl World {
             | EventKind::ReadToEnd {
                 partition, log_start, ..
             } => self.at(*partition).begins(*log_start),
+            EventKind::Transaction(event) => self.transactions.apply(event),
             EventKind::Queue { queue, event } => {
                 if let QueueEvent::Declared(rules) = **event {
                     let new = Queue::new(Name::clone(queue), rules);
@@ -383,4 +389,14 @@ impl World {
 /// Pairs values with consecutive offsets.
 fn in_a_row(base_offset: Offset, values: &[Value]) -> impl Iterator<Item = (Offset, Value)> {
     (base_offset.0..).map(Offset).zip(values.iter().copied())
+}
+
+impl<'a> Moment<'a> {
+    /// Returns the event, if it is one of transactions.
+    pub(crate) fn transaction(&self) -> Option<&'a TransactionEvent> {
+        match self.kind {
+            EventKind::Transaction(event) => Some(event),
+            _ => None,
+        }
+    }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidelog_types::{Offset, ProducerEpoch, ProducerId, ProducerState, Sequence};
+use tidelog_types::{BatchKind, Offset, ProducerEpoch, ProducerId, ProducerState, Sequence};
 
 use super::{Check, Moment, Verdict};
 use crate::event::EventKind;
@@ -65,6 +65,9 @@ fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId
 fn replay(replica: &Replica) -> BTreeMap<ProducerId, ProducerSummary> {
     let mut producers = BTreeMap::<ProducerId, ProducerSummary>::new();
     for entry in &replica.entries {
+        if let BatchKind::Marker(marker) = entry.kind {
+            producers.retain(|id, (epoch, _)| *id != marker.producer.id || *epoch >= marker.producer.epoch);
+        }
         let Some(stamp) = entry.producer else { continue };
         let (epoch, batches) = producers
             .entry(stamp.id)

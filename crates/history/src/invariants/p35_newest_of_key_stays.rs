@@ -1,12 +1,12 @@
 //! P35: compaction removes a record from a replica only if that replica has committed a newer
-//! record with the same key, or if the record is a tombstone (P36). Offsets, epochs, producers and
-//! values of the remaining records do not change. One header may replace several batches that have
-//! no records left.
+//! record with the same key, or if the record is a tombstone (P36) or aborted. The newer record
+//! must not be open or aborted. Offsets, epochs, producers and values of the remaining records do
+//! not change. One header may replace several batches that have no records left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidelog_types::{BrokerId, Offset};
+use tidelog_types::{BrokerId, Offset, TransactionOutcome};
 
 use super::{Check, Moment, Verdict};
 use crate::event::{Entry, EventKind, ReadRecord, Value};
@@ -48,6 +48,7 @@ impl Check for NewestOfKeyStays {
             .values()
             .filter(goes)
             .filter(|record| !record.value.deletes_key())
+            .filter(|record| known.committed.outcome_at(record.offset) != Some(TransactionOutcome::Abort))
             .find(|record| !has_newer(known, record, replica.high_watermark));
         match newest {
             Some(record) => Err(format!(
@@ -80,5 +81,9 @@ fn has_newer(known: &Partition, record: &ReadRecord, high_watermark: Offset) -> 
     let mut committed = behind
         .flat_map(|entry| entry.records())
         .take_while(|other| other.offset < high_watermark);
-    committed.any(|other| other.offset > record.offset && other.value.key() == record.value.key())
+    committed.any(|other| {
+        other.offset > record.offset
+            && other.value.key() == record.value.key()
+            && known.committed.outcome_at(other.offset) == Some(TransactionOutcome::Commit)
+    })
 }

@@ -52,6 +52,15 @@ mod q10_ids_stored_once;
 mod q11_all_worked_off;
 mod q12_retention_waits;
 mod q13_urgent_first;
+mod t01_all_or_nothing;
+mod t02_only_committed;
+mod t03_one_instance;
+mod t04_once_for_each_input;
+mod t05_all_end;
+mod t06_one_outcome;
+mod t07_one_marker;
+mod t08_stable_offset_rises;
+mod t09_transactions_replayed;
 
 use crate::checker::check;
 use crate::event::Event;
@@ -151,6 +160,15 @@ each! {
     q11_all_worked_off: Q11,
     q12_retention_waits: Q12,
     q13_urgent_first: Q13,
+    t01_all_or_nothing: T1,
+    t02_only_committed: T2,
+    t03_one_instance: T3,
+    t04_once_for_each_input: T4,
+    t05_all_end: T5,
+    t06_one_outcome: T6,
+    t07_one_marker: T7,
+    t08_stable_offset_rises: T8,
+    t09_transactions_replayed: T9,
 }
 
 #[test]

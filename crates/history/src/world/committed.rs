@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_types::Offset;
+use tidelog_types::{BatchKind, Offset, TransactionOutcome};
 
 use crate::event::Entry;
 
@@ -31,6 +31,19 @@ impl CommittedLog {
         self.entries_from(entry.base_offset)
             .first()
             .is_some_and(|committed| committed.agrees_with(entry))
+    }
+
+    /// Returns the outcome of the batch at an offset, or `None` while its transaction is open. A
+    /// plain batch counts as committed.
+    pub(crate) fn outcome_at(&self, offset: Offset) -> Option<TransactionOutcome> {
+        let (entry, later) = self.entries_from(offset).split_first()?;
+        let Some(stamp) = entry.producer.filter(|_| entry.kind == BatchKind::Transactional) else {
+            return Some(TransactionOutcome::Commit);
+        };
+        later.iter().find_map(|later| match later.kind {
+            BatchKind::Marker(marker) if marker.producer.id == stamp.id => Some(marker.outcome),
+            _ => None,
+        })
     }
 
     pub(super) fn push(&mut self, entry: &Arc<Entry>) {

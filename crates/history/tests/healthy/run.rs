@@ -10,9 +10,9 @@ use tidelog_history::event::{
 };
 use tidelog_history::{Event, EventKind};
 use tidelog_types::{
-    BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex,
-    PartitionRegistration, ProducerEpoch, ProducerId, ProducerStamp, ProducerState, RememberedBatch,
-    Sequence, TopicId, TopicIdPartition,
+    BatchKind, BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionEpoch,
+    PartitionIndex, PartitionRegistration, ProducerEpoch, ProducerId, ProducerStamp, ProducerState,
+    RememberedBatch, Sequence, TopicId, TopicIdPartition, TransactionTrace,
 };
 
 pub(crate) fn partition(index: u32) -> TopicIdPartition {
@@ -516,6 +516,7 @@ impl Partition {
             leader_epoch: self.epoch,
             values,
             producer: Some(stamp),
+            kind: BatchKind::Plain,
         })
     }
 
@@ -577,6 +578,7 @@ impl Partition {
             epoch: ProducerEpoch(0),
             batches,
             last_timestamp_ms: 0,
+            transaction: TransactionTrace::default(),
         };
         if state.batches.is_empty() {
             Vec::new()

@@ -1,6 +1,8 @@
 //! Histories for P25.
 
-use tidelog_types::{Offset, ProducerEpoch, ProducerId, ProducerState, RememberedBatch, Sequence};
+use tidelog_types::{
+    Offset, ProducerEpoch, ProducerId, ProducerState, RememberedBatch, Sequence, TransactionTrace,
+};
 
 use super::Cases;
 use crate::event::EventKind;
@@ -20,6 +22,7 @@ pub(super) fn cases() -> Cases {
             })
             .collect(),
         last_timestamp_ms: 0,
+        transaction: TransactionTrace::default(),
     };
     let derived = |producers: Vec<ProducerState>| EventKind::Derived {
         broker: broker(1),
