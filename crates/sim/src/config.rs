@@ -1,15 +1,20 @@
 //! The configuration of a run, drawn from its seed.
 
 pub(crate) mod queues;
+mod topics;
+pub(crate) mod transactions;
 
 use std::time::Duration;
 
 use tidelog_cluster::FeatureLevel;
 use tidelog_replica::feed::Limits;
 use tidelog_replica::{Settings, copying};
-use tidelog_types::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{BrokerId, TopicId, TopicIdPartition};
 
 use self::queues::{DEAD_LETTER_TOPIC, QueuesConfig, dead_letter_partition};
+pub(crate) use self::topics::TopicSpec;
+use self::topics::{topic, topic_id};
+use self::transactions::TransactionsConfig;
 use crate::random::Random;
 
 /// Number of metadata voters.
@@ -30,24 +35,9 @@ pub const fn has_moves(seed: u64) -> bool {
     matches!(seed % 64, 32..47)
 }
 
-/// A topic of the run.
-#[derive(Debug, Clone)]
-pub(crate) struct TopicSpec {
-    pub(crate) name: TopicName,
-    pub(crate) id: TopicId,
-    pub(crate) partitions: u32,
-    pub(crate) replication_factor: u32,
-    pub(crate) min_insync_replicas: u32,
-    /// `retention.ms`. `None` if records do not expire during the run.
-    pub(crate) retention_ms: Option<u64>,
-    /// `retention.bytes`.
-    pub(crate) retention_bytes: Option<u64>,
-    /// True if the topic keeps only the latest record of each key.
-    pub(crate) is_compacted: bool,
-    /// `delete.retention.ms`, for a compacted topic.
-    pub(crate) delete_retention_ms: u64,
-    /// `message.id.window.ms`.
-    pub(crate) id_window_ms: Option<u64>,
+/// True if the run of this seed has transactions, as every fourth has.
+pub const fn has_transactions(seed: u64) -> bool {
+    matches!(seed % 64, 13..19 | 22..28 | 33..37)
 }
 
 /// The id and partition count of the offsets topic in this run. Its other settings have their
@@ -115,6 +105,7 @@ pub(crate) struct Config {
     /// True if clients act only on a scenario's instructions until the scenario ends.
     pub(crate) is_directed: bool,
     pub(crate) queues: Option<QueuesConfig>,
+    pub(crate) transactions: Option<TransactionsConfig>,
     /// True if the operator moves partitions.
     pub(crate) has_moves: bool,
     pub(crate) copying: copying::Limits,
@@ -193,6 +184,7 @@ impl Config {
             },
             is_directed: false,
             queues: None,
+            transactions: None,
             has_moves: false,
             copying: copying::Limits::DEFAULT,
         }
@@ -235,6 +227,7 @@ impl Config {
             coordinator_faults: CoordinatorFaults::default(),
             is_directed: true,
             queues: None,
+            transactions: None,
             has_moves: false,
             copying: copying::Limits::DEFAULT,
         }
@@ -270,13 +263,36 @@ impl Config {
         }
     }
 
+    /// Adds transactions to a configuration that was drawn.
+    pub(crate) fn add_transactions(&mut self, random: &mut Random) {
+        self.feature_level = FeatureLevel::NEWEST;
+        self.transactions = Some(TransactionsConfig::draw(random));
+    }
+
+    /// Returns the transactions of a run that has some.
+    pub(crate) fn transactions(&self) -> &TransactionsConfig {
+        self.transactions.as_ref().expect("the run has transactions")
+    }
+
+    /// Returns the topics that the plain producers and readers do not use.
+    pub(crate) fn further_topics(&self) -> Vec<TopicSpec> {
+        let of_transactions = self
+            .transactions
+            .iter()
+            .flat_map(|own| [own.ledger.clone(), own.table.clone()]);
+        self.dead_letter_topic()
+            .into_iter()
+            .chain(of_transactions)
+            .collect()
+    }
+
     /// Returns the queues of a run that has some.
     pub(crate) fn queues(&self) -> &QueuesConfig {
         self.queues.as_ref().expect("the run has queues")
     }
 
     /// Returns the dead-letter topic, if the run has one. Only queues read and write it.
-    pub(crate) fn dead_letter_topic(&self) -> Option<TopicSpec> {
+    fn dead_letter_topic(&self) -> Option<TopicSpec> {
         self.queues.as_ref()?.dead_letters.as_ref()?;
         Some(TopicSpec {
             name: DEAD_LETTER_TOPIC.parse().expect("a topic's name"),
@@ -303,17 +319,6 @@ impl Config {
     }
 }
 
-impl TopicSpec {
-    /// Returns the topic's partitions.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
-        let topic_id = self.id;
-        (0..self.partitions).map(move |index| TopicIdPartition {
-            topic_id,
-            partition: PartitionIndex(index),
-        })
-    }
-}
-
 fn draw_topic(number: u8, feature_level: FeatureLevel, random: &mut Random) -> TopicSpec {
     let replication_factor = random.pick(&[3, 3, 3, 2]).unwrap_or(3);
     let min_insync_replicas = match replication_factor {
@@ -332,22 +337,6 @@ fn draw_topic(number: u8, feature_level: FeatureLevel, random: &mut Random) -> T
     topic
 }
 
-fn topic(number: u8, partitions: u32, replication_factor: u32, min_insync_replicas: u32) -> TopicSpec {
-    let name = format!("topic-{number}");
-    TopicSpec {
-        name: name.parse().expect("a topic's name"),
-        id: topic_id(number + 1),
-        partitions,
-        replication_factor,
-        min_insync_replicas,
-        retention_ms: None,
-        retention_bytes: None,
-        is_compacted: false,
-        delete_retention_ms: 1_000,
-        id_window_ms: None,
-    }
-}
-
 fn draw_limits(random: &mut Random) -> Limits {
     let partition_bytes = 100 * random.between(1, 12) as usize;
     Limits {
@@ -356,8 +345,4 @@ fn draw_limits(random: &mut Random) -> Limits {
         read_bytes: partition_bytes * random.between(1, 2) as usize,
         progress_delay: random.millis(1, 20),
     }
-}
-
-fn topic_id(number: u8) -> TopicId {
-    TopicId::from_slice(&[number; 16]).expect("sixteen bytes")
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidelog_history::EventKind;
-use tidelog_history::event::{Incarnation, QueueEvent, SendId, Value};
+use tidelog_history::event::{Incarnation, QueueEvent, SendId, TransactionEvent, Value};
 use tidelog_types::{BrokerId, LeaderEpoch, QueueId, TopicIdPartition};
 
 use crate::broker::Timer;
@@ -151,6 +151,10 @@ impl Context {
     /// Adds an event to the history of the run.
     pub(crate) fn record(&mut self, what: EventKind) {
         self.history.record(self.now, what);
+    }
+
+    pub(crate) fn record_of_transactions(&mut self, event: TransactionEvent) {
+        self.record(EventKind::Transaction(Box::new(event)));
     }
 
     /// Adds an event of one of the run's queues to the history.

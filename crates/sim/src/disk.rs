@@ -45,9 +45,9 @@ impl Batch {
         })
     }
 
-    /// True if compaction has removed all of the batch's records.
+    /// True if compaction has removed all of the batch's records. A marker counts as a record.
     pub(crate) fn is_emptied(&self) -> bool {
-        self.entry.records().next().is_none()
+        !self.info.is_marker() && self.entry.records().next().is_none()
     }
 
     /// Returns an empty batch with the given header. It replaces this batch, and possibly the
@@ -59,6 +59,7 @@ impl Batch {
             leader_epoch: header.leader_epoch,
             values: vec![Value::GONE; offsets as usize],
             producer: header.producer,
+            kind: header.kind,
         };
         Self {
             info: header,

@@ -62,13 +62,16 @@ enum Kind {
     PauseQueueCoordinator,
     AlterQueue,
     DeleteDeadLetterTopic,
+    CrashTransactionCoordinator,
+    PauseTransactionCoordinator,
+    DeleteLedger,
     Move,
     Retire,
     ChangeVoters,
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 34] = [
+const KINDS: [(Kind, u64); 37] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -100,6 +103,9 @@ const KINDS: [(Kind, u64); 34] = [
     (Kind::PauseQueueCoordinator, 7),
     (Kind::AlterQueue, 12),
     (Kind::DeleteDeadLetterTopic, 2),
+    (Kind::CrashTransactionCoordinator, 12),
+    (Kind::PauseTransactionCoordinator, 8),
+    (Kind::DeleteLedger, 5),
     (Kind::Move, 80),
     (Kind::Retire, 20),
     (Kind::ChangeVoters, 15),
@@ -174,6 +180,9 @@ impl Nemesis {
             | Kind::PauseQueueCoordinator
             | Kind::AlterQueue
             | Kind::DeleteDeadLetterTopic => config.queues.is_some(),
+            Kind::CrashTransactionCoordinator | Kind::PauseTransactionCoordinator | Kind::DeleteLedger => {
+                config.transactions.is_some()
+            }
             Kind::Move | Kind::Retire | Kind::ChangeVoters => config.has_moves,
             _ => true,
         };
@@ -401,6 +410,9 @@ impl World {
             Kind::PauseQueueCoordinator => self.pause_one(self.queue_coordinator()),
             Kind::AlterQueue => self.alter_queue(),
             Kind::DeleteDeadLetterTopic => self.delete_dead_letter_topic(),
+            Kind::CrashTransactionCoordinator => self.crash_one(self.transaction_coordinator(), 10, 4000),
+            Kind::PauseTransactionCoordinator => self.pause_one(self.transaction_coordinator()),
+            Kind::DeleteLedger => self.delete_ledger(),
             Kind::Move => self.move_partitions(),
             Kind::Retire => self.retire_some(),
             Kind::ChangeVoters => self.change_voters(),
@@ -504,7 +516,10 @@ impl World {
     /// True if all topics of the run exist, except that of the queues' state, which comes later.
     pub(crate) fn has_topics(&self) -> bool {
         let config = &self.context.config;
-        let count = config.topics.len() + 1 + usize::from(config.dead_letter_topic().is_some());
+        let count = config.topics.len()
+            + 1
+            + config.further_topics().len()
+            + usize::from(config.transactions.is_some());
         self.newest_image()
             .is_some_and(|image| image.topics().filter(|topic| topic.id != state_topic()).count() == count)
     }
@@ -741,3 +756,4 @@ mod retirement;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod transactions;

@@ -7,13 +7,13 @@ use std::fmt::Display;
 use tidelog_history::Invariant;
 use tidelog_types::mutant::Mutant;
 
-use crate::config::{has_ids, has_moves, has_queues};
+use crate::config::{has_ids, has_moves, has_queues, has_transactions};
 use crate::recorder::FailureKind;
 use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 70] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 84] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -84,6 +84,20 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 70] = [
     (Mutant::KeepOldHold, 159, By(Invariant::Q12)),
     (Mutant::EndMoveEarly, 32, By(Invariant::P41)),
     (Mutant::KeepRemovedReplica, 32, By(Invariant::P40)),
+    (Mutant::TakeLateJoin, 18, By(Invariant::T7)),
+    (Mutant::JoinWithoutAsking, 13, By(Invariant::T2)),
+    (Mutant::WriteMarkerTwice, 13, By(Invariant::T7)),
+    (Mutant::ReadAboveStableOffset, 13, By(Invariant::T2)),
+    (Mutant::KeepCutAborts, 210, By(Invariant::T9)),
+    (Mutant::CompactOpenTransactions, 13, By(Invariant::P35)),
+    (Mutant::CountAbortedAsNewest, 13, By(Invariant::P35)),
+    (Mutant::DropMarkersEarly, 25, By(Invariant::P35)),
+    (Mutant::StartBeforeEnded, 13, By(Invariant::T4)),
+    (Mutant::KeepOldEpoch, 13, FailureKind::Panic),
+    (Mutant::ForgetOwed, 13, By(Invariant::T5)),
+    (Mutant::PayForAbsentTopics, 13, By(Invariant::T2)),
+    (Mutant::CommitOffsetsEarly, 13, By(Invariant::T4)),
+    (Mutant::ForgetPendingOffsets, 13, By(Invariant::G12)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
@@ -95,8 +109,9 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 70] = [
 ///   schedules.
 /// - Bugs with purged topics, with the clean-up and the rate of moves, or with a disk that loses
 ///   entries which only one other voter has, are caught by scripted scenarios.
-/// - Bugs in logins and rights are caught by the tests beside those rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 28] = [
+/// - Bugs in the expiry of producers, in logins and in rights are caught by the tests beside those
+///   rules.
+pub const ELSEWHERE: [(Mutant, &str, &str); 29] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -143,6 +158,7 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 28] = [
     (Mutant::IndexBeforeSync, "crash test", Invariant::C1.name()),
     (Mutant::DeleteLogFileEarly, "crash test", Invariant::C1.name()),
     (Mutant::KeepTornFrames, "crash test", Invariant::C2.name()),
+    (Mutant::ExpireOpenProducers, "unit test", Invariant::T5.name()),
     (Mutant::AllowByDefault, "security test", "SEC1"),
     (Mutant::IgnoreDeny, "security test", "SEC2"),
     (Mutant::PrefixAnywhere, "security test", "SEC2"),
@@ -186,12 +202,33 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
 
 /// True if only a run with queues can catch the mutant.
 pub fn needs_queues(mutant: Mutant) -> bool {
-    own(mutant).is_some_and(|invariant| invariant >= Invariant::Q1 && invariant != Invariant::Q10)
+    own(mutant).is_some_and(|invariant| {
+        (Invariant::Q1..=Invariant::Q13).contains(&invariant) && invariant != Invariant::Q10
+    })
 }
+
+/// The mutants that only a run with transactions can catch.
+pub const OF_TRANSACTIONS: [Mutant; 14] = [
+    Mutant::TakeLateJoin,
+    Mutant::JoinWithoutAsking,
+    Mutant::WriteMarkerTwice,
+    Mutant::ReadAboveStableOffset,
+    Mutant::KeepCutAborts,
+    Mutant::CompactOpenTransactions,
+    Mutant::CountAbortedAsNewest,
+    Mutant::DropMarkersEarly,
+    Mutant::StartBeforeEnded,
+    Mutant::KeepOldEpoch,
+    Mutant::ForgetOwed,
+    Mutant::PayForAbsentTopics,
+    Mutant::CommitOffsetsEarly,
+    Mutant::ForgetPendingOffsets,
+];
 
 /// True if the run of this seed has what it takes to catch the mutant.
 pub fn can_catch(seed: u64, mutant: Mutant) -> bool {
     match own(mutant) {
+        _ if OF_TRANSACTIONS.contains(&mutant) => has_transactions(seed),
         Some(Invariant::Q10) => has_ids(seed),
         Some(Invariant::P40 | Invariant::P41) => has_moves(seed),
         _ => has_queues(seed) || !needs_queues(mutant),

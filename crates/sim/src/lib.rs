@@ -1,5 +1,6 @@
 //! Deterministic simulation of whole clusters: the production code of `replica`, `cluster`,
-//! `coordinator`, `group`, `share` and `producer` on simulated disks, network and time.
+//! `coordinator`, `group`, `share`, `transaction` and `producer` on simulated disks, network and
+//! time.
 //!
 //! [`run()`] derives a cluster, its clients and its faults from a seed, and runs them for a few
 //! minutes of virtual time on one thread. [`tidelog_history`] checks the history as it is written.
@@ -11,7 +12,7 @@
 //! - `broker`: a broker process, which connects the production state machines to the simulated I/O
 //! - `clients`: producers, readers, group members, and the workers and operator of queues
 //! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
-//! - [`mod@run`], `backlog`, `recorder`, `panics`: one run, from seed to verdict
+//! - [`mod@run`], `backlog`, `settlement`, `recorder`, `panics`: one run, from seed to verdict
 //! - [`report`]: many runs and their summary
 //! - [`scenario`]: scripted tests on a simulated cluster, without random faults
 //! - `known` (only in builds with mutants): the seeds that catch each mutant
@@ -19,9 +20,9 @@
 //! # What is modelled, and what is missing
 //!
 //! All decision logic is production code: the crates `replica`, `cluster`, `coordinator`, `group`,
-//! `share` and `producer`, and the checker in `history`. The code that performs I/O for them is
-//! not. The modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real I/O code
-//! are left to its own tests, the torture tests and the crash tests.
+//! `share`, `transaction` and `producer`, and the checker in `history`. The code that performs I/O
+//! for them is not. The modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real
+//! I/O code are left to its own tests, the torture tests and the crash tests.
 //!
 //! - **openraft** and its storage: `raft` is a small, separate Raft with the same guarantees. Every
 //!   node has the whole log. Nothing is purged, and no snapshot is sent. A starting node builds its
@@ -47,6 +48,9 @@
 //!   new start, and no dead record is discarded by an operator.
 //! - **Message ids**: three seeds in sixteen have some ([`has_ids`]). No window is changed, and no
 //!   broker runs out of room for ids.
+//! - **Transactions**: every fourth seed has some ([`has_transactions`]), on topics of their own
+//!   without retention. Their groups have no members. A producer of the old dialect asks for a new
+//!   epoch after any request that got no response.
 //! - **Moves**: fifteen seeds in 64 move partitions ([`has_moves`]), also the cluster's own.
 //! - **Threads**: the handling of one event is never interrupted. A broker's background reads and
 //!   writes run as separate events at random later times.
@@ -70,9 +74,10 @@ pub mod report;
 pub mod run;
 pub mod scenario;
 mod schedule;
+mod settlement;
 mod world;
 
-pub use config::{has_ids, has_moves, has_queues};
+pub use config::{has_ids, has_moves, has_queues, has_transactions};
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
 pub use scenario::{Cluster, Scenario};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use tidelog_sim::report::{Report, describe, run_seeds};
-use tidelog_sim::{Options, has_queues, run};
+use tidelog_sim::{Options, has_queues, has_transactions, run};
 
 /// Interval between progress reports.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -32,6 +32,9 @@ struct Arguments {
     /// mutants of queues.
     #[arg(long, conflicts_with = "seed")]
     queues: bool,
+    /// Run only the seeds that have transactions
+    #[arg(long)]
+    transactions: bool,
     /// Print every event of the run.
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -94,7 +97,9 @@ fn begin(arguments: &Arguments) -> Result<bool, String> {
     while from < seeds.end && report.failed.is_none() {
         let to = from.saturating_add(step).min(seeds.end);
         let last = std::sync::Mutex::new(Instant::now());
-        let chosen = (from..to).filter(|seed| !arguments.queues || has_queues(*seed));
+        let chosen = (from..to).filter(|seed| {
+            (!arguments.queues || has_queues(*seed)) && (!arguments.transactions || has_transactions(*seed))
+        });
         let part = run_seeds(chosen, arguments.jobs, prepare, |report| show(report, &last));
         report.runs += part.runs;
         report.stats.add(&part.stats);
@@ -191,7 +196,7 @@ mod mutants {
 mod mutants {
     use std::ops::Range;
 
-    use tidelog_sim::known::{KNOWN, can_catch, line, needs_queues, own, simulated, table};
+    use tidelog_sim::known::{KNOWN, OF_TRANSACTIONS, can_catch, line, needs_queues, own, simulated, table};
     use tidelog_sim::report::run_seeds;
     use tidelog_sim::{FailureKind, Options, run};
     use tidelog_types::mutant::{Mutant, switch_here};
@@ -246,7 +251,11 @@ mod mutants {
         }
         let mut all_noticed = true;
         let mut found = Vec::new();
-        for mutant in simulated().filter(|mutant| !arguments.queues || needs_queues(*mutant)) {
+        let is_chosen = |mutant: &Mutant| {
+            (!arguments.queues || needs_queues(*mutant))
+                && (!arguments.transactions || OF_TRANSACTIONS.contains(mutant))
+        };
+        for mutant in simulated().filter(is_chosen) {
             let seeds = arguments.seeds.clone().unwrap_or(SEEDS);
             let name = mutant.name();
             if let Some((seed, broken)) = hunt(mutant, seeds, arguments.jobs) {

@@ -8,7 +8,7 @@ use tidelog_cluster::clocks::ClusterTime;
 use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome};
 use tidelog_group::{AssignmentVersion, CommitFailure, Effect, Join, MemberEpoch, MemberId, OffsetToCommit};
-use tidelog_history::event::{Incarnation, Place, Value};
+use tidelog_history::event::{Incarnation, Owner, Place, Value};
 use tidelog_replica::Progress;
 use tidelog_replica::feed::PartitionResponse as FollowerAnswer;
 use tidelog_replica::link::Request;
@@ -16,8 +16,8 @@ use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_share::{Reply, Span};
 use tidelog_types::{
-    BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Offset, ProducerId, ProducerStamp, QueueId, RecordOffset,
-    Refusal, TopicIdPartition,
+    BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Marker, Offset, ProducerId, ProducerIdentity, ProducerStamp,
+    QueueId, RecordOffset, Refusal, TopicIdPartition,
 };
 
 use crate::disk::Batch;
@@ -190,6 +190,33 @@ pub(crate) enum ClientRequest {
     },
     /// Brokers send these to each other too.
     Queue(Box<QueueCall>),
+    /// Brokers send these to each other too.
+    Transaction(Box<TransactionCall>),
+}
+
+/// A call about transactions. `adds` is false in the old dialect.
+#[derive(Debug, Clone)]
+pub(crate) enum TransactionCall {
+    /// To the owner's coordinator.
+    Decide(Owner, tidelog_transaction::Request),
+    /// To the partition's leader. The response is [`ClientResponse::ProducedOnce`].
+    Produce {
+        owner: Owner,
+        adds: bool,
+        partition: TopicIdPartition,
+        stamp: ProducerStamp,
+        values: Vec<Value>,
+    },
+    /// To the coordinator of the owner's group.
+    Offset {
+        owner: Owner,
+        adds: bool,
+        producer: ProducerIdentity,
+        offset: Offset,
+    },
+    Marker(TopicIdPartition, Marker),
+    /// Reads a few committed batches from an offset on.
+    Read(TopicIdPartition, Offset),
 }
 
 /// A call to the coordinator of a queue, or to the leader of a partition.
@@ -256,6 +283,9 @@ pub(crate) enum ClientResponse {
     Done,
     Refused(Refusal),
     Queue(Box<QueueAnswer>),
+    Transaction(tidelog_transaction::Reply),
+    /// Committed records, and the offset to go on from.
+    ReadCommitted(Vec<Value>, Offset),
 }
 
 impl ClientResponse {

@@ -132,6 +132,10 @@ pub struct RunStats {
     pub duplicate_ids: u64,
     /// Message ids that new leaders read from their logs.
     pub recalled_ids: u64,
+    pub committed_transactions: u64,
+    /// Transactions that their producer or its next instance aborted.
+    pub aborted_transactions: u64,
+    pub timed_out_transactions: u64,
     /// The longest time from healing until every partition had acknowledged a produce, in
     /// milliseconds.
     pub recovery_ms: u64,
@@ -221,6 +225,9 @@ impl RunStats {
             ("batches of queues' snapshots", &mut self.queue_snapshots),
             ("duplicates by message id", &mut self.duplicate_ids),
             ("message ids read back", &mut self.recalled_ids),
+            ("committed transactions", &mut self.committed_transactions),
+            ("aborted transactions", &mut self.aborted_transactions),
+            ("timed-out transactions", &mut self.timed_out_transactions),
         ]
     }
 }

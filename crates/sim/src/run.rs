@@ -194,6 +194,8 @@ impl World {
     fn settle(&mut self) -> Result<(), MissedDeadline> {
         let until = self.context.now + Duration::from_secs(1);
         self.run_until(until);
+        self.wait(SETTLED_WITHIN, |world| world.clients.have_copiers_committed())
+            .ok_or_else(|| (Invariant::T5, "a transactional id commits nothing".to_owned()))?;
         self.clients.stop_sending();
         self.wait(SETTLED_WITHIN, |world| world.clients.are_done_sending())
             .ok_or_else(|| late("what was sent comes to no end"))?;
@@ -208,6 +210,7 @@ impl World {
             .ok_or_else(|| late("the group is not handed everything"))?;
         }
         self.settle_queues(&ends);
+        self.settle_transactions()?;
         let until = self.context.now + Duration::from_secs(3);
         self.run_until(until);
         self.wait(SETTLED_WITHIN, |world| world.has_expired())
@@ -232,6 +235,23 @@ impl World {
         let up = self.hosts.iter().map(|host| host.broker).collect();
         self.context.record(EventKind::Ended { up });
         Ok(())
+    }
+
+    /// Waits until the transactions of the stopped producers have timed out, and records the
+    /// result.
+    fn settle_transactions(&mut self) -> Result<(), MissedDeadline> {
+        let Some(timeout) = self.context.config.transactions.as_ref().map(|own| own.timeout) else {
+            return Ok(());
+        };
+        let deadline = self.context.now + timeout + ALIVE_WITHIN;
+        self.wait(SETTLED_WITHIN, |world| {
+            let is_due = world.context.now >= deadline || world.unfinished_transactions().is_empty();
+            let settled = is_due.then(|| world.settlement()).flatten();
+            settled
+                .map(|event| world.context.record_of_transactions(event))
+                .is_some()
+        })
+        .ok_or_else(|| late("the results of the transactions cannot be read"))
     }
 
     /// Waits until the queues have worked off the records below `ends`, and records what they have

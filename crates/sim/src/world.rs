@@ -10,7 +10,7 @@ use tidelog_types::{BrokerId, DirectoryId};
 
 use crate::broker::{Disks, ExitReason, Process, Timer};
 use crate::clients::Clients;
-use crate::config::{Config, VOTERS, has_ids, has_moves, has_queues};
+use crate::config::{Config, VOTERS, has_ids, has_moves, has_queues, has_transactions};
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
 use crate::faults::{FaultStep, Nemesis};
@@ -83,6 +83,9 @@ impl World {
         }
         if has_queues(seed) {
             config.add_queues(&mut random);
+        }
+        if has_transactions(seed) {
+            config.add_transactions(&mut random);
         }
         if let Some(queues) = config.queues.as_mut().filter(|_| seed % 8 == 7) {
             queues.add_ranking(&mut Random::new(!seed));

@@ -72,6 +72,9 @@ fn invariants_hold_and_coverage_is_reached() {
         queue_snapshots: 3000,
         duplicate_ids: 2000,
         recalled_ids: 5000,
+        committed_transactions: 2500,
+        aborted_transactions: 1000,
+        timed_out_transactions: 100,
         recovery_ms: 1,
     };
     let seen = report.stats;

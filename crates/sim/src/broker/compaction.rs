@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use tidelog_history::EventKind;
 use tidelog_history::event::{Entry, Value};
+use tidelog_replica::AbortedBatches;
 use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
 use tidelog_replica::compaction::{
-    CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
+    BatchFate, CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
+    has_current_keys,
 };
+use tidelog_replica::producers::NeededStamps;
 use tidelog_replica::retention::Moment;
-use tidelog_types::{Offset, TopicIdPartition};
+use tidelog_types::{BatchInfo, BatchKind, Offset, TopicIdPartition};
 
 use super::{Process, Timer};
 use crate::context::Context;
@@ -122,12 +125,15 @@ impl Process {
             now_ms,
             since_ms: *self.compaction.since_ms.get_or_insert(now_ms),
         });
+        let aborted = AbortedBatches::new(self.disk.aborts(id, settled.log_start, settled.until));
         for batch in self.disk.read(id, from, settled.until, usize::MAX) {
             if !policy.is_old(Some(batch.append_ms), moment) {
                 break;
             }
             let mut records = batch.entry.records();
-            if !records.all(|record| newest.note(Some(key(record.value)), record.offset)) {
+            if has_current_keys(&batch.info, &aborted)
+                && !records.all(|record| newest.note(Some(key(record.value)), record.offset))
+            {
                 break;
             }
             newest.passed(batch.info.end_offset());
@@ -140,7 +146,7 @@ impl Process {
         let read = self.disk.read(id, settled.log_start, newest.until(), usize::MAX);
         let mut left = RetainedStats::default();
         let neighbours = RunMerger::new(settled.log_start, &needed);
-        let batches = rewritten(&read, &newest, neighbours, &mut left);
+        let batches = rewritten(&read, (&newest, &aborted, &needed), neighbours, &mut left);
         Some(Pass {
             partition: id,
             settled,
@@ -191,14 +197,22 @@ impl Process {
 /// their records are merged into one empty header.
 fn rewritten(
     read: &[Batch],
-    newest: &OffsetMap,
+    (newest, aborted, needed): (&OffsetMap, &AbortedBatches, &NeededStamps),
     mut neighbours: RunMerger<'_>,
     all: &mut RetainedStats,
 ) -> Vec<Batch> {
     let (mut rewritten, mut emptied) = (Vec::new(), Vec::new());
     for batch in read {
         all.size_bytes += u64::from(batch.info.size_bytes);
-        let rest = retain(batch, newest);
+        let rest = match newest.fate(&batch.info, aborted, needed) {
+            BatchFate::Filter => retain(batch, newest),
+            BatchFate::Empty => Some(batch.emptied(plain(batch.info))),
+            BatchFate::Keep => None,
+            BatchFate::Defer => {
+                all.note_marker(&batch.info);
+                None
+            }
+        };
         let left = rest.as_ref().unwrap_or(batch);
         for stays in left.entry.records() {
             all.note(newest, record(stays.value, stays.offset), 1);
@@ -223,7 +237,8 @@ fn rewritten(
     rewritten
 }
 
-/// Returns the batch without its obsolete records. `None` if it is unchanged.
+/// Returns the batch without its obsolete records, and outside any transaction. `None` if it is
+/// unchanged.
 fn retain(batch: &Batch, newest: &OffsetMap) -> Option<Batch> {
     let mut values = batch.entry.values.clone();
     for (value, offset) in values.iter_mut().zip((batch.info.base_offset.0..).map(Offset)) {
@@ -231,17 +246,26 @@ fn retain(batch: &Batch, newest: &OffsetMap) -> Option<Batch> {
             *value = Value::GONE;
         }
     }
-    if values == batch.entry.values {
+    if values == batch.entry.values && batch.info.kind == BatchKind::Plain {
         return None;
     }
     let entry = Entry {
         values,
+        kind: BatchKind::Plain,
         ..(*batch.entry).clone()
     };
     Some(Batch {
+        info: plain(batch.info),
         entry: Arc::new(entry),
         ..batch.clone()
     })
+}
+
+fn plain(info: BatchInfo) -> BatchInfo {
+    BatchInfo {
+        kind: BatchKind::Plain,
+        ..info
+    }
 }
 
 fn record(value: Value, offset: Offset) -> Record {

@@ -268,6 +268,8 @@ impl Process {
                 context.random.below(8)
             };
             Command::CreateTopic(create(&topic, placement_start))
+        } else if let Some(creation) = missing_transaction_topic(image, &context.config) {
+            creation
         } else if let Some(topic_id) = topic_to_restore(image, context) {
             let name = None;
             Command::RestoreTopic(RestoreTopic { topic_id, name })
@@ -301,7 +303,24 @@ fn missing_topic(image: &ClusterImage, config: &Config) -> Option<TopicSpec> {
     }
     let exists = |id| image.topic(id).or_else(|| image.deleted_topic(id)).is_some();
     let missing = config.topics.iter().find(|topic| !exists(topic.id)).cloned();
-    missing.or_else(|| config.dead_letter_topic().filter(|topic| !exists(topic.id)))
+    missing.or_else(|| {
+        config
+            .further_topics()
+            .into_iter()
+            .find(|topic| !exists(topic.id))
+    })
+}
+
+/// Returns the creation that a real broker proposes for the first transactional id.
+fn missing_transaction_topic(image: &ClusterImage, config: &Config) -> Option<Command> {
+    let id = crate::config::transactions::state_topic();
+    let mut topic = tidelog_cluster::upkeep::transaction_topic();
+    topic.partitions = config
+        .transactions
+        .as_ref()
+        .filter(|_| image.topic(id).is_none())?
+        .state_partitions;
+    Some(topic.creation(id, topic.replicas_now(image, VOTERS)?))
 }
 
 fn missing_queue<'a>(image: &ClusterImage, context: &'a Context) -> Option<&'a QueueSpec> {

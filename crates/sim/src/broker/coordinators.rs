@@ -10,11 +10,16 @@ use super::groups::Groups;
 use super::kind::Kind;
 use super::queues::Queues;
 use super::shard::Shards;
+use super::transactions::Transactions;
 use crate::context::Context;
 
 /// Every kind of coordinator. A new kind implements [`Kind`] in a file of its own, and gets a line
 /// here.
-const KINDS: &[Entry] = &[Entry::of::<Groups>(), Entry::of::<Queues>()];
+const KINDS: &[Entry] = &[
+    Entry::of::<Groups>(),
+    Entry::of::<Queues>(),
+    Entry::of::<Transactions>(),
+];
 
 /// An event of the broker that coordinators react to.
 #[derive(Clone, Copy)]

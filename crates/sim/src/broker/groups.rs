@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::Executor;
@@ -25,6 +26,9 @@ use crate::recorder::{RecordPosition, name};
 /// Size of a log, in bytes, below which its coordinator does not trim it. Kept small, so that
 /// trimming happens often.
 const MIN_LOG_BYTES: usize = 6 * 1024;
+
+/// Numbers the coordinators. Runs share it, but only whether two numbers are equal matters.
+static RUNS: AtomicU64 = AtomicU64::new(0);
 
 /// The coordinator of consumer groups, on the offsets topic.
 pub(super) struct Groups;
@@ -67,7 +71,7 @@ impl Kind for Groups {
             min_log_bytes: MIN_LOG_BYTES,
             ..GroupConfig::default()
         };
-        Coordinator::new(config, topics)
+        Coordinator::new(config, topics).with_run(RUNS.fetch_add(1, Ordering::Relaxed))
     }
 
     fn follow(machine: &mut Coordinator, topics: Arc<Topics>) {
@@ -231,7 +235,7 @@ impl Process {
 
     /// Returns a group's committed offset. If the caller is a member, its epoch is checked in the
     /// same way as for a commit.
-    pub(super) fn committed(
+    pub(crate) fn committed(
         &mut self,
         group: &GroupId,
         member: Option<&(MemberId, MemberEpoch)>,

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tidelog_cluster::ClusterImage;
 use tidelog_history::event::{Entry, Value};
 use tidelog_replica::ids::{IdRead, IdReadResult, IdWindow, LoggedId};
-use tidelog_replica::{AppendOutcome, AppendRequest, IfForgotten, NewBatch};
-use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
+use tidelog_replica::{AppendOutcome, AppendRequest, Conditions, IfForgotten, NewBatch};
+use tidelog_types::{BatchKind, ErrorCode, Offset, Refusal, TopicIdPartition};
 
 use super::Process;
 use super::partition::IdWaiter;
@@ -71,9 +71,11 @@ impl Process {
                 max_timestamp_ms: (context.now.as_millis() as i64) + 1,
                 size_bytes: 100,
                 producer: None,
+                kind: BatchKind::Plain,
             },
             acks_all: true,
             if_forgotten: IfForgotten::BumpsEpoch,
+            conditions: Conditions::default(),
         };
         let appended = self.append(id, &request, context)?;
         let AppendOutcome::New { info, .. } = &appended else {
@@ -85,6 +87,7 @@ impl Process {
             leader_epoch: info.leader_epoch,
             values,
             producer: None,
+            kind: info.kind,
         });
         let expiry_ms = self.stamp_ms(context) + window.as_millis() as i64;
         self.store(

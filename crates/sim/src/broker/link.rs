@@ -232,6 +232,7 @@ impl Process {
                 epochs,
                 producers,
                 append_ms,
+                aborts: taken.aborts,
             };
             self.disk.enqueue(id, write);
         }

@@ -20,6 +20,7 @@
 //! - `coordinators`, `kind`, `shard`: the list of coordinators, and what all of them need
 //! - `groups`: the group coordinator
 //! - `queues`: the coordinator of queues, and the leader's part in them
+//! - `transactions`: the coordinator of transactions, and the parts of leaders and groups in them
 
 mod applied;
 mod compaction;
@@ -42,6 +43,7 @@ mod retention;
 mod serve;
 mod shard;
 mod storage;
+mod transactions;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -78,6 +80,7 @@ use queues::QueueWork;
 use reach::Reach;
 use registration::Registration;
 use replicas::Manager;
+use transactions::TransactionCalls;
 
 /// An event that a process has scheduled for itself.
 #[derive(Debug)]
@@ -169,6 +172,7 @@ pub(crate) struct Process {
     /// One [`shard::Shards`] for each kind of coordinator.
     shards: Vec<Box<dyn Any>>,
     queues: QueueWork,
+    transactions: TransactionCalls,
     producer_ids: ProducerIds,
     uses: BTreeMap<Handle, ConnectionUse>,
     /// For each session stream, the broker id and broker epoch in its most recent heartbeat.
@@ -237,6 +241,7 @@ impl Process {
             followers: BTreeMap::new(),
             shards: Vec::new(),
             queues: QueueWork::default(),
+            transactions: TransactionCalls::default(),
             producer_ids: ProducerIds::default(),
             uses: BTreeMap::new(),
             registrations_of_sessions: BTreeMap::new(),
@@ -423,6 +428,7 @@ impl Process {
         self.advance_links(context);
         self.notify_coordinators(CoordinatorEvent::Tick, context);
         self.tick_queues(context);
+        self.tick_transactions(context);
         self.tick_ids(context);
         self.tick_stop(context);
         let after = context.random.millis(20, 60);
@@ -536,6 +542,9 @@ impl Process {
             }
             Message::ProposalResult { id, result } => self.proposed(id, result, context),
             Message::ClientRequest { id, request } => self.request(from, id, request, context),
+            Message::ClientResponse { id, response } if self.transactions.has(id) => {
+                self.transaction_call_ended(id, response, context);
+            }
             Message::ClientResponse { id, response } => self.queue_call_ended(id, Some(response), context),
             _ => {}
         }

@@ -6,8 +6,10 @@ use std::time::Duration;
 use tidelog_cluster::{Command, CommandOutput};
 use tidelog_history::EventKind;
 use tidelog_history::event::Entry;
-use tidelog_replica::{AppendOutcome, AppendRequest, IfForgotten, NewBatch};
-use tidelog_types::{BatchInfo, ErrorCode, LeaderEpoch, Offset, ProducerId, Refusal, TopicIdPartition};
+use tidelog_replica::{AppendOutcome, AppendRequest, Conditions, IfForgotten, NewBatch};
+use tidelog_types::{
+    BatchInfo, BatchKind, ErrorCode, LeaderEpoch, Offset, ProducerId, Refusal, TopicIdPartition,
+};
 
 use super::Process;
 use super::metadata::{MaybeOutcome, Purpose};
@@ -46,9 +48,11 @@ impl Process {
                 max_timestamp_ms: (context.now.as_millis() as i64) + 1,
                 size_bytes: 100,
                 producer: produce.payload.stamp,
+                kind: BatchKind::Plain,
             },
             acks_all: true,
             if_forgotten: IfForgotten::BumpsEpoch,
+            conditions: Conditions::default(),
         };
         let (attempt, handle) = (produce.attempt, produce.handle);
         match self.append(produce.partition, &request, context) {
@@ -88,6 +92,7 @@ impl Process {
                     leader_epoch: info.leader_epoch,
                     values: produce.payload.values.clone(),
                     producer: info.producer,
+                    kind: info.kind,
                 });
                 self.store(id, appended, entry, (None, None), context);
                 (info.base_offset, info.end_offset(), info.leader_epoch)
@@ -133,6 +138,7 @@ impl Process {
             info,
             epoch,
             producer,
+            abort,
         } = appended
         else {
             return;
@@ -150,6 +156,7 @@ impl Process {
             epochs: epoch.iter().copied().collect(),
             producers: producer.iter().cloned().collect(),
             append_ms,
+            aborts: abort.iter().copied().collect(),
         };
         self.disk.enqueue(id, write);
         context.record(EventKind::Appended {
@@ -176,9 +183,11 @@ impl Process {
                 max_timestamp_ms: (context.now.as_millis() as i64) + 1,
                 size_bytes: 100,
                 producer: None,
+                kind: BatchKind::Plain,
             },
             acks_all: true,
             if_forgotten: IfForgotten::BumpsEpoch,
+            conditions: Conditions::default(),
         };
         let appended = self.append(id, &request, context)?;
         let AppendOutcome::New { info, .. } = &appended else {
@@ -191,6 +200,7 @@ impl Process {
             leader_epoch: info.leader_epoch,
             values: records.iter().map(|_| context.internal_value()).collect(),
             producer: None,
+            kind: info.kind,
         });
         self.store(id, &appended, entry, (Some(Arc::new(records)), None), context);
         Ok(info.end_offset())

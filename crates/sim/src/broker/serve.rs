@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidelog_cluster::level;
 use tidelog_history::EventKind;
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use super::partition::{Deletion, ParkedFetch};
 use super::{PendingRead, Process, Timer};
@@ -63,6 +63,7 @@ impl Process {
                 offsets,
             } => self.commit(from, id, group, member, offsets, context),
             ClientRequest::Queue(call) => self.queue_call((from, id), *call, context),
+            ClientRequest::Transaction(call) => self.transaction_call((from, id), *call, context),
             ClientRequest::DeleteGroup(group) => self.delete_group(from, id, group, context),
             ClientRequest::Offsets {
                 group,
@@ -98,7 +99,9 @@ impl Process {
     fn fetch(&mut self, id: TopicIdPartition, fetch: ParkedFetch, context: &mut Context) {
         let bounds = self.target(id).and_then(|partition| {
             self.check_serving(context)?;
-            partition.replica.consumer_read(fetch.leader_epoch, fetch.offset)
+            partition
+                .replica
+                .consumer_read(fetch.leader_epoch, fetch.offset, Isolation::Uncommitted)
         });
         let read = match bounds {
             Ok(read) => read,
@@ -151,7 +154,9 @@ impl Process {
         let checked = self.target(read.partition).and_then(|partition| {
             self.check_serving(context)?;
             let epoch = Some(bounds.leader_epoch);
-            partition.replica.consumer_read(epoch, bounds.from)
+            partition
+                .replica
+                .consumer_read(epoch, bounds.from, Isolation::Uncommitted)
         });
         if let Err(error) = checked {
             return self.reply(read.caller, read.id, ClientResponse::Refused(error), context);

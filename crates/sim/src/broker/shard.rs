@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_coordinator::{Executor, Leadership, LoadStep, Loader, Machine, NotServed, Now, Step};
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition};
 
 use super::kind::{CommandOf, Kind, RecordOf};
 use super::{Process, Timer};
@@ -360,7 +360,9 @@ impl Process {
         let replica = &self.target(shard.id)?.replica;
         self.check_serving(context)?;
         let start = replica.earliest_offset(Some(shard.epoch))?.0;
-        Ok(replica.consumer_read(Some(shard.epoch), start)?.until)
+        Ok(replica
+            .consumer_read(Some(shard.epoch), start, Isolation::Uncommitted)?
+            .until)
     }
 
     /// Replays the log into the coordinator, as far as the high watermark allows.

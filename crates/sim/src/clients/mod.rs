@@ -9,12 +9,13 @@ mod producer;
 mod queues;
 mod reader;
 mod standalone;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use tidelog_history::EventKind;
-use tidelog_history::event::{Incarnation, Sender};
+use tidelog_history::event::{Incarnation, Owner, Sender};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use crate::context::{Context, SimEvent};
@@ -29,6 +30,7 @@ use queues::{Operator, Worker};
 use reader::Reader;
 use standalone::StandaloneConsumer;
 pub(crate) use standalone::{Task, TaskOutcome};
+use transactions::Copier;
 
 /// The clients of one run.
 #[derive(Default)]
@@ -54,6 +56,7 @@ enum Client {
     Standalone(StandaloneConsumer),
     Worker(Box<Worker>),
     Operator(Box<Operator>),
+    Copier(Box<Copier>),
 }
 
 impl Clients {
@@ -90,7 +93,19 @@ impl Clients {
                 clients.add(Client::Worker(Box::new(worker)), context);
             }
         }
+        for owner in 0..config.transactions.map_or(0, |transactions| transactions.owners) {
+            let copier = Copier::new(clients.next(), Owner(owner));
+            clients.add(Client::Copier(Box::new(copier)), context);
+        }
         clients
+    }
+
+    /// True if every transactional id has committed since the faults ended.
+    pub(crate) fn have_copiers_committed(&self) -> bool {
+        self.slots.iter().all(|slot| match &slot.client {
+            Client::Copier(copier) => copier.has_committed(),
+            _ => true,
+        })
     }
 
     /// Returns the sites of all clients.
@@ -135,6 +150,7 @@ impl Clients {
             Client::Standalone(consumer) => consumer.tick(context),
             Client::Worker(worker) => worker.tick(context),
             Client::Operator(operator) => operator.tick(context),
+            Client::Copier(copier) => copier.tick(context),
         }
     }
 
@@ -176,6 +192,7 @@ impl Clients {
                 Client::Member(member) => member.is_calm = true,
                 Client::Worker(worker) => worker.calm(),
                 Client::Operator(operator) => operator.calm(),
+                Client::Copier(copier) => copier.calm(),
                 _ => {}
             }
         }
@@ -188,6 +205,7 @@ impl Clients {
                 Client::Producer(producer) => producer.is_quiet = true,
                 Client::IdSender(sender) => sender.is_quiet = true,
                 Client::Prober(prober) => prober.is_stopping = true,
+                Client::Copier(copier) => copier.stop(),
                 _ => {}
             }
         }
@@ -297,6 +315,11 @@ impl Client {
             Self::Worker(worker) => {
                 if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
                     worker.receive(id, response, context);
+                }
+            }
+            Self::Copier(copier) => {
+                if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
+                    copier.receive(id, response, context);
                 }
             }
             Self::Operator(operator) => {
