@@ -29,6 +29,7 @@ const DOCUMENTS: &[&str] = &[
     "docs/http.md",
     "docs/topics.md",
     "docs/consumer-groups.md",
+    "docs/transactions.md",
     "docs/operations.md",
     "docs/moving-partitions.md",
     "docs/backup.md",

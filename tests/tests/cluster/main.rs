@@ -42,4 +42,5 @@ mod starting;
 mod survival;
 mod topic_recreated;
 mod topics_change;
+mod transactions;
 mod users;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{ApiKey, ListTransactionsRequest, ProducerId, UpdateFeaturesRequest};
+use kafka_protocol::messages::{ApiKey, UpdateFeaturesRequest};
 use tidelog_tests::kafka::KafkaClient;
 
 /// Exercises one of these features' APIs in the given version.
@@ -16,15 +16,6 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
             );
             let answer = client.call(version, &group_version(0)).await?;
             (answer.error_code, answer.error_message, (42, "feature"))
-        }
-        ApiKey::ListTransactions => {
-            let request = ListTransactionsRequest::default().with_producer_id_filters(vec![ProducerId(7)]);
-            let all = client.call(version, &request).await?;
-            ensure!(
-                all.error_code == 0 && all.transaction_states.is_empty(),
-                "{all:?}"
-            );
-            return Ok(());
         }
         other => bail!("{other:?} is announced, and this test does not ask it"),
     };

@@ -26,7 +26,7 @@ use kafka_protocol::protocol::StrBytes;
 use tidelog_record::Compression;
 use tidelog_tests::kafka::KafkaClient;
 
-use super::{batch, members, offsets, polled, produce_to, serve, share, tools, topic};
+use super::{batch, members, offsets, polled, produce_to, serve, share, tools, topic, transactions};
 
 /// A topic that exists, and one that does not.
 const TOPICS: [&str; 2] = ["t", "missing"];
@@ -151,6 +151,13 @@ async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result
         | ApiKey::DescribeShareGroupOffsets
         | ApiKey::AlterShareGroupOffsets
         | ApiKey::DeleteShareGroupOffsets => share::exercise(client, key, version).await?,
+        ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::TxnOffsetCommit
+        | ApiKey::EndTxn
+        | ApiKey::WriteTxnMarkers
+        | ApiKey::DescribeTransactions
+        | ApiKey::ListTransactions => transactions::exercise(client, key, version).await?,
         _ => tools::exercise(client, key, version).await?,
     }
     Ok(())

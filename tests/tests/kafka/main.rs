@@ -16,6 +16,7 @@ mod security;
 mod share;
 mod starting;
 mod tools;
+mod transactions;
 
 use std::time::Duration;
 

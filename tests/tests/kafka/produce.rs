@@ -3,10 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{
-    ApiVersionsRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{FetchRequest, InitProducerIdRequest};
 use serde_json::Value;
 use tidelog_client::Client;
 use tidelog_record::{BatchBuilder, Compression, NewRecord, split};
@@ -292,46 +289,6 @@ async fn kafka_w37_throttle_time_is_always_zero() -> Result<()> {
     }
     let fetched = client.call(12, &FetchRequest::default()).await?;
     ensure!(fetched.throttle_time_ms == 0, "{fetched:?}");
-    Ok(())
-}
-
-/// librdkafka retries every code except this one until the transaction times out. Java's client
-/// gets a different code, for which it shows the error message.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transactions_are_refused_permanently_with_reason() -> Result<()> {
-    let (_cluster, address) = serve(&[]).await?;
-    let mut client = KafkaClient::connect(&address).await?;
-    let key = StrBytes::from_static_str("mine");
-    let request = FindCoordinatorRequest::default().with_key_type(1);
-    let of_old = request.clone().with_key(key.clone());
-    // kafkajs and kafka-go would not show the reason here, so they get it when the producer is
-    // initialized.
-    ensure!(client.call(2, &of_old).await?.error_code == 0);
-    let librdkafka = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str("librdkafka"))
-        .with_client_software_version(StrBytes::from_static_str("2.16.2"));
-    client.call(3, &librdkafka).await?;
-    let old = client.call(2, &of_old).await?;
-    let new = client.call(4, &request.with_coordinator_keys(vec![key])).await?;
-    let new = &new.coordinators[0];
-    for (code, message) in [
-        (old.error_code - 53, &old.error_message),
-        (new.error_code - 42, &new.error_message),
-    ] {
-        let message = message.as_ref().context("a sentence")?;
-        ensure!(
-            code == 0 && message.contains("remove transactional.id"),
-            "{code}: {message}"
-        );
-    }
-    let transactional = Some(TransactionalId(StrBytes::from_static_str("mine")));
-    let request = InitProducerIdRequest::default().with_transactional_id(transactional.clone());
-    let refused = client.call(4, &request).await?;
-    ensure!(refused.error_code == 53, "{refused:?}");
-    let records = batch(Compression::None, &[b"a"])?;
-    let request = produce_to("t", -1, records).with_transactional_id(transactional);
-    let refused = client.call(9, &request).await?;
-    ensure!(refused.responses[0].partition_responses[0].error_code == 53);
     Ok(())
 }
 

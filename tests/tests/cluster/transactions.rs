@@ -1,0 +1,255 @@
+//! Transactions, as their users see them.
+
+mod consuming;
+mod expected_offset;
+mod failures;
+mod operating;
+mod programs;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, OffsetAt, Record, TransactionalProducer};
+use tidelog_tests::cluster::Cluster;
+use tidelog_tests::program::Program;
+use tidelog_tests::secure;
+use tidelog_tests::wait;
+use tokio::time::timeout;
+
+const TIMEOUT: Duration = Duration::from_mins(2);
+/// A transaction timeout that no test reaches.
+const LONG: Duration = Duration::from_mins(30);
+
+/// Starts brokers with these topics, each of one partition.
+async fn start(brokers: u32, topics: &[&str]) -> Result<(Cluster, Client)> {
+    let cluster = Cluster::start(brokers).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
+    create(&client, topics).await?;
+    Ok((cluster, client))
+}
+
+async fn create(client: &Client, topics: &[&str]) -> Result<()> {
+    for topic in topics {
+        client
+            .admin()
+            .create_topic(NewTopic::new(*topic).partitions(1))
+            .await?;
+    }
+    Ok(())
+}
+
+async fn instance(client: &Client, id: &str) -> Result<TransactionalProducer> {
+    Ok(client.transactions(id).timeout(LONG).build().await?)
+}
+
+fn record(topic: &str, value: &str) -> Record {
+    Record::to(topic).value(value.to_owned())
+}
+
+fn text(value: Option<&[u8]>) -> String {
+    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
+}
+
+/// Returns the values that a committed reader gets now.
+async fn read(client: &Client, topic: &str) -> Result<Vec<String>> {
+    read_with(client, topic, false).await
+}
+
+async fn read_with(client: &Client, topic: &str, uncommitted: bool) -> Result<Vec<String>> {
+    let reader = client.consumer().topic(topic, OffsetAt::Earliest);
+    let mut reader = reader.read_uncommitted(uncommitted).build().await?;
+    let (ends, mut values) = (reader.end_offsets().await?, Vec::new());
+    while let Some(record) = timeout(TIMEOUT, reader.recv_until(&ends)).await?? {
+        values.push(text(record.value.as_deref()));
+    }
+    Ok(values)
+}
+
+/// Waits until a committed reader gets exactly these values.
+async fn becomes(client: &Client, topic: &str, wanted: &[&str]) -> Result<()> {
+    wait::until(topic, TIMEOUT, async || {
+        let found = read(client, topic).await?;
+        ensure!(found == wanted, "{found:?} in place of {wanted:?}");
+        Ok(())
+    })
+    .await
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn run(program: &Program, line: &str) -> Result<String> {
+    tokio::task::block_in_place(|| program.ok(&words(line)))
+}
+
+fn code<T>(result: tidelog_client::Result<T>) -> Option<ErrorCode> {
+    result.err().and_then(|error| error.code())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_get_all_of_a_transaction_or_nothing() -> Result<()> {
+    let (_cluster, client) = start(3, &["left", "right"]).await?;
+    client
+        .admin()
+        .create_queue(NewQueue::new("jobs", ["left"]))
+        .await?;
+    let (mut writer, plain) = (
+        instance(&client, "writer").await?,
+        client.producer().build().await?,
+    );
+    writer
+        .send_all([record("left", "a"), record("right", "a")])
+        .await?;
+    // A commit can be read as soon as it is confirmed, unless its markers took five seconds.
+    becomes(&client, "left", &["a"]).await?;
+
+    let mut open = writer.begin().await?;
+    open.send(record("left", "aborted")).await?;
+    open.send(record("right", "aborted")).await?;
+    plain.send(record("left", "plain")).await?;
+    assert_eq!(read(&client, "left").await?, ["a"]);
+    assert_eq!(read_with(&client, "left", true).await?, ["a", "aborted", "plain"]);
+    open.abort().await?;
+    becomes(&client, "left", &["a", "plain"]).await?;
+
+    let mut dropped = writer.begin().await?;
+    dropped.send(record("left", "dropped")).await?;
+    drop(dropped);
+    plain.send(record("left", "later")).await?;
+    becomes(&client, "left", &["a", "plain", "later"]).await?;
+    writer.send_all([]).await?;
+    writer
+        .send_all([record("left", "b"), record("right", "b")])
+        .await?;
+    becomes(&client, "right", &["a", "b"]).await?;
+
+    let (worker, mut worked) = (client.queue("jobs").build().await?, Vec::new());
+    for _ in 0..4 {
+        let message = timeout(TIMEOUT, worker.recv()).await??;
+        worked.push(text(message.value.as_deref()));
+        message.accept().await?;
+    }
+    worked.sort();
+    assert_eq!(worked, ["a", "b", "later", "plain"]);
+    wait::until("an empty queue", TIMEOUT, async || {
+        let partitions = client.admin().describe_queue("jobs").await?.partitions;
+        ensure!(
+            partitions[0].start_offset == partitions[0].high_watermark,
+            "{partitions:?}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_mistake_gets_its_error_and_holds_up_no_reader() -> Result<()> {
+    let cluster = secure::start(1, &[]).await?;
+    let client = secure::client(&cluster, secure::ADMIN).connect().await?;
+    create(&client, &["t", "secret"]).await?;
+    let day = client.transactions("slow").timeout(Duration::from_hours(24));
+    assert_eq!(
+        code(day.build().await),
+        Some(ErrorCode::InvalidTransactionTimeout)
+    );
+
+    let rules = [("write", "topic:t"), ("write", "transactional-id:shop-*")];
+    let password = secure::create_user(&cluster, "shop", &rules)?;
+    let shop = Client::builder(cluster.bootstrap())
+        .password("shop", password)
+        .connect()
+        .await?;
+    let denied = shop
+        .transactions("bank-1")
+        .build()
+        .await
+        .err()
+        .context("an error")?;
+    ensure!(
+        denied.is_denied() && denied.message().contains("bank-1"),
+        "{denied}"
+    );
+
+    let mut older = instance(&shop, "shop-1").await?;
+    let half = older
+        .send_all([record("t", "half"), record("secret", "half")])
+        .await;
+    ensure!(
+        half.as_ref().is_err_and(tidelog_client::Error::is_denied),
+        "{half:?}"
+    );
+    let huge = older
+        .send_all([record("t", "half"), record("t", &"x".repeat(2 << 20))])
+        .await;
+    assert_eq!(code(huge), Some(ErrorCode::MessageTooLarge));
+
+    let mut zombie = older.begin().await?;
+    zombie.send(record("t", "zombie")).await?;
+    let mut newer = instance(&shop, "shop-1").await?;
+    drop(zombie.enqueue(record("t", "zombie")).await?);
+    ensure!(zombie.commit().await.is_err_and(|error| error.is_fenced()));
+    ensure!(
+        older
+            .send_all([record("t", "zombie")])
+            .await
+            .is_err_and(|error| error.is_fenced())
+    );
+    newer.send_all([record("t", "new")]).await?;
+
+    let sleeper = client.transactions("sleeper").timeout(Duration::from_secs(3));
+    let mut sleeper = sleeper.build().await?;
+    let mut late = sleeper.begin().await?;
+    late.send(record("t", "late")).await?;
+    newer.send_all([record("t", "behind")]).await?;
+    becomes(&client, "t", &["new", "behind"]).await?;
+    let late = late.commit().await.err().context("an error")?;
+    assert_eq!(
+        (late.code(), late.maybe_written()),
+        (Some(ErrorCode::TransactionAbortable), false)
+    );
+    // On a busy machine, this transaction may take too long as well.
+    wait::until("a commit", TIMEOUT, async || {
+        Ok(sleeper.send_all([record("t", "awake")]).await?)
+    })
+    .await?;
+    becomes(&client, "t", &["new", "behind", "awake"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compaction_keeps_the_newest_committed_value() -> Result<()> {
+    let (mut cluster, client) = start(1, &[]).await?;
+    let topic = NewTopic::new("table")
+        .partitions(1)
+        .config("cleanup.policy", "compact");
+    let topic = topic
+        .config("min.cleanable.dirty.ratio", "0.01")
+        .config("delete.retention.ms", "1");
+    client.admin().create_topic(topic).await?;
+    let row = |key: &str, value: &str| record("table", value).key(key.to_owned());
+    let (mut writer, mut other) = (
+        instance(&client, "writer").await?,
+        instance(&client, "other").await?,
+    );
+    for round in 0..20 {
+        writer
+            .send_all([row("a", &format!("a{round}")), row("b", &format!("b{round}"))])
+            .await?;
+    }
+    let mut aborted = writer.begin().await?;
+    aborted.send(row("a", "aborted")).await?;
+    aborted.abort().await?;
+    let mut open = other.begin().await?;
+    open.send(row("b", "open")).await?;
+    wait::until("a pass", TIMEOUT, async || {
+        let all = read_with(&client, "table", true).await?;
+        ensure!(all == ["a19", "b19", "open"], "{all:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.broker(1).kill()?;
+    cluster.broker(1).start()?;
+    becomes(&client, "table", &["a19", "b19"]).await?;
+    open.commit().await?;
+    becomes(&client, "table", &["a19", "open"]).await
+}

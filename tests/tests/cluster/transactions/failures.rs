@@ -1,0 +1,158 @@
+//! Transactions while brokers die, partitions move, and a cluster is recovered.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use tidelog_client::{Client, NewTopic};
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::program::{Program, refused};
+use tidelog_tests::scenario::in_sync;
+use tidelog_tests::wait;
+
+use super::{TIMEOUT, becomes, instance, read, record, run, start, words};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_and_aborted_transactions_survive_restarts_and_moves() -> Result<()> {
+    let (mut cluster, client) = start(3, &["wide"]).await?;
+    let program = Program::of(&cluster);
+    let narrow = NewTopic::new("narrow").partitions(1).replication_factor(1);
+    client.admin().create_topic(narrow).await?;
+    let mut writer = instance(&client, "writer").await?;
+    let mut aborted = writer.begin().await?;
+    for topic in ["wide", "narrow"] {
+        aborted.send(record(topic, "aborted")).await?;
+    }
+    aborted.abort().await?;
+    let mut open = writer.begin().await?;
+    for topic in ["wide", "narrow"] {
+        open.send(record(topic, "first")).await?;
+    }
+
+    let other = client.admin().describe_topic("narrow").await?.partitions[0].replicas[0] % 3 + 1;
+    run(&program, &format!("topic move narrow --partition 0 --to {other}"))?;
+    run(&program, "cluster moves --wait")?;
+    cluster.kill_all()?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    for topic in ["wide", "narrow"] {
+        open.send(record(topic, "second")).await?;
+        ensure!(read(&client, topic).await?.is_empty(), "{topic}");
+    }
+
+    // The outcome is final although one partition has no leader.
+    in_sync(&client, "wide", 3, TIMEOUT).await?;
+    in_sync(&client, "__transaction_state", 3, TIMEOUT).await?;
+    cluster.broker(other).kill()?;
+    open.commit().await?;
+    becomes(&client, "wide", &["first", "second"]).await?;
+    let owed = client.admin().describe_transaction("writer").await?.owed;
+    ensure!(owed.iter().any(|one| one.topic.as_str() == "narrow"), "{owed:?}");
+    writer.send_all([record("wide", "third")]).await?;
+    cluster.broker(other).start()?;
+    becomes(&client, "narrow", &["first", "second"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_amid_transactions_leaves_none_hanging() -> Result<()> {
+    let (mut old, client) = start(1, &["orders"]).await?;
+    let mut writer = instance(&client, "writer").await?;
+    writer.send_all([record("orders", "committed")]).await?;
+    let mut aborted = writer.begin().await?;
+    aborted.send(record("orders", "aborted")).await?;
+    aborted.abort().await?;
+    let mut open = writer.begin().await?;
+    open.send(record("orders", "open")).await?;
+    client
+        .producer()
+        .build()
+        .await?
+        .send(record("orders", "plain"))
+        .await?;
+    let (source, place) = (old.brokers()[0].data_dir().display(), old.folder().join("backup"));
+    run(
+        &Program::of(&old),
+        &format!("backup {source} {}", place.display()),
+    )?;
+    open.commit().await?;
+    old.kill_all()?;
+    let dump = format!(
+        "log dump {}/latest --topic orders --records -f %s,",
+        place.display()
+    );
+    assert_eq!(run(&Program::of(&old), &dump)?, "committed,plain,");
+    let all = run(&Program::of(&old), &format!("{dump} --uncommitted"))?;
+    assert_eq!(all, "committed,aborted,open,plain,");
+
+    let mut new = Cluster::prepare(1, false, &[])?;
+    let folder = new.brokers()[0].data_dir().to_owned();
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .arg(place.join("latest/."))
+            .arg(&folder)
+            .status()?
+            .success()
+    );
+    run(&Program::of(&new), &format!("recover {}", folder.display()))?;
+    new.start_all()?;
+    new.wait_ready(READY).await?;
+    let client = Client::builder(new.bootstrap()).connect().await?;
+    becomes(&client, "orders", &["committed", "plain"]).await?;
+    instance(&client, "writer")
+        .await?
+        .send_all([record("orders", "new")])
+        .await?;
+    becomes(&client, "orders", &["committed", "plain", "new"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn operator_ends_a_transaction_whose_marker_was_lost() -> Result<()> {
+    let (mut cluster, client) = start(3, &[]).await?;
+    let program = Program::of(&cluster);
+    let topic = NewTopic::new("risky").partitions(1).replication_factor(2);
+    let topic = topic
+        .config("min.insync.replicas", "1")
+        .config("unclean.leader.election.enable", "true");
+    client.admin().create_topic(topic).await?;
+    let mut writer = instance(&client, "writer").await?;
+    in_sync(&client, "risky", 2, TIMEOUT).await?;
+    let mut open = writer.begin().await?;
+    open.send(record("risky", "unmarked")).await?;
+    let attempt = program.run(&words("transaction abort --hanging risky-0"))?;
+    refused(&attempt, 1, &["no hanging transaction"])?;
+
+    // Only the first replica gets the marker, and the second then leads without it.
+    let replicas = client
+        .admin()
+        .describe_topic("risky")
+        .await?
+        .partitions
+        .remove(0)
+        .replicas;
+    in_sync(&client, "__transaction_state", 3, TIMEOUT).await?;
+    cluster.broker(replicas[1]).stop().await?;
+    open.commit().await?;
+    wait::until("the marker", TIMEOUT, async || {
+        ensure!(client.admin().list_transactions(false).await?.is_empty());
+        Ok(())
+    })
+    .await?;
+    cluster.broker(replicas[0]).kill()?;
+    cluster.broker(replicas[1]).start()?;
+    client
+        .producer()
+        .build()
+        .await?
+        .send(record("risky", "later"))
+        .await?;
+    cluster.broker(replicas[0]).start()?;
+    wait::until("the hanging transaction", TIMEOUT, async || {
+        let listed = run(&program, "transaction list --hanging")?;
+        ensure!(listed.contains("risky-0"), "{listed}");
+        Ok(())
+    })
+    .await?;
+    ensure!(read(&client, "risky").await?.is_empty());
+    run(&program, "transaction abort --hanging risky-0")?;
+    becomes(&client, "risky", &["later"]).await
+}

@@ -1,0 +1,250 @@
+//! Transactions in both of Kafka's dialects.
+
+use anyhow::{Context, Result, bail, ensure};
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, DescribeTransactionsRequest, EndTxnRequest,
+    FetchRequest, GroupId, InitProducerIdRequest, ListTransactionsRequest, ProducerId, TransactionalId,
+    TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+};
+use tidelog_record::{Batch, Compression};
+use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::wait;
+use tidelog_types::ProducerStamp;
+
+use super::{TIMEOUT, batch, offsets, produce_to, serve, topic};
+
+/// The versions of Produce and of EndTxn in a dialect.
+const OLD: (i16, i16) = (11, 4);
+const NEW: (i16, i16) = (12, 5);
+
+fn id() -> TransactionalId {
+    TransactionalId("mine".into())
+}
+
+fn group() -> GroupId {
+    GroupId("in-transactions".into())
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Producer {
+    id: ProducerId,
+    epoch: i16,
+}
+
+impl Producer {
+    async fn init(client: &mut KafkaClient) -> Result<Self> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(id()))
+            .with_transaction_timeout_ms(600_000);
+        wait::until("the coordinator", TIMEOUT, async || {
+            let response = client.call(4, &request).await?;
+            ensure!(response.error_code == 0, "{response:?}");
+            Ok(Self {
+                id: response.producer_id,
+                epoch: response.producer_epoch,
+            })
+        })
+        .await
+    }
+
+    async fn add(self, client: &mut KafkaClient, version: i16) -> Result<i16> {
+        let partition = AddPartitionsToTxnTopic::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![0]);
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(id())
+            .with_v3_and_below_producer_id(self.id)
+            .with_v3_and_below_producer_epoch(self.epoch)
+            .with_v3_and_below_topics(vec![partition]);
+        let response = client.call(version, &request).await?;
+        Ok(response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)
+    }
+
+    async fn produce(self, client: &mut KafkaClient, version: i16, sequence: i32) -> Result<i16> {
+        let stamp = ProducerStamp::from_wire(self.id.0, self.epoch, sequence).context("a stamp")?;
+        let records = Batch::framed(batch(Compression::None, &[b"v"])?)?.stamped_in_transaction(stamp);
+        let request = produce_to("t", -1, records.into_bytes()).with_transactional_id(Some(id()));
+        Ok(client.call(version, &request).await?.responses[0].partition_responses[0].error_code)
+    }
+
+    async fn add_group(self, client: &mut KafkaClient, version: i16) -> Result<i16> {
+        let request = AddOffsetsToTxnRequest::default()
+            .with_transactional_id(id())
+            .with_producer_id(self.id)
+            .with_producer_epoch(self.epoch)
+            .with_group_id(group());
+        Ok(client.call(version, &request).await?.error_code)
+    }
+
+    async fn commit_offset(self, client: &mut KafkaClient, version: i16, offset: i64) -> Result<i16> {
+        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let of_topic = TxnOffsetCommitRequestTopic::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![partition]);
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(id())
+            .with_producer_id(self.id)
+            .with_producer_epoch(self.epoch)
+            .with_group_id(group())
+            .with_topics(vec![of_topic]);
+        Ok(client.call(version, &request).await?.topics[0].partitions[0].error_code)
+    }
+
+    async fn end(&mut self, client: &mut KafkaClient, version: i16, commit: bool) -> Result<i16> {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(id())
+            .with_producer_id(self.id)
+            .with_producer_epoch(self.epoch)
+            .with_committed(commit);
+        let response = client.call(version, &request).await?;
+        if version == NEW.1 && response.error_code == 0 {
+            self.epoch = response.producer_epoch;
+        }
+        Ok(response.error_code)
+    }
+}
+
+/// Returns the stable offset, and the number of records in each batch that a committed reader gets.
+async fn read(client: &mut KafkaClient) -> Result<(i64, Vec<u32>)> {
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let of_topic = FetchTopic::default()
+        .with_topic(topic("t"))
+        .with_partitions(vec![partition]);
+    let request = FetchRequest::default()
+        .with_isolation_level(1)
+        .with_max_bytes(1 << 20)
+        .with_topics(vec![of_topic]);
+    let fetched = client
+        .call(12, &request)
+        .await?
+        .responses
+        .remove(0)
+        .partitions
+        .remove(0);
+    let (mut rest, mut counts) = (fetched.records.unwrap_or_default(), Vec::new());
+    while !rest.is_empty() {
+        let length = 12 + u32::from_be_bytes(rest[8..12].try_into()?) as usize;
+        counts.push(Batch::framed(rest.split_to(length))?.header().record_count);
+    }
+    Ok((fetched.last_stable_offset, counts))
+}
+
+/// Exercises one of the APIs in the given version.
+pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
+    let mut producer = Producer::init(client).await?;
+    let code = match key {
+        ApiKey::AddPartitionsToTxn => producer.add(client, version).await?,
+        ApiKey::AddOffsetsToTxn => producer.add_group(client, version).await?,
+        ApiKey::TxnOffsetCommit => {
+            producer.add_group(client, 0).await?;
+            producer.commit_offset(client, version, 1).await?
+        }
+        ApiKey::EndTxn => {
+            producer.add_group(client, 0).await?;
+            producer.end(client, version, true).await?
+        }
+        ApiKey::DescribeTransactions => {
+            let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![id()]);
+            client.call(version, &request).await?.transaction_states[0].error_code
+        }
+        ApiKey::ListTransactions => {
+            let request = ListTransactionsRequest::default().with_producer_id_filters(vec![producer.id]);
+            let listed = wait::until("every coordinator", TIMEOUT, async || {
+                let listed = client.call(version, &request).await?;
+                ensure!(listed.transaction_states.len() == 1, "{listed:?}");
+                Ok(listed)
+            });
+            listed.await?.error_code
+        }
+        ApiKey::WriteTxnMarkers => {
+            let partition = WritableTxnMarkerTopic::default()
+                .with_name(topic("t"))
+                .with_partition_indexes(vec![0]);
+            let marker = WritableTxnMarker::default()
+                .with_producer_id(producer.id)
+                .with_topics(vec![partition]);
+            let response = client
+                .call(
+                    version,
+                    &WriteTxnMarkersRequest::default().with_markers(vec![marker]),
+                )
+                .await?;
+            // Nothing hangs.
+            response.markers[0].topics[0].partitions[0].error_code - 48
+        }
+        other => bail!("{other:?} is not about transactions"),
+    };
+    ensure!(code == 0, "{key:?} {version}: {code}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_id_changes_its_dialect_between_transactions() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let client = &mut KafkaClient::connect(&address).await?;
+    let mut producer = Producer::init(client).await?;
+    // In the old dialect, a batch without its partition would open what no coordinator ends.
+    assert_eq!(producer.produce(client, OLD.0, 0).await?, 48);
+    assert_eq!(producer.add(client, 3).await?, 0);
+    assert_eq!(producer.produce(client, OLD.0, 0).await?, 0);
+    assert_eq!(read(client).await?, (0, vec![]));
+    assert_eq!(producer.end(client, OLD.1, false).await?, 0);
+    assert_eq!(producer.produce(client, OLD.0, 1).await?, 48);
+
+    let before = producer;
+    assert_eq!(producer.produce(client, NEW.0, 1).await?, 0);
+    wait::until("the group's coordinator", TIMEOUT, async || {
+        ensure!(before.commit_offset(client, 5, 7).await? == 0);
+        Ok(())
+    })
+    .await?;
+    assert_eq!(
+        offsets::committed(client, 6, "in-transactions", &[0]).await?,
+        [(-1, 0)]
+    );
+    assert_eq!(producer.end(client, NEW.1, true).await?, 0);
+    assert_eq!(producer.epoch, before.epoch + 1);
+    assert_eq!(
+        offsets::committed(client, 6, "in-transactions", &[0]).await?,
+        [(7, 0)]
+    );
+    // The aborted batch has no records. Each marker has one.
+    assert_eq!(read(client).await?, (4, vec![0, 1, 1, 1]));
+    assert_eq!(before.produce(client, NEW.0, 2).await?, 47);
+
+    Producer::init(client).await?;
+    assert_eq!(
+        (producer.add(client, 1).await?, producer.add(client, 2).await?),
+        (47, 90)
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_end_does_not_end_the_next_transaction() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let older = &mut KafkaClient::connect(&address).await?;
+    let mut producer = Producer::init(older).await?;
+    let newer = &mut KafkaClient::connect(&address).await?;
+    for sequence in [0, 1] {
+        assert_eq!(producer.add(newer, 3).await?, 0);
+        assert_eq!(producer.produce(newer, OLD.0, sequence).await?, 0);
+        if sequence == 0 {
+            assert_eq!(producer.end(newer, OLD.1, true).await?, 0);
+        }
+    }
+    ensure!(
+        producer.end(older, OLD.1, true).await.is_err(),
+        "the connection stays open"
+    );
+    assert_eq!(read(newer).await?.0, 2);
+    assert_eq!(producer.end(newer, OLD.1, false).await?, 0);
+    assert_eq!(read(newer).await?, (4, vec![1, 1, 0, 1]));
+    Ok(())
+}
