@@ -18,9 +18,9 @@ use crate::{kafka, python};
 #[derive(Debug, Clone)]
 pub struct Librdkafka {
     python: PathBuf,
-    brokers: String,
+    pub(super) brokers: String,
     /// The settings with which it logs in.
-    login: Value,
+    pub(super) login: Value,
 }
 
 /// The standard input of a librdkafka process.

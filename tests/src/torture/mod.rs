@@ -9,6 +9,7 @@
 //!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
 //!    trimmed, extended, deleted, restored and recreated. A queue's [`workers`] work off the first.
 //!    Two [`ordered`] queues have message ids, and one of them is used through SQS.
+//!    [`copiers`] in Rust, librdkafka and Java use transactions.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
 //!    unreadable, flips bits in them, and rolls back the metadata leader's disk. It also kills
@@ -23,6 +24,7 @@
 //! instead.
 
 pub mod changes;
+pub mod copiers;
 pub mod expected;
 mod guests;
 pub mod keys;
@@ -58,7 +60,9 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::Cluster;
 use crate::disks::SlowDisks;
 use crate::links::start_prepared;
+use crate::python;
 use changes::Changes;
+use copiers::{Copiers, CopyCounts, Library};
 use keys::Keys;
 use librdkafka::Librdkafka;
 use members::Members;
@@ -97,6 +101,21 @@ pub struct Plan {
 pub struct Clients {
     pub tidelog: Client,
     pub librdkafka: Librdkafka,
+}
+
+impl Clients {
+    /// Returns the libraries that copy in transactions. The Java program does not log in.
+    fn libraries(&self, security: Security) -> Result<Vec<Library>> {
+        let (scratch, Librdkafka { brokers, login, .. }) = (python::scratch()?, &self.librdkafka);
+        let mut libraries = vec![
+            Library::Tidelog(self.tidelog.clone()),
+            Library::librdkafka(&scratch, brokers.clone(), login.clone())?,
+        ];
+        if !security.has_logins() {
+            libraries.push(Library::java(&scratch, brokers.clone())?);
+        }
+        Ok(libraries)
+    }
 }
 
 /// Identifies one of the [`Clients`].
@@ -147,6 +166,8 @@ pub struct Report {
     pub queue: QueueCounts,
     /// The counts of each queue with order per key.
     pub ordered: Vec<(&'static str, OrderedCounts)>,
+    /// The results of the programs with transactions.
+    pub copies: Vec<CopyCounts>,
     /// Acknowledged records of the compacted topic.
     pub keyed: u64,
     /// Number of changes to the constantly changing topic, by kind.
@@ -186,6 +207,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
 
     let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
     let mut ordered = OrderedQueues::start(&cluster, &client, (sqs, plan.security), &stop).await?;
+    let mut copiers = Copiers::start(&client, clients.libraries(plan.security)?, &stop).await?;
     let senders = Senders::start(&clients, &topic, &recorder, &stop);
     let keys = Keys::start(&client, &stop).await?;
     let mut changes = Changes::start(&client, plan.seed, &stop).await?;
@@ -206,6 +228,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 changes.failed().boxed_local(),
                 churn.failed().boxed_local(),
                 ordered.failed().boxed_local(),
+                copiers.failed().boxed_local(),
             ]) => {
                 let folder = nemesis.keep();
                 return Err(error.context(format!("the brokers' data and logs are in {}", folder.display())));
@@ -214,7 +237,8 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 done.with_context(|| format!("the brokers' data and logs are in {}", nemesis.keep().display()))?;
             }
         }
-        members.change(&mut random).await?;
+        let changed = members.change(&mut random).await;
+        changed.with_context(|| format!("the brokers' data and logs are in {}", nemesis.keep().display()))?;
     }
     let faults = nemesis.counts();
     let settled = settle::settle(settle::ActiveRun {
@@ -230,6 +254,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         members,
         workers,
         ordered,
+        copiers,
         stop,
     })
     .await?;

@@ -224,6 +224,7 @@ impl Nemesis {
     pub async fn inject(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
         let fault = only.unwrap_or_else(|| Fault::draw(&self.counts, random));
         *self.counts.entry(fault).or_default() += 1;
+        eprintln!("{:.0}: {}", jiff::Timestamp::now(), fault.name());
         self.recovery.cancel();
         let one = random.random_range(1..=BROKERS);
         let other = 1 + (one + random.random_range(0..BROKERS - 1)) % BROKERS;

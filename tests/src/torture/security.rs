@@ -87,6 +87,9 @@ impl Security {
                     ("all", "topic:torture"),
                     ("all", "group:torture"),
                     ("describe", "group:none"),
+                    ("all", "topic:copies*"),
+                    ("all", "group:copies*"),
+                    ("write", "transactional-id:copies*"),
                 ],
             )?;
             let login = json!({

@@ -13,6 +13,7 @@ use tidelog_types::{BrokerId, Offset};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::Changes;
+use super::copiers::Copiers;
 use super::keys::Keys;
 use super::members::{GROUP, Members, record_committed_offsets};
 use super::nemesis::Nemesis;
@@ -55,6 +56,7 @@ pub struct ActiveRun {
     /// Workers of the queue.
     pub workers: Workers,
     pub ordered: OrderedQueues,
+    pub copiers: Copiers,
     /// Stops the producers and readers.
     pub stop: CancellationToken,
 }
@@ -109,6 +111,7 @@ impl ActiveRun {
         .await?;
         let queue = self.workers.settle().await?;
         let ordered = self.ordered.settle().await?;
+        let copies = self.copiers.settle().await?;
         self.members.leave().await?;
         record_committed_offsets(&self.client, &self.topic, &self.recorder).await;
         self.recorder.note(EventKind::GroupSettled {
@@ -129,6 +132,7 @@ impl ActiveRun {
             delivered: self.members.delivered(),
             queue,
             ordered,
+            copies,
             keyed,
             changes,
             security_changes,
