@@ -87,6 +87,8 @@ enum Measurement {
     /// Tidelog compared with Apache Kafka: throughput by client, latency, CPU, memory, bytes
     /// written
     Kafka(kafka::Options),
+    /// Small transactions a second, compared with Apache Kafka
+    Transactions(kafka::transactions::Options),
     /// Throughput of librdkafka compared with Tidelog's own client, at the same batch size
     Librdkafka {
         /// Number of 1 KiB records that each client sends and reads in a round
@@ -220,6 +222,7 @@ async fn run() -> Result<()> {
             versions::measure(against.as_deref(), (seconds, rounds), &partitions, &record_sizes).await
         }
         Measurement::Kafka(options) => kafka::measure(&options).await,
+        Measurement::Transactions(options) => kafka::transactions::measure(&options).await,
         Measurement::Throughput {
             seconds,
             retained_mib,

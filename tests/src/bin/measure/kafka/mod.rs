@@ -3,6 +3,7 @@
 
 mod probe;
 pub(crate) mod system;
+pub(crate) mod transactions;
 
 use std::time::Duration;
 
