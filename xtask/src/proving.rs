@@ -109,7 +109,8 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
         minutes: args.minutes.clone(),
         rest: Vec::new(),
     })?;
-    charge_orders()?;
+    long_test("queues::orders", ("TIDELOG_QUEUE_ORDERS", "100000"))?;
+    long_test("transactions::expected_offset", ("TIDELOG_LONG_RACE", "1"))?;
     demo(&DemoArgs::default())?;
     judges(&JudgesArgs { rest: Vec::new() })?;
     helm_chart()
@@ -126,21 +127,22 @@ fn helm_chart() -> Result<()> {
     run(test, "the Helm chart's test")
 }
 
-/// Runs the long form of the test in which a queue's workers and brokers are killed.
-fn charge_orders() -> Result<()> {
+/// Runs the long form of a cluster test, which an environment variable selects.
+fn long_test(name: &str, (variable, value): (&str, &str)) -> Result<()> {
     let built = Binaries::for_tests()?;
     let mut test = cargo_command();
     test.args(["test", "--locked", "--package", "tidelog-tests"])
-        .args(["--test", "cluster", "queues::orders", "--", "--nocapture"])
+        .args(["--test", "cluster", name, "--", "--nocapture"])
         .env("TIDELOG_BIN", built.binary("tidelog")?)
-        .env("TIDELOG_QUEUE_ORDERS", "100000");
-    run(test, "the queue's orders")
+        .env(variable, value);
+    run(test, name)
 }
 
 /// `cargo xtask torture`.
 pub(crate) fn torture(args: &TortureArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
+    prerequisites::for_java()?;
     let built = Binaries::for_tests()?;
     let mut torture = built.harness("torture")?;
     torture.args(["--minutes", &args.minutes]).args(&args.rest);

@@ -77,9 +77,10 @@ impl Default for DemoArgs {
 
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
-    /// The measurement to run: footprint | throughput | kafka | librdkafka | failover | kills |
-    /// queue | backlog | routing | overtake | rebalance | storm | groups | partitions | offsets |
-    /// snapshots | retention | purge | turnover | erasure | compaction | week
+    /// The measurement to run: footprint | throughput | kafka | librdkafka | transactions |
+    /// failover | kills | queue | backlog | routing | overtake | rebalance | storm | groups |
+    /// partitions | offsets | snapshots | retention | purge | turnover | erasure | compaction |
+    /// week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -129,6 +130,9 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     }
     if ["kafka", "librdkafka", "kills"].contains(&args.what.as_str()) {
         prerequisites::for_judges()?;
+    }
+    if args.what == "transactions" {
+        prerequisites::for_java()?;
     }
     if args.what == "queue" {
         prerequisites::for_java()?;

@@ -149,6 +149,8 @@ fn built_apart(runner: Runner) -> Result<()> {
             ),
             ("tidelog-group", "tidelog-group/mutants"),
             ("tidelog-share", "tidelog-share/mutants"),
+            ("tidelog-replica", "tidelog-replica/mutants"),
+            ("tidelog-transaction", "tidelog-transaction/mutants"),
             ("tidelog-cluster", "tidelog-cluster/mutants"),
             ("tidelog-broker", "tidelog-broker/mutants"),
             ("tidelog-broker-server", "tidelog-broker-server/mutants"),

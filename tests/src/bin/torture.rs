@@ -84,6 +84,13 @@ fn print(report: &Report, took: Duration) {
             counts.stored, counts.repeated_sends, counts.deliveries
         );
     }
+    for counts in &report.copies {
+        let name = format!("copied by {}", counts.library);
+        println!(
+            "  {name:20} {}, each once, by {} instances",
+            counts.copied, counts.instances
+        );
+    }
     println!("  with keys, compacted {}", report.keyed);
     println!("  changes of a topic   {}", by_kind(&report.changes));
     if !report.security_changes.is_empty() {

@@ -8,6 +8,7 @@
 mod brokers;
 mod by_name;
 mod crates;
+mod exactly_once;
 mod franz_go;
 mod java;
 mod jvm;
@@ -72,6 +73,8 @@ enum Judge {
     KafkaTools,
     /// A move from Apache Kafka, as docs/moving-from-kafka.md describes it
     MirrorMaker,
+    /// Kafka's copier, Streams and Flink copy records exactly once, while they and brokers die
+    ExactlyOnce,
     /// Logins of Java, franz-go, sarama and kafkajs; users, ACLs and quotas by Kafka's tools
     Security,
     /// boto3, awscli, Celery, sqs-consumer, Go's SDK and Spring Cloud AWS, while brokers are killed
@@ -130,6 +133,7 @@ impl Judge {
             Self::Java => java::judge(folder, only).await,
             Self::KafkaTools => kafka_tools::judge(folder).await,
             Self::MirrorMaker => mirror_maker::judge(folder).await,
+            Self::ExactlyOnce => exactly_once::judge(only).await,
             Self::Security => security::judge(folder, only).await,
             Self::SqsClients => sqs_clients::judge(folder, only).await,
             Self::Moto => moto::judge(folder, only).await,
