@@ -68,7 +68,10 @@ impl Document {
 /// ports are free.
 const BEGIN: &str = "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n";
 const CHECK_CONFIGS: &str = "tidelog() { if [ \"$1\" = server ]; then command tidelog \"$@\" --check-config; else command tidelog \"$@\" --help; fi; }\n";
-const WAIT_UNTIL_IT_SERVES: &str = "for _ in $(seq 300); do tidelog cluster health >/dev/null 2>&1 && break; sleep 0.1; done\ntidelog cluster health >&2\n";
+/// The first healthy answer counts. A broker that joins may make the next one unhealthy.
+const WAIT_UNTIL_IT_SERVES: &str = "served=\n\
+    for _ in $(seq 300); do tidelog cluster health >/dev/null 2>&1 && served=1 && break; sleep 0.1; done\n\
+    [ -n \"$served\" ] || tidelog cluster health >&2\n";
 
 fn runs_in_background(line: &str) -> bool {
     let command = line.split(" #").next().unwrap_or(line).trim_end();
