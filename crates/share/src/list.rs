@@ -156,11 +156,11 @@ impl List {
         Some(self.entries[&others.next()?].first).filter(|first| *first != offset)
     }
 
-    /// True if the lock on these records has ended, and would break their key's order if it began
-    /// again, because an older record has gone to another worker (Q7).
+    /// True if delivering these records to their holder would break their key's order, because
+    /// another of the key has gone to another worker (Q7). Their own lock proves nothing: one that
+    /// had ended may run again after a failover (S6).
     pub(crate) fn is_overtaken(&self, span: Span, state: &State) -> bool {
-        let key = self.index.key(span.last, state);
-        let Some(key) = key.filter(|_| !state.is_acquired(self.index.now)) else {
+        let Some(key) = self.index.key(span.last, state) else {
             return false;
         };
         let mut others = self.index.of_key(key).take(1).chain(self.index.locks_of_key(key));

@@ -61,7 +61,7 @@ impl Builder<'_> {
             matches!(one.outcome, Outcome::Renew { .. }),
         );
         for (span, state) in open {
-            if renews && list.is_overtaken(span, &state) {
+            if renews && !state.is_acquired(list.index().now) && list.is_overtaken(span, &state) {
                 return Err(stale(
                     span.first,
                     "lost its lock, and now waits for another record with the same key",

@@ -116,6 +116,18 @@ fn ended_lock_cannot_begin_again_behind_another_worker() {
 }
 
 #[test]
+fn lock_that_a_failover_revives_is_not_delivered_behind_another_worker() {
+    let mut rig = with_keys(&[(ORDER, "key")], &["a", "a", "b"]);
+    let request = together(&mut rig, 1);
+    assert_eq!(offsets(&rig.receive_by(request.clone())), [0, 1, 2]);
+    rig.pass(LOCK);
+    assert_eq!(offsets(&rig.receive(2, 1)), [0]);
+    rig.fail_over(0);
+    assert_eq!(rig.phase(1), Phase::Acquired);
+    assert_eq!(offsets(&rig.receive_by(request)), [2]);
+}
+
+#[test]
 fn scan_goes_past_a_hot_key_and_its_backlog_is_no_hindrance() {
     let limits = Limits {
         lookahead_records: 8,
