@@ -80,5 +80,5 @@ mod world;
 pub use config::{has_ids, has_moves, has_queues, has_transactions};
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
-pub use scenario::{Cluster, Scenario};
+pub use scenario::{Cluster, Dialect, Scenario, TransactionalProducer};
 pub use tidelog_cluster::FeatureLevel;

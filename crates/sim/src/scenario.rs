@@ -25,6 +25,7 @@
 //! - `faults`: injecting and repairing faults
 //! - `inspect`: queries of the cluster's state
 //! - `topics`: operator actions on topics
+//! - `transactions`: requests of transactional producers, and their faults
 //! - `upgrades`: brokers with binaries of different versions
 
 mod clients;
@@ -32,6 +33,7 @@ mod faults;
 mod inspect;
 mod moves;
 mod topics;
+mod transactions;
 mod upgrades;
 
 use std::collections::BTreeMap;
@@ -41,8 +43,10 @@ use tidelog_cluster::FeatureLevel;
 use tidelog_history::event::{SendId, Value};
 
 pub use clients::SentRecord;
+pub use transactions::{Dialect, TransactionalProducer};
 
 use crate::config::Config;
+use crate::config::transactions::TransactionsConfig;
 use crate::random::Random;
 use crate::recorder::Options;
 use crate::world::World;
@@ -98,6 +102,13 @@ impl Scenario {
         for topic in &mut self.config.topics {
             topic.is_compacted = true;
         }
+        self
+    }
+
+    /// Adds a topic for transactions, with two partitions of this many replicas. Its first
+    /// partition becomes "the partition". Transactions time out after 20 seconds.
+    pub fn with_transactions(mut self, replicas: u32) -> Self {
+        self.config.transactions = Some(TransactionsConfig::directed(replicas));
         self
     }
 

@@ -1,13 +1,14 @@
 //! Client actions for scripted scenarios. Until a scenario ends, clients do nothing on their own.
 
-use tidelog_history::event::{ReadRecord, SendId, Value};
-use tidelog_types::TopicIdPartition;
+use tidelog_history::event::{Incarnation, ReadRecord, SendId, Value};
+use tidelog_types::{BrokerId, TopicIdPartition};
 
 use super::member::Member;
 use super::reader::Reader;
 use super::standalone::{Task, TaskOutcome};
-use super::{Client, Clients};
+use super::{Client, Clients, Slot};
 use crate::context::Context;
+use crate::message::{Address, ClientRequest, ClientResponse, Message, Site};
 
 impl Clients {
     /// Lets the clients act on their own, as in a random run.
@@ -30,6 +31,32 @@ impl Clients {
     ) -> Option<SendId> {
         self.slots.iter_mut().find_map(|slot| match &mut slot.client {
             Client::Producer(producer) => producer.send(partition, values.clone(), context),
+            _ => None,
+        })
+    }
+
+    /// Sends a request of a scenario's script, and returns its id.
+    pub(crate) fn request(&self, to: BrokerId, request: ClientRequest, context: &mut Context) -> u64 {
+        let is_script = |slot: &Slot| matches!(slot.client, Client::Script(_));
+        let number = self.slots.iter().position(is_script);
+        let from = Address {
+            site: Site::Client(number.expect("the scenario has transactions") as u32),
+            incarnation: Incarnation(0),
+        };
+        let id = context.fresh();
+        context.send(
+            from,
+            Site::Broker(to),
+            None,
+            Message::ClientRequest { id, request },
+        );
+        id
+    }
+
+    /// Returns the response to [`Self::request`], once it has come.
+    pub(crate) fn response(&self, id: u64) -> Option<&ClientResponse> {
+        self.slots.iter().find_map(|slot| match &slot.client {
+            Client::Script(responses) => responses.get(&id),
             _ => None,
         })
     }

@@ -19,7 +19,7 @@ use tidelog_history::event::{Incarnation, Owner, Sender};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use crate::context::{Context, SimEvent};
-use crate::message::{Address, Message, Site};
+use crate::message::{Address, ClientResponse, Message, Site};
 use crate::network::NetworkEvent;
 
 use id_sender::IdSender;
@@ -57,6 +57,8 @@ enum Client {
     Worker(Box<Worker>),
     Operator(Box<Operator>),
     Copier(Box<Copier>),
+    /// Makes a scenario's requests, and keeps their responses by id.
+    Script(BTreeMap<u64, ClientResponse>),
 }
 
 impl Clients {
@@ -96,6 +98,9 @@ impl Clients {
         for owner in 0..config.transactions.map_or(0, |transactions| transactions.owners) {
             let copier = Copier::new(clients.next(), Owner(owner));
             clients.add(Client::Copier(Box::new(copier)), context);
+        }
+        if config.is_directed && context.config.transactions.is_some() {
+            clients.add(Client::Script(BTreeMap::new()), context);
         }
         clients
     }
@@ -151,6 +156,7 @@ impl Clients {
             Client::Worker(worker) => worker.tick(context),
             Client::Operator(operator) => operator.tick(context),
             Client::Copier(copier) => copier.tick(context),
+            Client::Script(_) => {}
         }
     }
 
@@ -320,6 +326,11 @@ impl Client {
             Self::Copier(copier) => {
                 if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
                     copier.receive(id, response, context);
+                }
+            }
+            Self::Script(responses) => {
+                if let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event {
+                    responses.insert(id, response);
                 }
             }
             Self::Operator(operator) => {

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use tidelog_group::OffsetToCommit;
 use tidelog_history::event::Owner;
 use tidelog_transaction::Settings;
-use tidelog_types::{GroupId, PartitionIndex, TopicId, TopicIdPartition, TransactionalId};
+use tidelog_types::{GroupId, Offset, PartitionIndex, TopicId, TopicIdPartition, TransactionalId};
 
 use super::topics::{TopicSpec, topic, topic_id};
 use crate::random::Random;
+
+/// Values and producer ids of transactions begin here, far from all others.
+pub(crate) const FIRST_NUMBER: u64 = 1 << 44;
 
 /// Returns the id of `__transaction_state`.
 pub(crate) fn state_topic() -> TopicId {
@@ -24,6 +28,10 @@ pub(crate) struct TransactionsConfig {
     pub(crate) owners: u32,
     pub(crate) timeout: Duration,
     pub(crate) settings: Settings,
+    /// True while a scenario drops the coordinators' markers.
+    pub(crate) loses_markers: bool,
+    /// True while a scenario keeps the requests waiting that have their permits.
+    pub(crate) holds_permits: bool,
 }
 
 impl TransactionsConfig {
@@ -44,6 +52,25 @@ impl TransactionsConfig {
                 min_log_bytes: 4 * 1024,
                 ..Settings::default()
             },
+            loses_markers: false,
+            holds_permits: false,
+        }
+    }
+
+    /// Returns the transactions of a scenario. Its script makes all requests, so it has no owners.
+    pub(crate) fn directed(ledger_replicas: u32) -> Self {
+        Self {
+            ledger: topic(100, 2, ledger_replicas, ledger_replicas.min(2)),
+            table: topic(101, 1, 3, 2),
+            state_partitions: 1,
+            owners: 0,
+            timeout: Duration::from_secs(20),
+            settings: Settings {
+                last_epoch: 8,
+                ..Settings::default()
+            },
+            loses_markers: false,
+            holds_permits: false,
         }
     }
 
@@ -56,6 +83,19 @@ impl TransactionsConfig {
         TopicIdPartition {
             topic_id: self.table.id,
             partition: PartitionIndex(0),
+        }
+    }
+
+    /// Returns the commit of an offset for [`Self::input`].
+    pub(crate) fn to_commit(&self, offset: Offset) -> OffsetToCommit {
+        OffsetToCommit {
+            topic: self.table.name.clone(),
+            topic_id: Some(self.table.id),
+            partition: self.input().partition,
+            offset: Some(offset),
+            is_beginning: false,
+            leader_epoch: None,
+            metadata: String::new(),
         }
     }
 

@@ -1,12 +1,15 @@
 //! Scenario queries of the cluster's state.
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 
+use tidelog_history::event::Entry;
 use tidelog_types::{BrokerId, PartitionRegistration, TopicIdPartition};
 
 use super::Cluster;
 use crate::broker::Process;
 use crate::config::VOTERS;
+use crate::config::transactions::TransactionsConfig;
 use crate::recorder::RunStats;
 use crate::world::{Host, World};
 
@@ -148,14 +151,24 @@ impl Cluster {
 
     /// Returns the names of the records in a broker's log of the partition, synced or not.
     pub fn log_of(&self, broker: BrokerId) -> Vec<String> {
+        let log = self.entries_of(broker);
+        let records = log.iter().flat_map(|entry| entry.records());
+        records.map(|record| self.name_of(record.value)).collect()
+    }
+
+    /// Returns the end offset of that log, or 0 if it is empty. Markers count.
+    pub fn end_of(&self, broker: BrokerId) -> u64 {
+        let log = self.entries_of(broker);
+        log.last().map_or(0, |last| last.end_offset().0)
+    }
+
+    fn entries_of(&self, broker: BrokerId) -> Vec<Arc<Entry>> {
         let host = self.host(broker);
-        let log = match (&host.process, &host.disks) {
+        match (&host.process, &host.disks) {
             (Some(process), _) => process.log(self.partition()),
             (None, Some(disks)) => disks.records.entries(self.partition()),
             (None, None) => Vec::new(),
-        };
-        let records = log.iter().flat_map(|entry| entry.records());
-        records.map(|record| self.name_of(record.value)).collect()
+        }
     }
 
     /// Returns the counters so far.
@@ -180,7 +193,9 @@ impl Cluster {
     }
 
     pub(super) fn partition(&self) -> TopicIdPartition {
-        let partitions = self.world.context.config.partitions();
+        let config = &self.world.context.config;
+        let of_transactions = config.transactions.as_ref().map(TransactionsConfig::partitions);
+        let partitions = of_transactions.unwrap_or_else(|| config.partitions());
         *partitions.first().expect("the scenario has a topic")
     }
 

@@ -12,6 +12,7 @@ mod producers;
 mod replication;
 mod retention;
 mod topics;
+mod transactions;
 mod trims;
 mod upgrades;
 

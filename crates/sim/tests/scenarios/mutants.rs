@@ -5,11 +5,13 @@ use std::panic::catch_unwind;
 
 use tidelog_types::mutant::{Mutant, switch_here};
 
-use crate::{compaction, elections, groups, metadata, moves, producers, replication, retention, topics};
+use crate::{
+    compaction, elections, groups, metadata, moves, producers, replication, retention, topics, transactions,
+};
 
 /// Each mutant, with a scenario that must fail under it.
 #[rustfmt::skip]
-const NOTICED: [(Mutant, fn()); 46] = [
+const NOTICED: [(Mutant, fn()); 56] = [
     (Mutant::AcknowledgeBeforeSync, replication::a_leader_waits_for_its_own_disk_too),
     (Mutant::CountUnsyncedLeader, replication::a_leader_waits_for_its_own_disk_too),
     (Mutant::ResumeOldEpoch, elections::quickly_restarted_leader_gets_new_epoch),
@@ -56,6 +58,16 @@ const NOTICED: [(Mutant, fn()); 46] = [
     (Mutant::ForgetRemovedEarly, moves::broker_that_was_down_gets_partition_back_empty),
     (Mutant::TakeBackRetired, moves::removed_broker_returns_only_empty),
     (Mutant::HoldMembers, moves::lowest_rate_delays_no_producer),
+    (Mutant::ForgetOwed, transactions::commit_survives_its_coordinator),
+    (Mutant::JoinWithoutAsking, transactions::late_batch_does_not_reopen_its_transaction),
+    (Mutant::TakeLateJoin, transactions::permit_is_void_behind_its_marker),
+    (Mutant::WriteMarkerTwice, transactions::marker_sent_twice_ends_one_transaction),
+    (Mutant::KeepCutAborts, transactions::aborted_record_stays_unread_after_a_truncation),
+    (Mutant::StartBeforeEnded, transactions::new_instance_waits_for_the_records_of_the_last_one),
+    (Mutant::KeepOldEpoch, transactions::new_instance_waits_for_the_records_of_the_last_one),
+    (Mutant::PayForAbsentTopics, transactions::restored_topic_has_what_was_committed_meanwhile),
+    (Mutant::CommitOffsetsEarly, transactions::pending_offset_survives_its_coordinator_and_counts_only_if_committed),
+    (Mutant::ForgetPendingOffsets, transactions::pending_offset_survives_its_coordinator_and_counts_only_if_committed),
 ];
 
 #[test]

@@ -57,6 +57,7 @@ impl Kind for Transactions {
                 let response = reply.map_or_else(ClientResponse::Refused, ClientResponse::Transaction);
                 process.respond::<Self>(shard, request.0, response, context);
             }
+            Effect::Send { .. } if context.config.transactions().loses_markers => {}
             // A real broker sends no marker again while it is under way. Doing so tests R21 more.
             Effect::Send {
                 id,

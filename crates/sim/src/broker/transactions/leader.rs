@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_group::{OffsetPermit, OffsetToCommit};
+use tidelog_group::OffsetPermit;
 use tidelog_history::event::{Entry, Owner, TransactionEvent, Value};
 use tidelog_replica::{
     AbortedBatches, AppendOutcome, AppendRequest, Conditions, IfForgotten, NewBatch, Permit,
@@ -94,7 +94,7 @@ impl Process {
                     };
                     return self.ask_for_permit(owner, join, HeldCall { caller, call, asker }, context);
                 };
-                let offsets = vec![to_commit(offset, context)];
+                let offsets = vec![context.config.transactions().to_commit(offset)];
                 let command = |request| tidelog_group::Command::CommitPending {
                     request: tidelog_group::RequestId(request),
                     group: group(owner),
@@ -304,6 +304,14 @@ impl Process {
     pub(in crate::broker) fn tick_transactions(&mut self, context: &mut Context) {
         let now = context.now;
         self.transactions.calls.retain(|_, (deadline, _)| *deadline > now);
+        if context
+            .config
+            .transactions
+            .as_ref()
+            .is_some_and(|own| own.holds_permits)
+        {
+            return;
+        }
         let due: Vec<_> = self
             .transactions
             .granted
@@ -324,18 +332,5 @@ fn new_batch(kind: BatchKind, producer: Option<ProducerStamp>, count: usize, con
         size_bytes: 100,
         producer,
         kind,
-    }
-}
-
-fn to_commit(offset: Offset, context: &Context) -> OffsetToCommit {
-    let config = context.config.transactions();
-    OffsetToCommit {
-        topic: config.table.name.clone(),
-        topic_id: Some(config.table.id),
-        partition: config.input().partition,
-        offset: Some(offset),
-        is_beginning: false,
-        leader_epoch: None,
-        metadata: String::new(),
     }
 }

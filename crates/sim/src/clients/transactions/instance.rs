@@ -13,12 +13,9 @@ use tidelog_types::{
 
 use crate::broker::partition_of;
 use crate::clients::leaders::{Leaders, PendingRequest};
-use crate::config::transactions::group;
+use crate::config::transactions::{FIRST_NUMBER, group};
 use crate::context::Context;
 use crate::message::{Address, ClientRequest, ClientResponse, TransactionCall};
-
-/// Values and producer ids of transactions begin here, far from all others.
-const FIRST_NUMBER: u64 = 1 << 44;
 
 pub(super) struct Instance {
     address: Address,
