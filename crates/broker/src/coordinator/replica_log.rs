@@ -1,7 +1,6 @@
 //! [`StateLog`] over this broker's replicas.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_record::Batch;
@@ -11,9 +10,7 @@ use tidelog_types::{
 };
 
 use super::log::{ReadRecords, StateLog};
-use crate::partition::{
-    Acks, DiskUse, FetchRequest, OffsetQuery, Partition, PartitionFetch, Produce, ReplicaManager,
-};
+use crate::partition::{Acks, DiskUse, OffsetQuery, Partition, Produce, ReplicaManager};
 
 /// Returns the latest cluster image.
 pub(crate) type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
@@ -115,32 +112,12 @@ impl StateLog for ReplicaLog {
             .list_offset(Some(epoch), OffsetQuery::Earliest, Isolation::Uncommitted)
             .await?
             .offset;
-        let fetch = PartitionFetch {
-            partition: replica.id(),
-            leader_epoch: Some(epoch),
-            fetch_offset: from.max(start),
-            max_bytes,
-        };
-        let spec = FetchRequest {
-            partitions: vec![Ok(fetch)],
-            max_wait: Duration::ZERO,
-            min_bytes: 0,
-            isolation: Isolation::Uncommitted,
-            max_bytes,
-        };
-        let fetched = self
-            .replicas()?
-            .fetch(spec)
-            .await
-            .partitions
-            .pop()
-            .unwrap_or_else(|| {
-                Err(Refusal::new(
-                    ErrorCode::UnknownServerError,
-                    "internal error: reading the partition returned neither records nor an error; please \
-                     report this bug",
-                ))
-            })?;
+        let offsets = from.max(start)..Offset::MAX;
+        // Consumers' memory budget is not asked: once used up, it gives empty reads, which the
+        // replay would take for missing records. A shard holds one read at a time.
+        let fetched = replica
+            .read_range(epoch, offsets, Isolation::Uncommitted, max_bytes)
+            .await?;
         Ok(ReadRecords {
             batches: fetched.batches,
             next: fetched.next_offset,
@@ -159,6 +136,7 @@ impl StateLog for ReplicaLog {
             .readable_end_above(epoch, Isolation::Uncommitted, seen)
             .await
     }
+
     fn trim(&self, partition: PartitionIndex, epoch: LeaderEpoch, log_start: Offset) -> Result<(), Refusal> {
         self.partition(partition)?.trim(epoch, log_start)
     }

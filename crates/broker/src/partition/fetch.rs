@@ -305,12 +305,13 @@ fn bounds(
 }
 
 impl Partition {
-    /// As the leader in `epoch`, reads about `max_bytes` of the committed batches that overlap
+    /// As the leader in `epoch`, reads about `max_bytes` of the readable batches that overlap
     /// `offsets`. The caller must account for their memory.
     pub(crate) async fn read_range(
         self: &Arc<Self>,
         epoch: LeaderEpoch,
         offsets: Range<Offset>,
+        isolation: Isolation,
         max_bytes: usize,
     ) -> Result<PartitionData, Refusal> {
         let mut read = {
@@ -318,7 +319,7 @@ impl Partition {
             self.check(&state)?;
             state
                 .replica()
-                .consumer_read(Some(epoch), offsets.start, Isolation::Committed)?
+                .consumer_read(Some(epoch), offsets.start, isolation)?
         };
         read.until = read.until.min(offsets.end);
         self.read(read, max_bytes).await

@@ -17,6 +17,7 @@ use super::{
     Acks, CopiedBatches, DiskUse, FetchRequest, FetchResponseError, FollowerLinks, OffsetQuery, Partition,
     PartitionFetch, Produce,
 };
+use crate::coordinator::{ReplicaLog, StateLog};
 
 #[tokio::test]
 async fn coordinator_does_not_wait_behind_producers() {
@@ -74,6 +75,16 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
     let stalled = rig.manager.fetch_budget().reserve(usize::MAX).await;
     assert!(matches!(fetch(large).await, (Offset(0), true, _)));
     assert!(matches!(fetch(small).await, (Offset(1), false, _)));
+    // A coordinator that loads its state would take an empty read for missing records.
+    let image = Arc::new(rig.image.clone());
+    let log = ReplicaLog::new(
+        &rig.manager,
+        Arc::new(move || Arc::clone(&image)),
+        "large".parse().unwrap(),
+    );
+    let epoch = rig.image.partition(large).unwrap().leader_epoch;
+    let loaded = log.read(large.partition, epoch, Offset(0), 1).await.unwrap();
+    assert_eq!((loaded.batches.len(), loaded.next), (1, Offset(1)));
     let release = async {
         tokio::task::yield_now().await;
         drop(stalled);

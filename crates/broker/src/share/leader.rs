@@ -97,7 +97,12 @@ impl Leader {
             let _reader = self.opener.admit().await;
             let max_bytes = selection.room_bytes().clamp(1, STEP_BYTES);
             let data = partition
-                .read_range(epoch, span.first..span.last.next(), max_bytes)
+                .read_range(
+                    epoch,
+                    span.first..span.last.next(),
+                    Isolation::Committed,
+                    max_bytes,
+                )
                 .await?;
             if data.batches.is_empty() {
                 break;

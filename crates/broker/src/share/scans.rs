@@ -112,7 +112,9 @@ impl Scans {
             }
             let _reader = self.opener.admit().await;
             let wanted = runs.next()..log.high_watermark;
-            let data = partition.read_range(log.leader_epoch, wanted, STEP_BYTES).await?;
+            let data = partition
+                .read_range(log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
+                .await?;
             if is_paced {
                 self.pace.charge(pace::KIB, kib(&data.batches));
             }
@@ -201,7 +203,9 @@ impl Scans {
     ) -> Result<Part, Refusal> {
         let _reader = self.opener.admit().await;
         let wanted = from..log.high_watermark;
-        let data = partition.read_range(log.leader_epoch, wanted, STEP_BYTES).await?;
+        let data = partition
+            .read_range(log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
+            .await?;
         self.pace.charge(pace::KIB, kib(&data.batches));
         let (batches, until) = (data.batches, data.next_offset);
         let is_quick = are_quick(&batches);
