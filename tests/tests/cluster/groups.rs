@@ -1,6 +1,7 @@
 //! A group under load that grows, shrinks, and loses members and coordinators. No record is lost,
 //! no committed record is redelivered, and a removed member can no longer commit.
 
+mod cut_off;
 mod lag;
 
 use std::collections::BTreeSet;

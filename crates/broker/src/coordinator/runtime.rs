@@ -178,12 +178,12 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
 }
 
 impl<K: Kind> ShardHandle<K> {
-    /// Fails if the shard is still loading or has shut down.
+    /// Fails unless the shard serves.
     pub fn check(&self) -> Result<(), Refusal> {
         match self.phase.get() {
             Phase::Serving => Ok(()),
             Phase::Loading => Err(K::Machine::refusal(NotServed::Loading)),
-            Phase::Shutdown => Err(K::Machine::refusal(NotServed::NotHere)),
+            Phase::Refused | Phase::Shutdown => Err(K::Machine::refusal(NotServed::NotHere)),
         }
     }
 

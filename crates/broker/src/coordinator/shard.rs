@@ -21,6 +21,8 @@ use super::log::StateLog;
 const MAX_REQUESTS_PER_ROUND: usize = 256;
 /// A load that takes at least this long is logged at info level.
 const LONG_LOAD: Duration = Duration::from_secs(1);
+/// Interval of the warnings about a load that has not finished.
+const UNFINISHED_LOAD: Duration = Duration::from_secs(10);
 /// Interval at which a shard checks whether the cluster time is known.
 const CLOCK_POLL: Duration = Duration::from_millis(50);
 /// A wait for the cluster time that takes this long is logged.
@@ -34,6 +36,9 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 pub(super) enum Phase {
     Loading,
     Serving,
+    /// The log keeps refusing the load. This broker may be cut off, and so may not know that
+    /// another has taken over, so clients must look for the coordinator again.
+    Refused,
     Shutdown,
 }
 
@@ -46,6 +51,7 @@ impl SharedPhase {
         match self.0.load(Ordering::Acquire) {
             0 => Phase::Loading,
             1 => Phase::Serving,
+            2 => Phase::Refused,
             _ => Phase::Shutdown,
         }
     }
@@ -99,8 +105,9 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             let (machine, replayed_bytes) = tokio::select! {
                 biased;
                 () = cancel.cancelled() => break,
-                loaded = self.load() => match loaded {
+                loaded = warn_while_slow::<K, _>(self.partition, self.load()) => match loaded {
                     Ok(loaded) => loaded,
+                    Err(error) if error.code == ErrorCode::FencedLeaderEpoch => break,
                     Err(error) => {
                         let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
                         tracing::error!(
@@ -142,6 +149,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                 tracing::debug!(%topic, %partition, %epoch, %error, "the {noun} coordinator cannot load \
                                                                      {topic}-{partition} yet; retrying");
             } else {
+                self.phase.set(Phase::Refused);
                 tracing::warn!(%topic, %partition, %epoch, %error, "the {noun} coordinator still cannot \
                                                                     load {topic}-{partition}; retrying");
             }
@@ -232,6 +240,21 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         }
         replies.end(&why);
         next
+    }
+}
+
+async fn warn_while_slow<K: Kind, T>(partition: PartitionIndex, load: impl Future<Output = T>) -> T {
+    let (started, topic, noun) = (Instant::now(), K::state_topic(), K::NOUN);
+    let mut load = std::pin::pin!(load);
+    loop {
+        if let Ok(loaded) = tokio::time::timeout(UNFINISHED_LOAD, &mut load).await {
+            return loaded;
+        }
+        tracing::warn!(
+            %topic, %partition, elapsed_ms = started.elapsed().as_millis() as u64,
+            "the {noun} coordinator is still loading {topic}-{partition}, so the {noun}s stored there are \
+             unavailable; check the cluster's health"
+        );
     }
 }
 

@@ -439,6 +439,24 @@ async fn temporary_fence_only_interrupts_coordinator() {
     assert_eq!(rig.committed().await, Ok(Some(3)));
 }
 
+#[tokio::test]
+async fn broker_that_stays_fenced_sends_clients_elsewhere() {
+    let rig = Rig::serving().await;
+    assert_eq!(rig.commit("inventory", 1).await.unwrap(), Ok(vec![]));
+    rig.log.fence(rig.partition, true);
+    assert_eq!(rig.committed().await, Err(ErrorCode::NotCoordinator));
+    assert_eq!(rig.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    let redirected = async {
+        while rig.committed().await != Err(ErrorCode::NotCoordinator) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, redirected).await.unwrap();
+    rig.log.fence(rig.partition, false);
+    rig.served().await;
+    assert_eq!(rig.committed().await, Ok(Some(1)));
+}
+
 /// G12: when several requests are queued together, the coordinator checks before each one that the
 /// broker may still serve.
 #[tokio::test]
