@@ -160,6 +160,18 @@ impl ReplicaManager {
         self.context.is_fenced()
     }
 
+    /// Refuses a call while this broker's metadata may be old, so that its caller tries another.
+    pub fn check_current(&self) -> Result<(), Refusal> {
+        if !self.is_fenced() {
+            return Ok(());
+        }
+        let text = format!(
+            "broker {} is starting, or has lost contact with the cluster; retry at another broker",
+            self.local()
+        );
+        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
+    }
+
     /// Returns this broker's id.
     pub fn local(&self) -> BrokerId {
         self.context.local

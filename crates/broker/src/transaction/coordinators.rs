@@ -49,6 +49,11 @@ impl TransactionCoordinators {
         image.topic_by_name(&TopicName::transaction_state()).is_some()
     }
 
+    /// Fails while this broker's metadata may be old, and so may lack coordinators.
+    pub fn check_current(&self) -> Result<(), Refusal> {
+        self.local.kind().markers.replicas.check_current()
+    }
+
     /// Makes a request at this broker's coordinator. It is repeated while the coordinator loads, or
     /// the id's last transaction ends. After a retriable error it may or may not have taken effect.
     pub async fn decide_here(
@@ -93,6 +98,7 @@ impl TransactionCoordinators {
 
     /// Lists one page of the ids of all coordinators. Fails unless every one responds.
     pub async fn list(&self, query: &IdQuery) -> Result<IdPage, Refusal> {
+        self.check_current()?;
         if !Self::exist(&self.metadata.image()) {
             return Ok((Vec::new(), false));
         }
@@ -102,6 +108,7 @@ impl TransactionCoordinators {
 
     /// Like [`Self::list`], for this broker's coordinators.
     pub async fn list_here(&self, query: &IdQuery) -> Result<IdPage, Refusal> {
+        self.check_current()?;
         self.list_of(self.local.shards().into_keys().collect(), query)
             .await
     }

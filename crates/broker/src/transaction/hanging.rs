@@ -40,6 +40,7 @@ impl HangingTransactions {
     /// Returns those of the selected transactions that hang, in the logs that this broker leads.
     pub async fn find(&self, is_selected: impl Fn(&OpenInLog) -> bool) -> Result<Vec<OpenInLog>, Refusal> {
         let replicas = &self.markers().replicas;
+        replicas.check_current()?;
         let mut open = Vec::new();
         replicas
             .each(|partition| open.extend(partition.open_transactions().into_iter().filter(&is_selected)));

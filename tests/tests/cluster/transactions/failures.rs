@@ -3,7 +3,9 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, NewTopic};
+use tidelog_client::{Client, ErrorCode, NewTopic};
+use tidelog_proto::v1;
+use tidelog_proto::v1::transactions_client::TransactionsClient;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
@@ -155,4 +157,42 @@ async fn operator_ends_a_transaction_whose_marker_was_lost() -> Result<()> {
     ensure!(read(&client, "risky").await?.is_empty());
     run(&program, "transaction abort --hanging risky-0")?;
     becomes(&client, "risky", &["later"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn broker_with_old_metadata_does_not_deny_a_transaction() -> Result<()> {
+    let (mut cluster, client) = start(4, &["orders"]).await?;
+    cluster.broker(4).stop().await?;
+    let mut writer = instance(&client, "writer").await?;
+    let mut open = writer.begin().await?;
+    open.send(record("orders", "open")).await?;
+    for id in 1..=3 {
+        cluster.broker(id).kill()?;
+    }
+    cluster.broker(4).start()?;
+
+    let address = format!("http://{}", cluster.broker(4).client_address());
+    let errors = wait::until("the starting broker", TIMEOUT, async || {
+        let mut stale = TransactionsClient::connect(address.clone()).await?;
+        let id = v1::TransactionRequest {
+            transactional_id: "writer".to_owned(),
+        };
+        Ok([
+            stale
+                .list(v1::ListTransactionsRequest::default())
+                .await?
+                .into_inner()
+                .error,
+            stale
+                .list_hanging(v1::ListHangingRequest::default())
+                .await?
+                .into_inner()
+                .error,
+            stale.describe(id.clone()).await?.into_inner().error,
+            stale.abort(id).await?.into_inner().error,
+        ])
+    });
+    let codes = errors.await?.map(|error| error.map(|error| error.code));
+    assert_eq!(codes, [Some(ErrorCode::CoordinatorNotAvailable.number()); 4]);
+    Ok(())
 }

@@ -164,14 +164,7 @@ impl QueueService {
 
     /// Refuses a call while this broker's metadata may be old, so that its caller tries another.
     pub fn check_current(&self) -> Result<(), Refusal> {
-        if !self.shared.replicas.is_fenced() {
-            return Ok(());
-        }
-        let text = format!(
-            "broker {} is starting, or has lost contact with the cluster; retry at another broker",
-            self.shared.metadata.broker()
-        );
-        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
+        self.shared.replicas.check_current()
     }
 
     /// Authorizes an operation on a queue, and finds it.

@@ -128,6 +128,7 @@ impl TransactionService {
 
     async fn ask(&self, id: &TransactionalId, request: Request) -> Result<Reply, Refusal> {
         if !TransactionCoordinators::exist(&self.metadata.image()) {
+            self.coordinators.check_current()?;
             let text = format!("transactional id {} does not exist", Printable(id.as_str()));
             return Err(Refusal::new(ErrorCode::TransactionalIdNotFound, text));
         }
