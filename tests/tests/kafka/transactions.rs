@@ -9,11 +9,12 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, DescribeTransactionsRequest, EndTxnRequest,
-    FetchRequest, GroupId, InitProducerIdRequest, ListTransactionsRequest, ProducerId, TransactionalId,
-    TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+    FetchRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest, ListTransactionsRequest,
+    ProducerId, TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
 };
 use tidelog_record::{Batch, Compression};
 use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::program::Program;
 use tidelog_tests::wait;
 use tidelog_types::ProducerStamp;
 
@@ -54,9 +55,19 @@ impl Producer {
     }
 
     async fn add(self, client: &mut KafkaClient, version: i16) -> Result<i16> {
+        self.add_first(client, version, ("t", 1)).await
+    }
+
+    /// Adds the first `count` partitions of a topic.
+    async fn add_first(
+        self,
+        client: &mut KafkaClient,
+        version: i16,
+        (name, count): (&str, i32),
+    ) -> Result<i16> {
         let partition = AddPartitionsToTxnTopic::default()
-            .with_name(topic("t"))
-            .with_partitions(vec![0]);
+            .with_name(topic(name))
+            .with_partitions((0..count).collect());
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(id())
             .with_v3_and_below_producer_id(self.id)
@@ -246,5 +257,51 @@ async fn late_end_does_not_end_the_next_transaction() -> Result<()> {
     assert_eq!(read(newer).await?.0, 2);
     assert_eq!(producer.end(newer, OLD.1, false).await?, 0);
     assert_eq!(read(newer).await?, (4, vec![1, 1, 0, 1]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn too_wide_transaction_is_refused_and_holds_up_no_reader() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let client = &mut KafkaClient::connect(&address).await?;
+    let mut producer = Producer::init(client).await?;
+    wait::until("the first batch", TIMEOUT, async || {
+        ensure!(producer.add(client, 3).await? == 0 && producer.produce(client, OLD.0, 0).await? == 0);
+        Ok(())
+    })
+    .await?;
+    wait::until("POLICY_VIOLATION", TIMEOUT, async || {
+        // The topic need only be in the metadata, so its leaders are not waited for.
+        Program::of(&cluster).run(&["topic", "create", "wide", "-p", "10000", "--timeout", "2"])?;
+        let code = producer.add_first(client, 3, ("wide", 10_000)).await?;
+        ensure!(code == 44, "{code}");
+        Ok(())
+    })
+    .await?;
+    assert_eq!(producer.end(client, OLD.1, false).await?, 0);
+    wait::until("the marker", TIMEOUT, async || {
+        ensure!(read(client).await? == (2, vec![0, 1]));
+        Ok(())
+    })
+    .await
+}
+
+/// librdkafka retries every error of FindCoordinator until its timeout.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overlong_id_is_refused_where_its_client_stops() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let client = &mut KafkaClient::connect(&address).await?;
+    let id = TransactionalId("x".repeat(1025).into());
+    let find = FindCoordinatorRequest::default().with_key_type(1);
+    let of_librdkafka = client.call(2, &find.clone().with_key(id.0.clone())).await?;
+    assert_eq!(of_librdkafka.error_code, 0);
+    let of_java = client
+        .call(4, &find.with_coordinator_keys(vec![id.0.clone()]))
+        .await?;
+    assert_eq!(of_java.coordinators[0].error_code, 42);
+    let init = InitProducerIdRequest::default()
+        .with_transactional_id(Some(id))
+        .with_transaction_timeout_ms(60_000);
+    assert_eq!(client.call(4, &init).await?.error_code, 42);
     Ok(())
 }

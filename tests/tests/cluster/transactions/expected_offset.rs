@@ -1,12 +1,16 @@
 //! Appends at an expected offset (R25).
 
 use anyhow::{Context, Result, bail, ensure};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use serde_json::json;
 use tidelog_client::ErrorCode;
+use tidelog_proto::v1;
+use tidelog_proto::v1::log_client::LogClient;
+use tidelog_tests::cluster::Broker;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::wait;
 
 use super::{TIMEOUT, read, record, start, words};
 
@@ -23,14 +27,15 @@ fn size() -> (usize, u64, u64) {
 async fn one_of_racing_writers_wins_while_leaders_die() -> Result<()> {
     let (mut cluster, client) = start(3, &["events"]).await?;
     let ((writers, rounds, per_kill), mut winners) = (size(), Vec::new());
-    let producer = client.producer().build().await?;
+    let producers = try_join_all((0..writers).map(|_| client.producer().build())).await?;
     for offset in 0..rounds {
         let mut victim = None;
         if offset % per_kill == per_kill / 2 {
             in_sync(&client, "events", 3, TIMEOUT).await?;
             victim = client.admin().describe_topic("events").await?.partitions[0].leader;
         }
-        let race = (0..writers).map(|writer| producer.send_at(record("events", &writer.to_string()), offset));
+        let race = producers.iter().enumerate();
+        let race = race.map(|(writer, own)| own.send_at(record("events", &writer.to_string()), offset));
         let kill = async {
             tokio::time::sleep(std::time::Duration::from_millis(rand::random_range(0..20))).await;
             victim.map_or(Ok(()), |id| cluster.broker(id).kill())
@@ -52,6 +57,81 @@ async fn one_of_racing_writers_wins_while_leaders_die() -> Result<()> {
     }
     assert_eq!(read(&client, "events").await?, winners);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn winner_that_retries_at_the_next_leader_succeeds() -> Result<()> {
+    let (mut cluster, client) = start(3, &["events"]).await?;
+    in_sync(&client, "events", 3, TIMEOUT).await?;
+    let addresses: Vec<_> = cluster.brokers().iter().map(Broker::client_address).collect();
+    let at_leader = async || {
+        let leader = client.admin().describe_topic("events").await?.partitions[0].leader;
+        let leader = leader.context("a leader")?;
+        let log = LogClient::connect(format!("http://{}", addresses[leader as usize - 1])).await?;
+        anyhow::Ok((leader, log))
+    };
+    let new_writer = async || {
+        let request = v1::InitProducerRequest::default();
+        let writer = at_leader().await?.1.init_producer(request).await?.into_inner();
+        ensure!(writer.error.is_none(), "{writer:?}");
+        Ok(writer.producer_id)
+    };
+    let winner = wait::until("a producer id", TIMEOUT, new_writer).await?;
+    let loser = wait::until("a producer id", TIMEOUT, new_writer).await?;
+    let append_at_zero = async |writer| {
+        wait::until("a final response", TIMEOUT, async || {
+            let (leader, mut log) = at_leader().await?;
+            let produced = log
+                .produce(first_record(writer))
+                .await?
+                .into_inner()
+                .partitions
+                .remove(0);
+            let end = produced.error.as_ref().map(|error| error.end_offset);
+            ensure!(end != Some(None), "{produced:?}");
+            Ok((leader, produced.duplicate, end.flatten()))
+        })
+        .await
+    };
+
+    let (first, _, refusal) = append_at_zero(winner).await?;
+    assert_eq!(refusal, None);
+    let producer = client.producer().build().await?;
+    producer.send_at(record("events", "next"), 1).await?;
+    cluster.broker(first).kill()?;
+    assert!(matches!(append_at_zero(winner).await?, (_, true, None)));
+    assert!(matches!(append_at_zero(loser).await?, (_, false, Some(2))));
+    assert_eq!(
+        read(&client, "events").await?,
+        [winner.to_string().as_str(), "next"]
+    );
+    Ok(())
+}
+
+/// Returns a producer's first request, which expects an empty partition.
+fn first_record(producer_id: u64) -> v1::ProduceRequest {
+    let records = v1::PlainRecords {
+        records: vec![v1::Record {
+            value: Some(producer_id.to_string().into()),
+            ..Default::default()
+        }],
+        producer: Some(v1::ProducerStamp {
+            producer_id,
+            ..Default::default()
+        }),
+    };
+    let append = v1::ConditionalAppend {
+        expected_offset: 0,
+        data: Some(v1::conditional_append::Data::Records(records)),
+    };
+    v1::ProduceRequest {
+        partitions: vec![v1::PartitionProduce {
+            topic: "events".to_owned(),
+            data: Some(v1::partition_produce::Data::At(append)),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
