@@ -6,6 +6,7 @@ The output topic's name is also the group's. Any error ends the program, and so 
 standard input.
 """
 
+import faulthandler
 import json
 import os
 import random
@@ -22,6 +23,9 @@ from confluent_kafka import (
 
 PARTITIONS = 3
 TIMEOUT_S = 30
+# send_offsets_to_transaction can ignore its timeout after a broker's restart (librdkafka #5456 and
+# #5511). The program then ends after this time, with a trace of where it hangs.
+HANG_S = 2 * TIMEOUT_S
 # Further settings of librdkafka, as a JSON object.
 LOGIN = json.loads(os.environ.get("KAFKA_LOGIN", "{}"))
 
@@ -77,6 +81,7 @@ def main(brokers, source, output, transactional_id):
             [source], on_revoke=lambda _, partitions: revoked.extend(partitions)
         )
         while True:
+            faulthandler.dump_traceback_later(HANG_S, exit=True)
             revoked.clear()
             records = consumer.consume(50, 0.2)
             for record in records:

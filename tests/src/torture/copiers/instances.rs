@@ -10,7 +10,7 @@ use serde_json::Value;
 use tidelog_client::{Client, OffsetReset, Record};
 use tokio::process::{Child, ChildStdin};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::tally::places;
@@ -24,6 +24,10 @@ const LIFE_S: std::ops::Range<u64> = 20..60;
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// The time after which the transaction of a Rust copier is aborted, as with the others.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum number of inputs in a Rust copier's transaction. With one, it would fall behind.
+const MAX_RECORDS: usize = 50;
+/// Time for which it waits for a further input.
+const LINGER: Duration = Duration::from_millis(5);
 
 /// A client library, and its way to the cluster.
 pub enum Library {
@@ -178,10 +182,12 @@ async fn copy(client: Client, output: String, id: String) -> tidelog_client::Res
     let copier = client.transactions(id).timeout(TRANSACTION_TIMEOUT);
     let mut copier = copier.consumer(&input).build().await?;
     loop {
-        let value = input.recv().await?.value.unwrap_or_default();
-        let number: u64 = String::from_utf8_lossy(&value)
-            .parse()
-            .expect("the input has only numbers");
+        let mut records = vec![input.recv().await?];
+        while records.len() < MAX_RECORDS
+            && let Ok(record) = timeout(LINGER, input.recv()).await
+        {
+            records.push(record?);
+        }
         let aborts = rand::random_ratio(1, 5);
         let copying = async {
             let mut transaction = copier.begin().await?;
@@ -193,12 +199,12 @@ async fn copy(client: Client, output: String, id: String) -> tidelog_client::Res
                 }
                 return transaction.abort().await;
             }
-            for partition in places(number) {
-                drop(
-                    transaction
-                        .enqueue(Record::to(&output).partition(partition).value(value.clone()))
-                        .await?,
-                );
+            for value in records.into_iter().map(|record| record.value.unwrap_or_default()) {
+                let number = String::from_utf8_lossy(&value).parse();
+                for partition in places(number.expect("the input has only numbers")) {
+                    let copy = Record::to(&output).partition(partition).value(value.clone());
+                    drop(transaction.enqueue(copy).await?);
+                }
             }
             transaction.commit().await
         };
