@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use parking_lot::Mutex;
-use tidelog_client::{AclOperation, AclRule, Error, ErrorCode, NewQueue, SecurityReceipt};
+use tidelog_client::{AclOperation, AclRule, Error, ErrorCode, NewQueue, NewTopic, Record, SecurityReceipt};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
@@ -35,6 +35,8 @@ const LOG_FILES_LEVEL: u32 = 3;
 const LEVEL_TOO_LOW: &str = "a queue needs feature level 4";
 const BROKER_TOO_OLD: &str = "upgrade the broker";
 const QUEUE: &str = "upgraded";
+/// The topic for appends at an expected offset.
+const EVENTS: &str = "events";
 /// Number of records that the queue's worker holds at a time.
 const PREFETCH: usize = 500;
 
@@ -96,6 +98,11 @@ async fn run() -> Result<()> {
     run.until_acknowledged(BETWEEN).await?;
     let before = current_level(&run).await?;
     let retention_before = retention(&run).await?;
+    run.client
+        .admin()
+        .create_topic(NewTopic::new(EVENTS).partitions(1))
+        .await?;
+    refuses_conditions(&run).await?;
 
     println!("one broker is upgraded, and goes back");
     replace(&mut run, 1, new).await?;
@@ -107,6 +114,7 @@ async fn run() -> Result<()> {
     let refused = keeps_level(&run, before).await?;
     ensure!(refused.code() == Some(ErrorCode::UnsupportedVersion), "{refused}");
     refuses_queues(&run, &[LEVEL_TOO_LOW]).await?;
+    refuses_conditions(&run).await?;
     println!("all go back");
     replace_all(&mut run, old).await?;
     println!("all are upgraded again");
@@ -115,6 +123,10 @@ async fn run() -> Result<()> {
     let level = run.client.admin().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
     use_new_level(&run).await?;
+    wait::until("an append at offset 0", READY, async || {
+        Ok(append_first(&run).await?)
+    })
+    .await?;
     run.client.admin().create_queue(new_queue()).await?;
     for broker in run.cluster.brokers() {
         wait::until("log files to be written", READY, async || {
@@ -224,6 +236,32 @@ async fn refuses_queues(run: &Run, causes: &[&str]) -> Result<()> {
     ensure!(
         seen.len() == causes.len(),
         "a queue was only refused with {seen:?}"
+    );
+    Ok(())
+}
+
+async fn append_first(run: &Run) -> Result<(), Error> {
+    let producer = run.client.producer().build().await?;
+    producer
+        .send_at(Record::to(EVENTS).value("first"), 0)
+        .await
+        .map(drop)
+}
+
+/// Checks that an append at an expected offset and a transactional id are refused. A broker that
+/// ignored the condition would store the record.
+async fn refuses_conditions(run: &Run) -> Result<()> {
+    let refused = append_first(run)
+        .await
+        .err()
+        .context("an expected offset was accepted")?;
+    println!("an expected offset is refused: {refused}");
+    let events = run.client.admin().describe_topic(EVENTS).await?;
+    ensure!(events.partitions[0].high_watermark == Some(0), "{events:?}");
+    let refused = run.client.transactions("upgraded").build().await.err();
+    println!(
+        "a transaction is refused: {}",
+        refused.context("a transactional id was accepted")?
     );
     Ok(())
 }
