@@ -160,6 +160,11 @@ impl ReplicaManager {
         self.context.is_fenced()
     }
 
+    /// Fails with NOT_LEADER_OR_FOLLOWER while this broker is fenced.
+    pub(crate) fn check_serving(&self) -> Result<(), Refusal> {
+        self.context.check_serving()
+    }
+
     /// Refuses a call while this broker's metadata may be old, so that its caller tries another.
     pub fn check_current(&self) -> Result<(), Refusal> {
         if !self.is_fenced() {

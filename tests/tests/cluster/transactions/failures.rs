@@ -196,3 +196,21 @@ async fn broker_with_old_metadata_does_not_deny_a_transaction() -> Result<()> {
     assert_eq!(codes, [Some(ErrorCode::CoordinatorNotAvailable.number()); 4]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn broker_without_metadata_does_not_blame_the_feature_level() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster.broker(1).start()?;
+    let address = format!("http://{}", cluster.broker(1).client_address());
+    let error = wait::until("the starting broker", TIMEOUT, async || {
+        let request = v1::InitTransactionsRequest {
+            transactional_id: "writer".to_owned(),
+            ..Default::default()
+        };
+        let mut alone = TransactionsClient::connect(address.clone()).await?;
+        Ok(alone.init(request).await?.into_inner().error)
+    });
+    let code = error.await?.map(|error| error.code);
+    assert_eq!(code, Some(ErrorCode::CoordinatorNotAvailable.number()));
+    Ok(())
+}

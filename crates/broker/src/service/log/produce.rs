@@ -154,6 +154,11 @@ impl LogService {
         }
     }
 
+    /// Makes a refusal for the feature level retriable while this broker's metadata may be old.
+    fn unless_fenced(&self, checked: Result<(), Refusal>) -> Result<(), Refusal> {
+        checked.or_else(|low| self.shared.replicas.check_serving().and(Err(low)))
+    }
+
     /// Checks a transaction's batches, and gets the permits that they need with one question (R20).
     async fn join(
         &self,
@@ -164,7 +169,7 @@ impl LogService {
     ) -> Vec<Result<CheckedBatch, Refusal>> {
         let allowed = caller
             .authorize_transaction(Operation::Write, &transaction.id)
-            .and_then(|()| level::check_transactions(&self.image()));
+            .and_then(|()| self.unless_fenced(level::check_transactions(&self.image())));
         let mut batches = Vec::with_capacity(partitions.len());
         let mut unjoined: BTreeMap<ProducerIdentity, Vec<_>> = BTreeMap::new();
         for produce in partitions {
@@ -241,7 +246,7 @@ impl LogService {
             check_transactional(is_in_transaction, acks)?;
         }
         if produce.expected_offset.is_some() {
-            level::check_expected_offsets(&self.image())?;
+            self.unless_fenced(level::check_expected_offsets(&self.image()))?;
             check_conditional(checks_ids, acks)?;
         }
         let if_forgotten = match (produce.continues_sequence, produce.follows_refusal) {

@@ -75,8 +75,8 @@ impl TransactionService {
     }
 
     async fn create_topic(&self) -> Result<(), Refusal> {
+        self.check_level()?;
         let image = self.metadata.image();
-        level::check_transactions(&image)?;
         if TransactionCoordinators::exist(&image) {
             return Ok(());
         }
@@ -260,7 +260,13 @@ impl TransactionService {
 
     fn admit(&self, caller: &Caller, id: &TransactionalId) -> Result<(), Refusal> {
         caller.authorize_transaction(Operation::Write, id)?;
-        level::check_transactions(&self.metadata.image())
+        self.check_level()
+    }
+
+    /// A level that is too low is a final error, which old metadata must not give.
+    fn check_level(&self) -> Result<(), Refusal> {
+        let checked = level::check_transactions(&self.metadata.image());
+        checked.or_else(|low| self.coordinators.check_current().and(Err(low)))
     }
 
     fn partition_of(&self, group: &GroupId) -> Result<TopicIdPartition, Refusal> {
