@@ -6,10 +6,11 @@ use std::time::Duration;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Offset, Refusal};
 
+use crate::NotServed;
 use crate::loading::Loader;
 
 /// Maximum pause between load attempts.
-pub const MAX_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Minimum pause between load attempts. A load usually fails because the broker was elected just
 /// before it is allowed to serve.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
@@ -20,6 +21,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 pub struct Leadership {
     replay_until: Offset,
     pause: Duration,
+    /// The pause between load attempts has reached its maximum.
+    is_stuck: bool,
 }
 
 impl Leadership {
@@ -28,6 +31,7 @@ impl Leadership {
         Self {
             replay_until: start_offset,
             pause: MIN_PAUSE,
+            is_stuck: false,
         }
     }
 
@@ -44,12 +48,26 @@ impl Leadership {
     /// Records that the replay is complete, and resets the retry pause.
     pub const fn loaded(&mut self) {
         self.pause = MIN_PAUSE;
+        self.is_stuck = false;
+    }
+
+    /// Returns why requests are refused during a load.
+    ///
+    /// A broker whose log keeps refusing the load may be cut off, and so may not know that another
+    /// has taken over. Its clients must look for the coordinator again, instead of waiting here.
+    pub const fn while_loading(&self) -> NotServed {
+        if self.is_stuck {
+            NotServed::NotHere
+        } else {
+            NotServed::Loading
+        }
     }
 
     /// Handles a read that the log refused during loading. Returns the pause before the next
     /// attempt, or `None` if the leadership has ended.
     pub fn load_failed(&mut self, error: &Refusal) -> Option<Duration> {
         let pause = is_transient(error).then_some(self.pause)?;
+        self.is_stuck = pause == MAX_PAUSE;
         self.pause = (pause * 2).min(MAX_PAUSE);
         Some(pause)
     }
@@ -113,6 +131,18 @@ mod tests {
         );
         leadership.loaded();
         assert_eq!(leadership.load_failed(&error), Some(MIN_PAUSE));
+    }
+
+    #[test]
+    fn clients_are_sent_away_once_the_load_keeps_failing() {
+        let mut leadership = Leadership::new(Offset(3));
+        let error = log_error(ErrorCode::NotLeaderOrFollower);
+        while leadership.load_failed(&error) < Some(MAX_PAUSE) {
+            assert!(matches!(leadership.while_loading(), NotServed::Loading));
+        }
+        assert!(matches!(leadership.while_loading(), NotServed::NotHere));
+        leadership.loaded();
+        assert!(matches!(leadership.while_loading(), NotServed::Loading));
     }
 
     #[test]

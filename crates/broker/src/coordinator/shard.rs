@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use tidelog_coordinator::leadership::MAX_PAUSE;
 use tidelog_coordinator::{Executor, Leadership, Machine, NotServed, Now, Step};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
@@ -36,8 +35,7 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 pub(super) enum Phase {
     Loading,
     Serving,
-    /// The log keeps refusing the load. This broker may be cut off, and so may not know that
-    /// another has taken over, so clients must look for the coordinator again.
+    /// The log keeps refusing the load: see [`Leadership::while_loading`].
     Refused,
     Shutdown,
 }
@@ -145,7 +143,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                 return Err(error);
             };
             let (partition, epoch, topic, noun) = (self.partition, self.epoch, K::state_topic(), K::NOUN);
-            if pause < MAX_PAUSE {
+            if matches!(self.leadership.while_loading(), NotServed::Loading) {
                 tracing::debug!(%topic, %partition, %epoch, %error, "the {noun} coordinator cannot load \
                                                                      {topic}-{partition} yet; retrying");
             } else {

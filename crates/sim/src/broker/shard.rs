@@ -121,7 +121,7 @@ impl<K: Kind> Shard<K> {
     fn executor(&self) -> Result<&Executor<K::Machine>, Refusal> {
         match &self.phase {
             Phase::Serving(executor) => Ok(executor),
-            Phase::Loading(_) => Err(K::Machine::refusal(NotServed::Loading)),
+            Phase::Loading(_) => Err(K::Machine::refusal(self.leadership.while_loading())),
             Phase::Ended => Err(not_here::<K>()),
         }
     }
