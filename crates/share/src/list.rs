@@ -163,8 +163,13 @@ impl List {
         let Some(key) = self.index.key(span.last, state) else {
             return false;
         };
-        let mut others = self.index.of_key(key).take(1).chain(self.index.locks_of_key(key));
-        others.any(|last| self.entries[&last].state.grant != state.grant)
+        let grant_of = |last| self.entries[&last].state.grant;
+        // A redriven record has no hand-out yet, and waits behind a lock that runs.
+        let is_running = state.is_acquired(self.index.now);
+        let mut open = self.index.of_key(key).map(grant_of);
+        let oldest = open.find(|grant| grant.is_some() || !is_running);
+        let mut others = self.index.locks_of_key(key).map(grant_of).chain(oldest);
+        others.any(|grant| grant != state.grant)
     }
 
     /// Returns the tenants whose entries have changed since the last call, by their oldest records.

@@ -128,6 +128,17 @@ fn lock_that_a_failover_revives_is_not_delivered_behind_another_worker() {
 }
 
 #[test]
+fn repeated_request_keeps_its_record_after_a_redrive_of_its_key() {
+    let mut rig = with_keys(&[(ORDER, "key")], &["a", "a"]);
+    let first = rig.receive(2, 1);
+    assert!(rig.ack(&first, 0, REJECT));
+    let request = together(&mut rig, 1);
+    assert_eq!(offsets(&rig.receive_by(request.clone())), [1]);
+    rig.call(Request::Dead(DeadAction::Redrive, None));
+    assert_eq!(offsets(&rig.receive_by(request)), [1]);
+}
+
+#[test]
 fn scan_goes_past_a_hot_key_and_its_backlog_is_no_hindrance() {
     let limits = Limits {
         lookahead_records: 8,
