@@ -111,7 +111,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 84] = [
 ///   entries which only one other voter has, are caught by scripted scenarios.
 /// - Bugs in the expiry of producers, in logins and in rights are caught by the tests beside those
 ///   rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 29] = [
+pub const ELSEWHERE: [(Mutant, &str, &str); 33] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -169,6 +169,10 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 29] = [
     (Mutant::EmptyMeansOpen, "security test", "SEC7"),
     (Mutant::SkipNonce, "security test", "SEC8"),
     (Mutant::PrintSecret, "security test", "SEC9"),
+    (Mutant::ReuseSchemaId, "registry test", "S1"),
+    (Mutant::DenySchemaUnasked, "registry test", "S3"),
+    (Mutant::IgnoreSchemaRevision, "registry test", "S4"),
+    (Mutant::CheckFirstRecordOnly, "registry test", "S6"),
 ];
 
 /// Returns the invariant that is required to catch a mutant, if there is one. This is set for

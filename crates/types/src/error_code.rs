@@ -1,4 +1,4 @@
-//! Kafka's error codes by name and number, plus two codes that are specific to Tidelog.
+//! Kafka's error codes by name and number, plus the codes that are specific to Tidelog.
 
 use std::fmt;
 
@@ -225,6 +225,24 @@ error_codes! {
     /// The log does not end at the expected offset, so nothing was appended. This code is specific
     /// to Tidelog.
     OffsetMismatch = 1002, "OFFSET_MISMATCH", false;
+    /// The registry has no such subject.
+    UnknownSubject = 1003, "UNKNOWN_SUBJECT", false;
+    /// The subject has no such version.
+    UnknownSchemaVersion = 1004, "UNKNOWN_SCHEMA_VERSION", false;
+    /// The registry or the subject has no such schema.
+    UnknownSchema = 1005, "UNKNOWN_SCHEMA", false;
+    /// The schema does not parse, or a reference does not resolve.
+    InvalidSchema = 1006, "INVALID_SCHEMA", false;
+    /// The schema does not meet its subject's compatibility level.
+    IncompatibleSchema = 1007, "INCOMPATIBLE_SCHEMA", false;
+    /// Another schema refers to the version that was to be deleted.
+    SchemaReferenced = 1008, "SCHEMA_REFERENCED", false;
+    /// The mode forbids the change, or an imported id or version is taken.
+    SchemaChangeForbidden = 1009, "SCHEMA_CHANGE_FORBIDDEN", false;
+    /// The subject or version is soft-deleted already.
+    SchemaDeleted = 1010, "SCHEMA_DELETED", false;
+    /// The subject or version must be soft-deleted before it is deleted permanently.
+    SchemaNotDeleted = 1011, "SCHEMA_NOT_DELETED", false;
 }
 
 impl ErrorCode {

@@ -101,6 +101,11 @@ uuid_id! {
     QueueId
 }
 uuid_id! {
+    /// A schema's digest as Confluent's registry computes it. Unlike an id, it is the same in every
+    /// registry.
+    SchemaGuid
+}
+uuid_id! {
     /// Identifies one incarnation of a data directory. A wiped disk gets a new id.
     DirectoryId
 }

@@ -13,6 +13,7 @@
 //! - [`batch`]: batch metadata that is readable without parsing the payload
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
 //! - [`transaction`]: markers, outcomes, and a log's notes of aborts
+//! - [`schema`]: subjects, schema ids and the registry's settings
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`plural()`], [`advice`]: counts and advice in messages
@@ -49,6 +50,7 @@ pub mod operation;
 pub mod partition;
 mod plural;
 pub mod printable;
+pub mod schema;
 mod topic_id_check;
 pub mod transaction;
 
@@ -58,8 +60,8 @@ pub use batch::{BatchInfo, BatchKind, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
 pub use host_port::{HostPort, InvalidHostPort};
 pub use ids::{
-    BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, QueueId, TopicId,
-    TopicIdPartition, TopicPartition,
+    BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, QueueId, SchemaGuid,
+    TopicId, TopicIdPartition, TopicPartition,
 };
 pub use lag::GroupLag;
 pub use log_state::{
@@ -82,5 +84,9 @@ pub use operation::{AclOperation, UnknownOperation};
 pub use partition::{PartitionRegistration, Reassignment, RemovedReplica};
 pub use plural::plural;
 pub use printable::Printable;
+pub use schema::{
+    Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaId, SchemaMode, SchemaReference,
+    SchemaSettings, SchemaValidation, SchemaVersion, Subject,
+};
 pub use topic_id_check::check_topic_id;
 pub use transaction::{Abort, Isolation, Marker, ProducerIdentity, TransactionOutcome, TransactionTrace};

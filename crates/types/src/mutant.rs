@@ -253,6 +253,14 @@ pub enum Mutant {
     CommitOffsetsEarly,
     /// T4: a new group coordinator has no pending offsets.
     ForgetPendingOffsets,
+    /// S1: a new schema gets the id after the highest one in use.
+    ReuseSchemaId,
+    /// S3: a broker denies a schema without catching up.
+    DenySchemaUnasked,
+    /// S4: a version is stored although its subject changed after it was judged.
+    IgnoreSchemaRevision,
+    /// S6: only the first record of a batch is checked against its schema.
+    CheckFirstRecordOnly,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -299,7 +307,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 113] = [
+        pub const ALL: [Self; 117] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -413,6 +421,10 @@ mod switched {
             Self::PayForAbsentTopics,
             Self::CommitOffsetsEarly,
             Self::ForgetPendingOffsets,
+            Self::ReuseSchemaId,
+            Self::DenySchemaUnasked,
+            Self::IgnoreSchemaRevision,
+            Self::CheckFirstRecordOnly,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -532,6 +544,10 @@ mod switched {
                 Self::PayForAbsentTopics => "mutant:pay-for-absent-topics",
                 Self::CommitOffsetsEarly => "mutant:commit-offsets-early",
                 Self::ForgetPendingOffsets => "mutant:forget-pending-offsets",
+                Self::ReuseSchemaId => "mutant:reuse-schema-id",
+                Self::DenySchemaUnasked => "mutant:deny-schema-unasked",
+                Self::IgnoreSchemaRevision => "mutant:ignore-schema-revision",
+                Self::CheckFirstRecordOnly => "mutant:check-first-record-only",
             }
         }
 
