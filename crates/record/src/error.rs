@@ -335,6 +335,16 @@ pub enum ProducedError {
     Record(#[from] RecordError),
 }
 
+impl From<OpenError> for ProducedError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Batch(error) => error.into(),
+            OpenError::Compression(error) => error.into(),
+            OpenError::Record(error) => error.into(),
+        }
+    }
+}
+
 impl ProducedError {
     /// Returns the error code to send to the client. A payload with a valid checksum was not
     /// damaged in transit, so its errors are not CORRUPT_MESSAGE.

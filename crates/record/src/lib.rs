@@ -44,6 +44,7 @@
 //! | `record_check` | validation of produced records |
 //! | `patch` | fields that a leader or a producer fills in later; header-only batches |
 //! | `marker` | the record that ends a transaction |
+//! | `schema_frame` | the bytes by which a key or value names its schema |
 //! | `compact` | removal of records from a batch |
 //! | `split` | splitting of concatenated batches |
 //! | `builder` | building a batch |
@@ -63,6 +64,7 @@ mod iter;
 mod marker;
 mod patch;
 mod record_check;
+mod schema_frame;
 mod split;
 mod validate;
 mod varint;
@@ -78,5 +80,6 @@ pub use header::{Attributes, BatchHeader, HEADER_BYTES, MAGIC, MAX_RECORDS_PER_B
 pub use iter::{HeaderIter, HeaderView, Headers, IntoRecords, Record, RecordIter, RecordView, Records};
 pub use patch::EmptiedRange;
 pub use record_check::{CheckProgress, RecordCheck};
+pub use schema_frame::{MessageIndexes, SchemaFrame, SchemaKey};
 pub use split::{Split, split};
 pub use view::{Batch, BatchView};

@@ -23,7 +23,9 @@
 use bytes::Bytes;
 
 use crate::compress::Decompressor;
+use crate::header::BatchHeader;
 use crate::iter::Cursor;
+use crate::iter::Records;
 use crate::validate::NO_TIMESTAMP;
 use crate::varint::{MAX_I32_BYTES, take_i32};
 use crate::{
@@ -90,13 +92,14 @@ impl Batch {
                 ended: false,
             }),
         };
-        Ok(RecordCheck {
-            cursor: Cursor::new(&header),
-            max_timestamp_ms: NO_TIMESTAMP,
-            needs_keys: false,
-            keyless: Vec::new(),
-            source,
-        })
+        Ok(RecordCheck::new(&header, source))
+    }
+
+    /// Like [`Self::record_check`], for a batch that was opened already, so that it is not
+    /// decompressed again.
+    pub fn record_check_of(&self, opened: &Records) -> RecordCheck {
+        let payload = opened.payload().clone();
+        RecordCheck::new(self.header(), Source::Plain { payload, at: 0 })
     }
 
     /// Checks all records in one call, and returns the batch to store. This can take tens of
@@ -109,6 +112,16 @@ impl Batch {
 }
 
 impl RecordCheck {
+    fn new(header: &BatchHeader, source: Source) -> Self {
+        Self {
+            cursor: Cursor::new(header),
+            max_timestamp_ms: NO_TIMESTAMP,
+            needs_keys: false,
+            keyless: Vec::new(),
+            source,
+        }
+    }
+
     /// Also requires every record to have a key, as a compacted topic does.
     #[must_use]
     pub fn demanding_keys(self) -> Self {
