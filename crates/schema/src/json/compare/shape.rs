@@ -1,0 +1,99 @@
+//! A subschema taken apart into the pieces that are compared one by one.
+
+use crate::json::model::{ANYTHING, Model, NOTHING, NodeId, ValueType};
+
+#[derive(Debug, Clone)]
+pub(super) enum Shape {
+    /// A subschema that is not taken apart yet.
+    Node(NodeId),
+    /// One type, with the node's rules for it.
+    Typed(NodeId, ValueType),
+    /// The node's `enum` or `const`.
+    Values(NodeId),
+    /// A node that must not match.
+    Not(NodeId),
+    /// `if`, `then` and `else`.
+    Condition([NodeId; 3]),
+    /// The node's reference, which cannot be followed.
+    Opaque(NodeId),
+    /// Every member holds. Without members, any value does.
+    All(Vec<Shape>),
+    /// At least one member holds. Without members, no value does.
+    Any(Vec<Shape>),
+    /// Exactly one member holds.
+    One(Vec<Shape>),
+}
+
+impl Shape {
+    pub(super) fn of(model: &Model, id: NodeId) -> Self {
+        if id == NOTHING {
+            return Self::Any(Vec::new());
+        }
+        let node = &model.nodes[id];
+        let nodes = |ids: &[NodeId]| ids.iter().copied().map(Self::Node).collect::<Vec<_>>();
+        let mut parts = nodes(&node.all_of);
+        parts.retain(|part| !matches!(part, Self::Node(ANYTHING)));
+        if node.types.is_empty() {
+            // Like Confluent, take the rules for a type as a statement of that type.
+            let implied = [
+                (node.number.is_some(), ValueType::Number),
+                (node.string.is_some(), ValueType::String),
+                (node.array.is_some(), ValueType::Array),
+                (node.object.is_some(), ValueType::Object),
+            ];
+            let implied = implied.into_iter().filter(|(has_rules, _)| *has_rules);
+            parts.extend(implied.map(|(_, own)| Self::Typed(id, own)));
+        } else {
+            parts.push(grouped(
+                node.types.iter().map(|own| Self::Typed(id, *own)).collect(),
+                Self::Any,
+            ));
+        }
+        parts.extend(node.values.as_ref().map(|_| Self::Values(id)));
+        parts.extend((!node.any_of.is_empty()).then(|| grouped(nodes(&node.any_of), Self::Any)));
+        parts.extend((!node.one_of.is_empty()).then(|| grouped(nodes(&node.one_of), Self::One)));
+        parts.extend(node.not.map(Self::Not));
+        parts.extend(node.condition.map(Self::Condition));
+        parts.extend(node.opaque.as_ref().map(|_| Self::Opaque(id)));
+        grouped(parts, Self::All)
+    }
+
+    /// Returns the steps that building this shape took.
+    pub(super) fn weight(&self) -> usize {
+        match self {
+            Self::All(members) | Self::Any(members) | Self::One(members) => {
+                members.iter().map(Self::weight).sum()
+            }
+            _ => 1,
+        }
+    }
+
+    /// Describes the shape for a message.
+    pub(super) fn describe(&self, model: &Model) -> String {
+        let words = match self {
+            Self::Typed(_, own) => return own.to_string(),
+            Self::Node(id) => match model.nodes[*id].types.as_slice() {
+                [only] => return only.to_string(),
+                _ => "another schema",
+            },
+            Self::Values(_) => "a list of values",
+            Self::Not(_) => "a schema with not",
+            Self::Condition(_) => "a schema with if",
+            Self::Opaque(_) => "a dynamic reference",
+            Self::All(members) if members.is_empty() => "any value",
+            Self::Any(members) if members.is_empty() => "no value",
+            Self::All(_) => "a combination of schemas",
+            Self::Any(_) => "a choice of schemas",
+            Self::One(_) => "a oneOf",
+        };
+        words.to_owned()
+    }
+}
+
+fn grouped(mut members: Vec<Shape>, group: fn(Vec<Shape>) -> Shape) -> Shape {
+    if members.len() == 1 {
+        members.remove(0)
+    } else {
+        group(members)
+    }
+}
