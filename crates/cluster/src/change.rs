@@ -13,6 +13,7 @@ use crate::broker::BrokerImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
 use crate::queue::QueueImage;
+use crate::schemas::SchemaChange;
 use crate::security::{Entry, Key};
 
 /// A change to the cluster image. Each change carries the complete new value, so a snapshot is just
@@ -76,4 +77,5 @@ pub enum Change {
     },
     /// These brokers shall vote on the metadata.
     Voters(BTreeSet<BrokerId>),
+    Schemas(SchemaChange),
 }

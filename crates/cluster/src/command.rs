@@ -10,6 +10,7 @@ use tidelog_types::{
 use crate::broker::DiskPace;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
 use crate::queue::MoveTask;
+use crate::schemas::SchemaEdit;
 use crate::security::Edit;
 
 /// A proposed change of cluster metadata, validated when it is applied.
@@ -85,6 +86,8 @@ pub enum Command {
         broker: BrokerIncarnation,
         rack: String,
     },
+    /// Changes the schema registry ([`crate::schemas`]).
+    AlterSchemas(SchemaEdit),
 }
 
 /// The brokers that shall hold each partition, the preferred leader first. `None` cancels a move.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{ErrorCode, RecordPart, Refusal, SchemaValidation};
 
 pub(crate) use self::values::FILE_CONFIGS;
 pub use self::values::{WITHOUT_EFFECT, with_lowercase_flags};
@@ -32,6 +32,8 @@ pub const MESSAGE_ID_WINDOW_MS: &str = "message.id.window.ms";
 pub const MESSAGE_TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub const RETENTION_BYTES: &str = "retention.bytes";
 pub const RETENTION_MS: &str = "retention.ms";
+pub const KEY_SCHEMA_VALIDATION: &str = "key.schema.validation";
+pub const VALUE_SCHEMA_VALIDATION: &str = "value.schema.validation";
 
 /// Names of the configs that every topic has.
 pub const NAMES: &[&str] = &[
@@ -39,6 +41,7 @@ pub const NAMES: &[&str] = &[
     COMPRESSION_TYPE,
     DELETE_DELAY_MS,
     DELETE_RETENTION_MS,
+    KEY_SCHEMA_VALIDATION,
     MAX_COMPACTION_LAG_MS,
     MAX_MESSAGE_BYTES,
     MESSAGE_ID_WINDOW_MS,
@@ -49,6 +52,7 @@ pub const NAMES: &[&str] = &[
     RETENTION_BYTES,
     RETENTION_MS,
     UNCLEAN_LEADER_ELECTION,
+    VALUE_SCHEMA_VALIDATION,
 ];
 
 /// Values of `cleanup.policy`, which decides what happens to old records.
@@ -315,6 +319,15 @@ impl TopicConfigs {
 
     fn message_id_window_ms(&self) -> i64 {
         self.limit(MESSAGE_ID_WINDOW_MS).unwrap_or_default()
+    }
+
+    /// Returns the check that new records' keys or values must pass.
+    pub fn schema_validation(&self, part: RecordPart) -> SchemaValidation {
+        let set = self.set.get(match part {
+            RecordPart::Key => KEY_SCHEMA_VALIDATION,
+            RecordPart::Value => VALUE_SCHEMA_VALIDATION,
+        });
+        set.and_then(|word| word.parse().ok()).unwrap_or_default()
     }
 
     /// Size of a partition's log above which its oldest records are deleted, in bytes. `None` means

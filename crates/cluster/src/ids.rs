@@ -5,6 +5,10 @@ use std::fmt;
 
 use tidelog_types::{BrokerEpoch, BrokerId};
 
+/// The jump that a recovery gives the metadata index, and so the broker epochs, and the producer
+/// ids.
+pub(crate) const RECOVERY_JUMP: u64 = 1_000_000_000;
+
 /// A position in the metadata log. 0 comes before every command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MetadataIndex(pub u64);

@@ -15,6 +15,7 @@ use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
 use crate::queue::QueueImage;
+use crate::schemas::SchemaImage;
 use crate::security::SecurityImage;
 
 /// The cluster metadata that all brokers agree on. Readers share it by `Arc`. Its topics and
@@ -37,6 +38,8 @@ pub struct ClusterImage {
     pub next_producer_id: ProducerIdMark,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
     pub security: Arc<SecurityImage>,
+    /// Schemas and subjects. Other changes of the metadata keep this `Arc`.
+    pub schemas: Arc<SchemaImage>,
     /// Bytes per second that each broker may copy for moves, unless it is the default.
     pub move_rate: Option<u64>,
     pub queues: Arc<BTreeMap<QueueId, Arc<QueueImage>>>,
@@ -357,6 +360,7 @@ impl ClusterImage {
                     Arc::make_mut(&mut self.queue_ids).insert(queue.name.clone(), queue.id);
                 }
             }
+            Change::Schemas(change) => Arc::make_mut(&mut self.schemas).replay(change),
             Change::MoveRate(rate) => self.move_rate = *rate,
             Change::BrokerRemoved { broker, directory } => {
                 self.brokers.remove(broker);
@@ -449,6 +453,7 @@ impl ClusterImage {
         changes.extend(self.security.entries().map(Change::SecuritySet));
         changes.extend(self.queues.values().cloned().map(Change::Queue));
         changes.extend(self.move_rate.map(|rate| Change::MoveRate(Some(rate))));
+        changes.extend(self.schemas.to_changes().map(Change::Schemas));
         changes
     }
 

@@ -19,9 +19,9 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 use crate::broker::DiskPace;
 use crate::command::{AddPartitions, AlterTopicConfigs, Command, CreateTopic};
 use crate::configs::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS,
-    MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS,
-    UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
+    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, KEY_SCHEMA_VALIDATION, MAX_MESSAGE_BYTES,
+    MESSAGE_ID_WINDOW_MS, MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS,
+    UNCLEAN_LEADER_ELECTION, UNLIMITED, VALUE_SCHEMA_VALIDATION, is_known,
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
@@ -39,6 +39,8 @@ const THIRD: FeatureLevel = FeatureLevel(3);
 /// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, racks,
 /// and transactions.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
+
+const REGISTRY: &str = "the schema registry";
 
 /// Names of the topic configs that exist at feature level 1.
 const FIRST_NAMES: [&str; 8] = [
@@ -124,6 +126,11 @@ pub fn check_expected_offsets(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, FOURTH, "an append at an expected offset")
 }
 
+/// Refuses a change of the schema registry below feature level 4.
+pub fn check_schemas(image: &ClusterImage) -> Result<(), Refusal> {
+    require_level(image, FOURTH, REGISTRY)
+}
+
 /// Refuses a name for a user's topic that the cluster's level reserves.
 pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result<(), Refusal> {
     if image.feature_level < FOURTH || name.as_str() != TopicName::SHARE_GROUP_STATE {
@@ -200,6 +207,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
             return Some((FOURTH, "removing a broker".to_owned()));
         }
         Command::SetVoters(_) => return Some((FOURTH, "changing the voters".to_owned())),
+        Command::AlterSchemas(_) => return Some((FOURTH, REGISTRY.to_owned())),
         Command::SetRack { .. } => return Some((FOURTH, "a rack".to_owned())),
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
@@ -248,7 +256,13 @@ fn newest_config(set: &BTreeMap<String, String>, remove: &[String]) -> Option<(F
 fn level_of_name(name: &str) -> FeatureLevel {
     if FIRST_NAMES.contains(&name) || !is_known(name) {
         FeatureLevel::FIRST
-    } else if name == MESSAGE_ID_WINDOW_MS {
+    } else if [
+        MESSAGE_ID_WINDOW_MS,
+        KEY_SCHEMA_VALIDATION,
+        VALUE_SCHEMA_VALIDATION,
+    ]
+    .contains(&name)
+    {
         FOURTH
     } else if NAMES.contains(&name) || FILE_CONFIGS.contains(&name) {
         SECOND

@@ -27,6 +27,7 @@
 //! - [`configs`]: topic configs by Kafka's names
 //! - [`queue`]: a queue's entry in the image, and its settings
 //! - [`security`]: users, tokens, access rules and quotas
+//! - [`schemas`]: the schema registry
 //! - [`level`]: feature levels, for clusters with brokers of several versions
 //! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
 //! - [`session`]: a broker's view of its own session. Soft state of that broker
@@ -65,6 +66,7 @@ pub mod queue;
 pub mod reachability;
 pub mod recovery;
 pub mod retirement;
+pub mod schemas;
 pub mod security;
 pub mod session;
 pub mod sessions;

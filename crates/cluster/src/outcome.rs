@@ -7,6 +7,7 @@ use tidelog_types::{
 };
 
 use crate::image::MetadataIndex;
+use crate::schemas::SchemaResult;
 
 /// The result of a committed and applied command. Every broker computes the same result, whether
 /// the command was accepted or refused.
@@ -98,4 +99,6 @@ pub enum CommandOutput {
     RemovedForgotten,
     /// The broker's retirement, removal or rack, or the voters, are as requested.
     BrokersChanged,
+    /// The schema registry is as requested.
+    SchemasAltered(SchemaResult),
 }

@@ -16,6 +16,7 @@ use crate::command::{
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{CommandOutput, Outcome};
+use crate::schemas::{SchemaEdit, SchemaResult};
 
 /// A command that returns an `A` if it is accepted.
 #[derive(Debug, Clone)]
@@ -121,6 +122,8 @@ proposals! {
     retire_broker(RetireBroker) -> () = RetireBroker, CommandOutput::BrokersChanged => ();
     /// Proposes [`Command::SetVoters`].
     set_voters(BTreeSet<BrokerId>) -> () = SetVoters, CommandOutput::BrokersChanged => ();
+    /// Proposes [`Command::AlterSchemas`].
+    alter_schemas(SchemaEdit) -> SchemaResult = AlterSchemas, CommandOutput::SchemasAltered(result) => result;
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
         CommandOutput::PartitionAltered { registration } => registration;

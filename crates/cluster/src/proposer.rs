@@ -53,6 +53,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::SetMoveRate(_)
         | Command::RetireBroker(_)
         | Command::SetVoters(_)
+        | Command::AlterSchemas(_)
         | Command::AlterTopicConfigs(_) => return Ok(()),
         Command::CreateTopic(_)
         | Command::PurgeTopics(_)

@@ -11,10 +11,10 @@ use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, PartitionRegistration, Pro
 
 use crate::broker::{BrokerImage, DiskPace};
 use crate::change::Change;
+use crate::ids::RECOVERY_JUMP;
 use crate::image::{ClusterImage, MetadataIndex};
+use crate::{level, schemas};
 
-/// Jump of the metadata index, which is also the broker epochs', and of the producer ids.
-const JUMP: u64 = 1_000_000_000;
 /// Jump of the leader epochs. Kafka's clients have 31 bits for them.
 const EPOCH_JUMP: u32 = 1_000_000;
 
@@ -72,7 +72,7 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
     let mut changes = vec![
         Change::ClusterNamed(id),
         Change::Voters(voters),
-        Change::NextProducerId(ProducerId(old.next_producer_id.0.0 + JUMP)),
+        Change::NextProducerId(ProducerId(old.next_producer_id.0.0 + RECOVERY_JUMP)),
     ];
     changes.extend(old.brokers.values().map(|broker| {
         Change::Broker(Arc::new(BrokerImage {
@@ -83,6 +83,9 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
             ..BrokerImage::clone(broker)
         }))
     }));
+    if level::check_schemas(old).is_ok() {
+        changes.push(Change::Schemas(schemas::after_recovery(&old.schemas)));
+    }
     let mut losses = Vec::new();
     for (partition, known) in old.kept_partitions() {
         let mut registration = PartitionRegistration {
@@ -112,7 +115,7 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
         });
     }
     let mut image = old.clone();
-    image.replay(MetadataIndex(old.index.0 + JUMP), &changes);
+    image.replay(MetadataIndex(old.index.0 + RECOVERY_JUMP), &changes);
     Recovery { image, losses }
 }
 

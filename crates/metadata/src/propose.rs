@@ -29,6 +29,8 @@ pub const MAX_PROPOSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// configs or a registration with its listeners, are far smaller. A command refused for its size
 /// costs no sync and no replication.
 pub const MAX_COMMAND_BYTES: usize = 256 * 1024;
+/// Maximum size of a command with a schema, which has its text and its descriptor.
+const MAX_SCHEMA_COMMAND_BYTES: usize = MAX_COMMAND_BYTES + 2 * tidelog_types::schema::MAX_SCHEMA_BYTES;
 /// Delay before a proposal that the leader did not accept is retried, unless the leader changes
 /// first.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -122,6 +124,26 @@ impl Metadata {
         tokio::time::timeout(timeout, confirmed).await == Ok(Some(true))
     }
 
+    /// Waits for this broker and every unfenced one to apply `index`. Returns those that do not
+    /// confirm it within `timeout`.
+    pub async fn spread(&self, index: MetadataIndex, timeout: Duration) -> Vec<BrokerId> {
+        let image = self.image();
+        let live = image
+            .brokers
+            .values()
+            .filter(|broker| !broker.fenced || broker.id == self.broker());
+        let waits = live.map(|broker| self.lags(broker.id, index, timeout));
+        futures::future::join_all(waits)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    async fn lags(&self, broker: BrokerId, index: MetadataIndex, timeout: Duration) -> Option<BrokerId> {
+        (!self.wait_for_index_at(broker, index, timeout).await).then_some(broker)
+    }
+
     /// Forwards a command to each of the other voters in turn, until it reaches the leader and gets
     /// an outcome. This needs no local disk, so it works on a broker whose disk hangs and that
     /// therefore cannot learn who the leader is.
@@ -153,7 +175,7 @@ impl Metadata {
     ) -> Result<Outcome, ProposeError> {
         let timeout = timeout.min(MAX_PROPOSE_TIMEOUT);
         let deadline = Instant::now() + timeout;
-        if let Some(refused) = self.refuse_too_large(command::to_bytes(command).len()) {
+        if let Some(refused) = self.refuse_too_large(command, command::to_bytes(command).len()) {
             return Ok(refused);
         }
         let mut leaders = self.leader_watch();
@@ -232,13 +254,17 @@ impl Metadata {
     }
 
     /// Returns a refusal if a command of this size is too large for the log.
-    fn refuse_too_large(&self, bytes: usize) -> Option<Outcome> {
-        (bytes > MAX_COMMAND_BYTES).then(|| Outcome {
+    fn refuse_too_large(&self, command: &Command, bytes: usize) -> Option<Outcome> {
+        let max_bytes = match command {
+            Command::AlterSchemas(_) => MAX_SCHEMA_COMMAND_BYTES,
+            _ => MAX_COMMAND_BYTES,
+        };
+        (bytes > max_bytes).then(|| Outcome {
             index: self.applied_index(),
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "the metadata change has {bytes} bytes, but at most {MAX_COMMAND_BYTES} are allowed; \
+                    "the metadata change has {bytes} bytes, but at most {max_bytes} are allowed; \
                      split the request"
                 ),
             )),
@@ -301,7 +327,7 @@ impl Metadata {
         let bytes = EncodedCommand(command::to_bytes(command));
         // Check the size here too, because a forwarded command may not have been checked by its
         // sender.
-        if let Some(refused) = self.refuse_too_large(bytes.0.len()) {
+        if let Some(refused) = self.refuse_too_large(command, bytes.0.len()) {
             return LocalProposal::Applied(refused);
         }
         if let Some(refused) = self.refuse_replaced(command) {

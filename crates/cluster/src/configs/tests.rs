@@ -112,6 +112,7 @@ fn only_settable_names_can_be_removed() {
             "delete",
             "CreateTime",
             "producer",
+            "record",
             "-1",
             "0.5",
             "86400000",

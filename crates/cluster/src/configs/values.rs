@@ -6,10 +6,10 @@ use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, DELETE, DELETE_DELAY_MS, DELETE_RETENTION_MS, MAX_COMPACTION_LAG_MS,
-    MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS, MESSAGE_TIMESTAMP_TYPE, MIN_CLEANABLE_DIRTY_RATIO,
-    MIN_COMPACTION_LAG_MS, MIN_INSYNC_REPLICAS, POLICIES, RETENTION_BYTES, RETENTION_MS,
-    UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
+    CLEANUP_POLICY, COMPRESSION_TYPE, DELETE, DELETE_DELAY_MS, DELETE_RETENTION_MS, KEY_SCHEMA_VALIDATION,
+    MAX_COMPACTION_LAG_MS, MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS, MESSAGE_TIMESTAMP_TYPE,
+    MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS, MIN_INSYNC_REPLICAS, POLICIES, RETENTION_BYTES,
+    RETENTION_MS, UNCLEAN_LEADER_ELECTION, UNLIMITED, VALUE_SCHEMA_VALIDATION, is_known,
 };
 
 /// Kafka configs that have no effect here, with Kafka's defaults. They cover segment files, tiered
@@ -91,6 +91,9 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
         MESSAGE_ID_WINDOW_MS => in_range(key, value, 0, MAX_MESSAGE_ID_WINDOW_MS),
         MIN_INSYNC_REPLICAS => in_range(key, value, 1, i16::MAX as u32),
         UNCLEAN_LEADER_ELECTION => one_of(key, value, &["true", "false"]),
+        KEY_SCHEMA_VALIDATION | VALUE_SCHEMA_VALIDATION => {
+            one_of(key, value, &["none", "id", "record", "json"])
+        }
         CLEANUP_POLICY => one_of(key, value, POLICIES),
         MESSAGE_TIMESTAMP_TYPE => honoured_only(key, value, "timestamping at log append time"),
         COMPRESSION_TYPE if all => one_of(key, value, COMPRESSIONS),
@@ -234,6 +237,7 @@ pub(super) fn honoured_value(key: &str) -> Option<&'static str> {
         MIN_COMPACTION_LAG_MS | MESSAGE_ID_WINDOW_MS => Some("0"),
         MAX_COMPACTION_LAG_MS => Some(DEFAULT_MAX_COMPACTION_LAG_MS),
         DELETE_RETENTION_MS => Some(DEFAULT_DELETE_RETENTION_MS),
+        KEY_SCHEMA_VALIDATION | VALUE_SCHEMA_VALIDATION => Some("none"),
         COMPRESSION_TYPE => Some("producer"),
         MESSAGE_TIMESTAMP_TYPE => Some("CreateTime"),
         RETENTION_BYTES | RETENTION_MS => Some(UNLIMITED),

@@ -28,8 +28,8 @@ use crate::command::{Command, InitCluster};
 use crate::election::Election;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
-use crate::level;
 use crate::outcome::{CommandOutput, Outcome};
+use crate::{level, schemas};
 
 /// Number of producer ids allocated to a broker at a time. Kafka uses the same value.
 pub const PRODUCER_ID_BLOCK: u64 = 1000;
@@ -87,6 +87,13 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::RemoveBroker(broker) => retirement::remove(image, *broker),
         Command::SetVoters(voters) => retirement::set_voters(image, voters),
         Command::SetRack { broker, rack } => brokers::set_rack(image, *broker, rack),
+        Command::AlterSchemas(edit) => {
+            let (changes, result) = schemas::decide(&image.schemas, index, edit)?;
+            Ok((
+                changes.into_iter().map(Change::Schemas).collect(),
+                CommandOutput::SchemasAltered(result),
+            ))
+        }
         Command::AlterPartition(alter) => partitions::alter(image, alter),
         Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image, |_| true)),
         Command::ElectLeadersOf(named) => Ok(partitions::elect_preferred(image, |id| named.contains(id))),

@@ -14,6 +14,7 @@ use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_command::Command as Kind;
 use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicIdPartition};
 
+use super::schemas;
 use super::{DecodeError, broker_id, moves, queue, security, topic, uuid};
 
 /// Encodes a command as the payload of a log entry.
@@ -107,6 +108,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
             retiring: retire.retiring,
         }),
         Command::RemoveBroker(broker) => Kind::RemoveBroker(broker.get()),
+        Command::AlterSchemas(edit) => Kind::AlterSchemas(schemas::command_to(edit)),
         Command::SetVoters(voters) => Kind::SetVoters(moves::voters_to(voters)),
         Command::SetRack { broker, rack } => Kind::SetRack(pb::SetRackCommand {
             broker: Some(incarnation_to(*broker)),
@@ -196,6 +198,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
             retiring: retire.retiring,
         }),
         Kind::RemoveBroker(broker) => Command::RemoveBroker(broker_id(broker)?),
+        Kind::AlterSchemas(edit) => Command::AlterSchemas(schemas::command_from(edit)?),
         Kind::SetVoters(voters) => Command::SetVoters(moves::voters_from(voters)?),
         Kind::SetRack(set) => Command::SetRack {
             broker: incarnation_from(set.broker.ok_or(DecodeError::Field("broker"))?)?,

@@ -11,6 +11,7 @@ mod queue;
 pub(crate) mod raft;
 pub(crate) mod record;
 pub(crate) mod rpc;
+mod schemas;
 pub(crate) mod security;
 mod topic;
 

@@ -3,12 +3,14 @@
 
 use prost::Message;
 use tidelog_cluster::image::MetadataIndex;
+use tidelog_cluster::schemas::SchemaResult;
 use tidelog_cluster::{CommandOutput, Outcome};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::command_outcome::{
     Done, Drained, ProducerIds, Result as Kind, TopicCreated, TopicDeleted,
 };
 use tidelog_types::{BrokerEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition};
+use tidelog_types::{SchemaId, SchemaVersion};
 use uuid::Uuid;
 
 use super::command::bytes;
@@ -70,6 +72,12 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(CommandOutput::MoveRateSet) => Kind::MoveRateSet(Done {}),
         Ok(CommandOutput::RemovedForgotten) => Kind::RemovedForgotten(Done {}),
         Ok(CommandOutput::BrokersChanged) => Kind::BrokersChanged(Done {}),
+        Ok(CommandOutput::SchemasAltered(result)) => {
+            Kind::SchemasAltered(pb::command_outcome::SchemasAltered {
+                id: result.id.map(|id| id.0),
+                versions: result.versions.iter().map(|version| version.0).collect(),
+            })
+        }
     };
     pb::CommandOutcome {
         index: outcome.index.0,
@@ -122,6 +130,10 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         Kind::MoveRateSet(Done {}) => Ok(CommandOutput::MoveRateSet),
         Kind::RemovedForgotten(Done {}) => Ok(CommandOutput::RemovedForgotten),
         Kind::BrokersChanged(Done {}) => Ok(CommandOutput::BrokersChanged),
+        Kind::SchemasAltered(result) => Ok(CommandOutput::SchemasAltered(SchemaResult {
+            id: result.id.map(SchemaId),
+            versions: result.versions.into_iter().map(SchemaVersion).collect(),
+        })),
     };
     Ok(Outcome {
         index: MetadataIndex(message.index),

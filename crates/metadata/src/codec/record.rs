@@ -15,6 +15,7 @@ use tidelog_types::{
 };
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
+use super::schemas;
 use super::{
     DecodeError, broker_id, broker_ids, broker_numbers, moves, optional_broker, queue, security, uuid,
 };
@@ -80,6 +81,10 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             directory_id: bytes(directory.as_bytes()),
         }),
         Change::Voters(voters) => Record::Voters(moves::voters_to(voters)),
+        Change::Schemas(change) => {
+            let record = schemas::change_to(change).map(Record::Registry);
+            return pb::ClusterRecord { record };
+        }
         Change::Queue(image) => Record::Queue(queue::image_to(image)),
     };
     pb::ClusterRecord { record: Some(record) }
@@ -136,6 +141,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::MoveRate(_)
             | Change::BrokerRemoved { .. }
             | Change::Voters(_)
+            | Change::Schemas(_)
             | Change::Queue(_) => {}
         }
     }
@@ -178,6 +184,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                 directory: uuid!(DirectoryId, removed.directory_id, "directory id")?,
             },
             Record::Voters(voters) => Change::Voters(moves::voters_from(voters)?),
+            Record::Registry(record) => Change::Schemas(schemas::change_from(record)?),
             Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),
         },
     ))

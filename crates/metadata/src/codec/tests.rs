@@ -294,7 +294,7 @@ fn outcomes_round_trip() {
 /// regenerate this file: a change that breaks it breaks existing clusters.
 const FIXTURE_V1: &str = include_str!("../../fixtures/commands-v1.hex");
 
-fn from_hex(line: &str) -> Vec<u8> {
+pub(super) fn from_hex(line: &str) -> Vec<u8> {
     hex::decode(line).unwrap()
 }
 

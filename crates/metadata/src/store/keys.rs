@@ -4,9 +4,11 @@
 
 use std::net::IpAddr;
 
+use tidelog_cluster::schemas::SchemaChange;
 use tidelog_cluster::security::{Key, Rule};
 use tidelog_cluster::{Change, MetadataIndex};
 use tidelog_types::{QueueId, TopicId, TopicIdPartition, UserName};
+use tidelog_types::{SchemaId, SchemaVersion, Subject};
 
 pub(super) const RAFT: &str = "raft";
 pub(super) const STATE: &str = "state";
@@ -67,6 +69,10 @@ pub(super) enum StateKey {
     Purged(MetadataIndex, TopicId),
     Security(Key),
     Queue(QueueId),
+    Registry,
+    Schema(SchemaId),
+    Subject(Subject),
+    Version(Subject, SchemaVersion),
 }
 
 impl StateKey {
@@ -99,6 +105,17 @@ impl StateKey {
             Self::Security(Key::Revocation(digest)) => [&[0x54][..], &digest.0].concat(),
             Self::Security(Key::AccessKey(id)) => [&[0x55][..], &id.0.to_be_bytes()].concat(),
             Self::Queue(id) => [&[0x60][..], id.as_bytes()].concat(),
+            Self::Registry => vec![0x70],
+            Self::Schema(id) => [&[0x71][..], &id.0.to_be_bytes()].concat(),
+            Self::Subject(name) => [&[0x72][..], name.as_str().as_bytes()].concat(),
+            // No subject has a zero byte.
+            Self::Version(name, version) => [
+                &[0x73][..],
+                name.as_str().as_bytes(),
+                &[0],
+                &version.0.to_be_bytes(),
+            ]
+            .concat(),
         }
     }
 
@@ -123,7 +140,19 @@ impl StateKey {
             Change::NextProducerId(_) => Self::NextProducerId,
             Change::SecuritySet(entry) => Self::Security(entry.key()),
             Change::Queue(queue) => Self::Queue(queue.id),
+            Change::Schemas(change) if change.is_removal() => return None,
+            Change::Schemas(change) => Self::in_registry(change),
         })
+    }
+
+    /// Returns the key that a change of the schema registry writes or deletes.
+    pub(super) fn in_registry(change: &SchemaChange) -> Self {
+        match change {
+            SchemaChange::State(_) => Self::Registry,
+            SchemaChange::Schema(id, _) => Self::Schema(*id),
+            SchemaChange::Subject(name, _) => Self::Subject(name.clone()),
+            SchemaChange::Version(name, version, _) => Self::Version(name.clone(), *version),
+        }
     }
 
     /// Returns the half-open key range of the topics purged up to `index`.

@@ -223,6 +223,9 @@ fn put_change(db: &Db, batch: &mut WriteBatch, change: &Change) {
             batch.delete_cf(&family, StateKey::Broker(broker.get()).bytes());
         }
         Change::QueueDeleted(id) => batch.delete_cf(&family, StateKey::Queue(*id).bytes()),
+        Change::Schemas(change) if change.is_removal() => {
+            batch.delete_cf(&family, StateKey::in_registry(change).bytes());
+        }
         _ => {}
     }
     if let Some(key) = StateKey::of(change) {
