@@ -1,0 +1,299 @@
+//! Checks the records of a produced batch against the topic's schemas (S6).
+//!
+//! A small batch is checked at once. A large one, or one whose schema is not loaded yet, is checked
+//! on the blocking pool. Either way the batch is stored unchanged.
+
+use std::sync::Arc;
+
+use tidelog_cluster::TopicImage;
+use tidelog_cluster::schemas::SchemaImage;
+use tidelog_record::{
+    Batch, CheckProgress, DEFAULT_OPENED_BYTES, MAX_REPORTED_RECORDS, ProducedError, RecordView, SchemaFrame,
+    SchemaKey,
+};
+use tidelog_schema::Steps;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{
+    ErrorCode, RecordPart, Refusal, SchemaId, SchemaValidation, SchemaVersion, Subject, plural,
+};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::models::Model;
+use crate::registry::{Registry, blocking, busy};
+
+/// Maximum size and work of a batch that is checked at once. That takes well under a millisecond.
+const QUICK_BYTES: usize = 64 * 1024;
+const QUICK_STEPS: u64 = 10_000;
+/// Maximum work for one batch. Compressed, it can have millions of records that each take their
+/// full budget.
+const MAX_STEPS: u64 = 50_000_000;
+/// The work that loading a schema counts for.
+const LOAD_STEPS: u64 = 2_000_000;
+
+/// The checks that a topic has for keys and values.
+#[derive(Debug, Clone)]
+pub struct TopicRules {
+    parts: Vec<(RecordPart, SchemaValidation, Subject)>,
+    needs_keys: bool,
+}
+
+impl TopicRules {
+    /// Returns `None` for a topic that checks no schemas.
+    pub fn of(topic: &TopicImage) -> Option<Self> {
+        let parts = [RecordPart::Key, RecordPart::Value]
+            .into_iter()
+            .filter_map(|part| {
+                let validation = topic.configs.schema_validation(part);
+                (validation != SchemaValidation::None)
+                    .then(|| (part, validation, Subject::of(&topic.name, part)))
+            });
+        let parts: Vec<_> = parts.collect();
+        (!parts.is_empty()).then(|| Self {
+            parts,
+            needs_keys: topic.is_compacted(),
+        })
+    }
+}
+
+impl Registry {
+    /// Makes all checks of a produced batch's records, and returns the batch to store. A check on
+    /// the blocking pool takes a permit of `large`. `since` is when the request arrived.
+    pub async fn check(
+        self: &Arc<Self>,
+        rules: TopicRules,
+        batch: Batch,
+        large: &Arc<Semaphore>,
+        since: Instant,
+    ) -> Result<Batch, Refusal> {
+        let mut has_caught_up = false;
+        loop {
+            let image = self.schemas();
+            let mut verdict = Pass::new(self, &image, true).run(&rules, &batch);
+            if matches!(verdict, Err(Stop::TooSlow)) {
+                let turn = Arc::clone(large).acquire_owned().await.map_err(|_| busy())?;
+                let (registry, rules, batch) = (Arc::clone(self), rules.clone(), batch.clone());
+                verdict = blocking(turn, move || {
+                    Pass::new(&registry, &image, false).run(&rules, &batch)
+                })
+                .await?;
+            }
+            match verdict {
+                Ok(batch) => return Ok(batch),
+                Err(Stop::Unknown(_)) if !has_caught_up => {}
+                Err(Stop::Unknown(refusal) | Stop::Refused(refusal)) => return Err(refusal),
+                Err(Stop::TooSlow) => {
+                    let text =
+                        "the batch takes too much work to check against its schemas; send smaller batches";
+                    return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
+                }
+            }
+            // This is the code that every client repeats, and that says that nothing was appended.
+            let later = |old: Refusal| {
+                Refusal::new(
+                    ErrorCode::NotEnoughReplicas,
+                    format!("nothing was appended: {}", old.message),
+                )
+            };
+            self.catch_up(since).await.map_err(later)?;
+            has_caught_up = true;
+        }
+    }
+}
+
+/// The reason why a pass gave no batch.
+enum Stop {
+    /// The pass reached its limit of work, or a quick one would have to load a schema.
+    TooSlow,
+    /// The refusal holds unless this broker's metadata is old.
+    Unknown(Refusal),
+    Refused(Refusal),
+}
+
+impl From<ProducedError> for Stop {
+    fn from(error: ProducedError) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+/// One pass over a batch.
+struct Pass<'a> {
+    registry: &'a Registry,
+    image: &'a SchemaImage,
+    is_quick: bool,
+    steps_left: u64,
+    /// True if a record named a version that this broker does not know.
+    has_missed: bool,
+    /// For keys and for values, the schema of the previous record. Most batches have only one.
+    last: [Option<Chosen>; 2],
+}
+
+struct Chosen {
+    /// `None` for the subject's latest version.
+    key: Option<SchemaKey>,
+    version: SchemaVersion,
+    /// `None` if only ids are checked.
+    model: Option<Model>,
+}
+
+impl<'a> Pass<'a> {
+    const fn new(registry: &'a Registry, image: &'a SchemaImage, is_quick: bool) -> Self {
+        Self {
+            registry,
+            image,
+            is_quick,
+            steps_left: if is_quick { QUICK_STEPS } else { MAX_STEPS },
+            has_missed: false,
+            last: [None, None],
+        }
+    }
+
+    fn run(mut self, rules: &TopicRules, batch: &Batch) -> Result<Batch, Stop> {
+        let opened = match self.is_quick {
+            true if batch.bytes().len() > QUICK_BYTES => return Err(Stop::TooSlow),
+            true => batch.open(QUICK_BYTES).map_err(|_| Stop::TooSlow)?,
+            false => batch.open(DEFAULT_OPENED_BYTES).map_err(ProducedError::from)?,
+        };
+        let mut check = batch.record_check_of(&opened);
+        if rules.needs_keys {
+            check = check.demanding_keys();
+        }
+        while check.step(usize::MAX)? == CheckProgress::Part {}
+        let (mut culprits, mut first_reason) = (Vec::new(), None);
+        for (index, record) in (0..).zip(opened.iter().flatten()) {
+            if culprits.len() == MAX_REPORTED_RECORDS
+                || (index > 0 && mutant::is_on(Mutant::CheckFirstRecordOnly))
+            {
+                break;
+            }
+            for part in &rules.parts {
+                if let Some(reason) = self.objection(part, &record)? {
+                    first_reason.get_or_insert(reason);
+                    culprits.push(index);
+                    break;
+                }
+            }
+        }
+        let Some(reason) = first_reason else {
+            return Ok(check.corrected(batch.clone()));
+        };
+        let others = match culprits.len() - 1 {
+            0 => String::new(),
+            more => format!(" ({} of the batch are refused too)", plural(more, "other record")),
+        };
+        let refusal = Refusal::new(
+            ErrorCode::InvalidRecord,
+            format!("record {} {reason}{others}", culprits[0]),
+        );
+        let refusal = refusal.with_records(culprits);
+        Err(if self.has_missed {
+            Stop::Unknown(refusal)
+        } else {
+            Stop::Refused(refusal)
+        })
+    }
+
+    /// Returns the predicate of the sentence that refuses a record, if it is refused.
+    fn objection(
+        &mut self,
+        &(part, validation, ref subject): &(RecordPart, SchemaValidation, Subject),
+        record: &RecordView<'_>,
+    ) -> Result<Option<String>, Stop> {
+        let Some(bytes) = (if part == RecordPart::Key {
+            record.key
+        } else {
+            record.value
+        }) else {
+            return Ok(None);
+        };
+        let frame = if validation == SchemaValidation::Json {
+            None
+        } else if let Some(frame) = SchemaFrame::read(
+            part,
+            bytes,
+            record.headers().map(|header| (header.key, header.value)),
+        ) {
+            Some(frame)
+        } else {
+            return Ok(Some(format!(
+                "has no schema id in its {}; write it with a serializer for {subject}",
+                part.name()
+            )));
+        };
+        let key = frame.map(|frame| frame.schema);
+        if self.last[part as usize]
+            .as_ref()
+            .is_none_or(|last| last.key != key)
+        {
+            self.last[part as usize] = self.choose(subject, key, validation)?;
+        }
+        let Some(Chosen { version, model, .. }) = &self.last[part as usize] else {
+            self.has_missed = true;
+            return Ok(Some(match key {
+                Some(key) => format!(
+                    "names the schema {key}, which is not a live version of {subject}; register it there"
+                ),
+                None => format!("cannot be checked, because {subject} has no schema; register one"),
+            }));
+        };
+        let model = match model {
+            Some(Ok(model)) => model,
+            Some(Err(flaw)) => {
+                return Ok(Some(format!(
+                    "names {subject} version {version}, which does not parse: {flaw}"
+                )));
+            }
+            None => return Ok(None),
+        };
+        let steps = &mut Steps::for_record(bytes.len()).at_most(self.steps_left);
+        let result = match &frame {
+            Some(frame) => model.check(frame, steps),
+            None => model.check_json(bytes, steps),
+        };
+        self.steps_left -= steps.used();
+        if self.steps_left == 0 {
+            return Err(Stop::TooSlow);
+        }
+        Ok(result
+            .err()
+            .map(|mismatch| format!("does not match {subject} version {version}: {mismatch}")))
+    }
+
+    /// Returns the live version that a record names, or the latest one.
+    fn choose(
+        &mut self,
+        subject: &Subject,
+        key: Option<SchemaKey>,
+        validation: SchemaValidation,
+    ) -> Result<Option<Chosen>, Stop> {
+        let image = self.image;
+        let live = |id: SchemaId| Some((image.live_version(subject, id)?, id));
+        let found = match key {
+            Some(SchemaKey::Id(id)) => live(id),
+            Some(SchemaKey::Guid(guid)) => image.ids_of(guid).find_map(live),
+            None => image
+                .subject(subject)
+                .and_then(|own| own.iter(false).next_back())
+                .map(|(version, entry)| (version, entry.id)),
+        };
+        let Some((version, id, content)) =
+            found.and_then(|(version, id)| Some((version, id, image.schema(id)?)))
+        else {
+            return Ok(None);
+        };
+        let models = &self.registry.models;
+        let model = match validation {
+            SchemaValidation::Id => None,
+            _ => Some(match models.cached(id, content) {
+                Some(model) => model,
+                None if self.is_quick => return Err(Stop::TooSlow),
+                None => {
+                    // Records can alternate between more schemas than the cache holds.
+                    self.steps_left = self.steps_left.saturating_sub(LOAD_STEPS);
+                    models.load(image, id, content)
+                }
+            }),
+        };
+        Ok(Some(Chosen { key, version, model }))
+    }
+}
