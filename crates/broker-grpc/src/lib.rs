@@ -5,7 +5,8 @@
 //! of the response.
 //!
 //! - `routes`: assembles the services of a listener
-//! - [`log`], [`admin`], [`groups`], `queues`, `transactions`, [`security`]: the services
+//! - [`log`], [`admin`], [`groups`], `queues`, `transactions`, `schemas`, [`security`]: the
+//!   services
 //! - [`callers`]: identifies the caller
 //! - `refusals`: encodes errors
 //! - [`other_brokers`]: requests that this broker sends to other brokers on behalf of clients
@@ -34,6 +35,7 @@ mod queues;
 mod reflection;
 mod refusals;
 mod routes;
+mod schemas;
 mod security;
 mod serve;
 mod transactions;

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use tidelog_proto::FILE_DESCRIPTOR_SET;
 use tidelog_proto::v1::{admin_server, groups_server, log_server, queues_server, security_server};
+use tidelog_proto::v1::{schemas_server, transactions_server};
 use tonic::codegen::http::Request;
 use tonic::codegen::{Body, Service};
 use tonic::server::NamedService;
@@ -17,12 +18,14 @@ use tonic_reflection::pb::{v1, v1alpha};
 use tonic_reflection::server::Builder;
 
 /// The services of a client listener. The descriptors also hold those of the peer listener.
-const SERVICES: [&str; 8] = [
+const SERVICES: [&str; 10] = [
     admin_server::SERVICE_NAME,
     groups_server::SERVICE_NAME,
     log_server::SERVICE_NAME,
     queues_server::SERVICE_NAME,
+    schemas_server::SERVICE_NAME,
     security_server::SERVICE_NAME,
+    transactions_server::SERVICE_NAME,
     tonic_health::pb::health_server::SERVICE_NAME,
     v1::server_reflection_server::SERVICE_NAME,
     v1alpha::server_reflection_server::SERVICE_NAME,
@@ -92,5 +95,22 @@ where
     fn call(&mut self, request: Request<B>) -> S::Future {
         let mut service = self.made.get_or_init(&self.make).clone();
         service.call(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    #[test]
+    fn every_public_service_is_listed() {
+        let files = prost_types::FileDescriptorSet::decode(super::FILE_DESCRIPTOR_SET)
+            .unwrap()
+            .file;
+        let public = files.iter().filter(|file| file.package() == "tidelog.v1");
+        for service in public.flat_map(|file| &file.service) {
+            let name = format!("tidelog.v1.{}", service.name());
+            assert!(super::SERVICES.contains(&name.as_str()), "{name}");
+        }
     }
 }

@@ -57,6 +57,8 @@ refusable! {
     ListQueuesResponse InspectResponse ListDeadLettersResponse RedriveResponse PurgeQueueResponse
     DeleteQueueResponse
     TransactionResponse ListTransactionsResponse DescribeTransactionResponse HangingResponse
+    ListSchemasResponse GetSchemaResponse RegisterSchemaResponse DeleteSchemaResponse
+    ConfigureSchemasResponse
 }
 
 /// Builds the gRPC response from a request's result or refusal.

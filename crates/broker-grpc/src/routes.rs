@@ -17,9 +17,11 @@ use tidelog_proto::v1::admin_server::AdminServer;
 use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::log_server::{Log, LogServer};
 use tidelog_proto::v1::queues_server::QueuesServer;
+use tidelog_proto::v1::schemas_server::SchemasServer;
 use tidelog_proto::v1::security_server::SecurityServer;
 use tidelog_proto::v1::transactions_server::TransactionsServer;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
+use tidelog_types::schema::{MAX_REFERENCED_BYTES, MAX_SCHEMA_BYTES};
 use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{Interceptor, InterceptorLayer, Routes};
@@ -36,6 +38,7 @@ use super::reflection::with_reflection;
 use super::security::SecurityApi;
 use super::transactions::TransactionsApi;
 use super::{deadline, encoded, login};
+use crate::schemas::SchemasApi;
 
 /// Maximum size of a health request, which needs no login, in bytes.
 const MAX_HEALTH_REQUEST_BYTES: usize = 1024;
@@ -54,6 +57,7 @@ pub fn client_routes(
     let security = SecurityApi::new(services.security.clone(), callers.clone());
     let queues = QueuesApi::new(services.queues.clone(), callers.clone(), services.stop.clone());
     let transactions = TransactionsApi::new(services, callers.clone());
+    let schemas = SchemasApi::new(services.schemas.clone(), callers.clone());
     let groups = GroupsApi::new(services.groups.clone(), callers, services.tasks.clone());
     let (reporter, health) = tonic_health::server::health_reporter();
     let reporting = report_health(reporter, services.cluster.clone(), services.stop.clone());
@@ -63,6 +67,10 @@ pub fn client_routes(
         .add_service(GroupsServer::new(groups))
         .add_service(QueuesServer::new(queues))
         .add_service(TransactionsServer::new(transactions))
+        .add_service(
+            SchemasServer::new(schemas)
+                .max_decoding_message_size(MAX_REFERENCED_BYTES + 2 * MAX_SCHEMA_BYTES),
+        )
         .add_service(SecurityServer::new(security))
         .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
     let check = ClusterIdCheck::new(peers, services.cluster.local(), address);

@@ -16,9 +16,10 @@
 //!   frames, headers and resets. [`http2`] and [`inbound`] serve gRPC, and apply backpressure to
 //!   senders that outpace the broker. [`grpc_fallback`] handles gRPC clients that connect to a
 //!   listener for another protocol. [`only_grpc`] keeps web pages out.
-//! - [`header_login`] logs in the sender of a gRPC or HTTP request.
+//! - [`header_login`] logs in the sender of a gRPC or HTTP request. [`body`] reads an HTTP body.
 
 pub mod admission;
+pub mod body;
 mod connection;
 pub mod deadlines;
 mod encryption;

@@ -15,15 +15,17 @@ use prometheus_client::metrics::family::Family;
 use tidelog_broker::service::log::FetchPermit;
 use tidelog_broker::service::login::Login;
 use tidelog_broker::service::{Caller, Listener, Principal, Services, client_id};
+use tidelog_broker_net::body::{self, BodyError};
 use tidelog_broker_net::grpc_fallback::not_for_clients;
 use tidelog_broker_net::http::HttpConnection;
 use tidelog_broker_net::sniff::ListenerHint;
+use tidelog_sqs::limits::MAX_REQUEST_BYTES;
 use tidelog_sqs::{Action, Envelope, Error, ErrorKind, Protocol};
 use uuid::Uuid;
 
 use crate::call::Call;
 use crate::errors::refused;
-use crate::{body, dispatch, login};
+use crate::{dispatch, login};
 
 /// The listener's name in metrics and logs.
 pub const LISTENER: &str = "sqs";
@@ -127,7 +129,9 @@ impl FrontEnd {
         let endpoint = endpoint(head, connection.origin.is_encrypted)?;
         let logins = &self.services.logins;
         let pending = login::begin(logins, connection, head)?;
-        let (bytes, _charge) = body::read(body, &connection.usage).await?;
+        let (bytes, _charge) = body::read(body, &connection.usage, MAX_REQUEST_BYTES)
+            .await
+            .map_err(unread)?;
         let login = pending.finish(&bytes)?;
         let envelope = Envelope::open(text_of(head, TARGET), &bytes)?;
         drop(bytes);
@@ -175,6 +179,16 @@ impl FrontEnd {
             return Err(Error::new(ErrorKind::UnsupportedOperation, text));
         }
         Ok(())
+    }
+}
+
+fn unread(error: BodyError) -> Error {
+    match error {
+        BodyError::TooLarge(_) => Error::new(
+            ErrorKind::RequestEntityTooLarge,
+            format!("{error}; send messages of at most 1 MiB"),
+        ),
+        BodyError::Incomplete => Error::new(ErrorKind::RequestTimeout, error.to_string()),
     }
 }
 

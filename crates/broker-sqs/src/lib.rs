@@ -4,7 +4,7 @@
 //! serves every action. [`tidelog_sqs`] has the wire formats, and the services check all rights.
 //!
 //! - `front_end`: one HTTP request, from its head to its response
-//! - `login`, `body`: its caller, and its bytes
+//! - `login`: its caller
 //! - `call`, `dispatch`: its context, and the handler of its action
 //! - `queues`, `attributes`: creating and changing queues, whose attributes are configs and notes
 //! - `send`, `receive`, `receipts`, `moves`: the actions on messages
@@ -12,7 +12,6 @@
 //! - `errors`: between refusals and SQS's errors
 
 mod attributes;
-mod body;
 mod call;
 mod dispatch;
 mod errors;

@@ -3,6 +3,7 @@
 //!
 //! - [`service`]: the clients' operations, with their rights and quotas
 //! - [`partition`]: the local replicas
+//! - [`validator`]: checks the records of produced batches
 //! - [`replication`]: copies records between brokers
 //! - [`controller`]: broker sessions and fencing
 //! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
@@ -27,3 +28,4 @@ pub mod service;
 pub mod share;
 pub mod ticks;
 pub mod transaction;
+pub mod validator;

@@ -89,8 +89,12 @@ pub struct Config {
     pub kafka: KafkaSettings,
     /// Bind address of the listener for SQS clients, "host:port".
     pub sqs_bind: Option<String>,
-    /// True if the broker starts without that listener when its port is taken.
-    pub is_sqs_optional: bool,
+    /// Bind address of the schema registry's listener, "host:port".
+    pub registry_bind: Option<String>,
+    /// True if the broker starts without those two listeners when their ports are taken.
+    pub may_skip_listeners: bool,
+    /// The place where new Protobuf schemas are compiled.
+    pub schema_compiler: tidelog_registry::Compiler,
     /// Bind address of the peer listener, "host:port".
     pub peer_bind: String,
     /// Address of the peer listener that is advertised to other brokers, "host:port".
@@ -271,17 +275,17 @@ impl Config {
     pub const DEV_PORT: u16 = 7171;
 
     /// Returns the configuration of one broker in a local `tidelog dev` cluster. The first broker
-    /// uses `base_port` and the next four ports for native clients, peers, HTTP, Kafka and SQS. If
-    /// `base_port` is [`Self::DEV_PORT`], Kafka and SQS get their usual ports instead. Each further
-    /// broker's ports are 100 higher.
+    /// uses `base_port` and the next five ports for native clients, peers, HTTP, Kafka, SQS and the
+    /// schema registry. If `base_port` is [`Self::DEV_PORT`], the last three get their usual ports
+    /// instead. Each further broker's ports are 100 higher.
     pub fn for_dev(index: u32, brokers: u32, base_port: u16, data_dir: &Path) -> Result<Self, ConfigError> {
-        const KAFKA_PORT: u32 = 9092;
-        const SQS_PORT: u32 = 9324;
+        const USUAL_PORTS: [u32; 3] = [9092, 9324, 8081];
         let port = |which: u32, index: u32| u32::from(base_port) + which + 100 * index;
-        let (kafka_port, sqs_port) = match base_port {
-            Self::DEV_PORT => (KAFKA_PORT + 100 * index, SQS_PORT + 100 * index),
-            _ => (port(3, index), port(4, index)),
+        let [kafka_port, sqs_port, registry_port] = match base_port {
+            Self::DEV_PORT => USUAL_PORTS.map(|usual| usual + 100 * index),
+            _ => [3, 4, 5].map(|which| port(which, index)),
         };
+        let optional = |port| u16::try_from(port).ok().map(|port| format!("127.0.0.1:{port}"));
         let voters: Vec<String> = (0..brokers)
             .map(|i| format!("{}=127.0.0.1:{}", i + 1, port(1, i)))
             .collect();
@@ -331,11 +335,10 @@ impl Config {
             // A dev data directory is short-lived and often in memory, so no disk space is set
             // aside.
             keeps_ballast: false,
-            sqs_bind: u16::try_from(sqs_port)
-                .ok()
-                .map(|port| format!("127.0.0.1:{port}")),
-            // Another emulator of SQS may have that port, and most users need no SQS.
-            is_sqs_optional: true,
+            sqs_bind: optional(sqs_port),
+            registry_bind: optional(registry_port),
+            // Another program may have one of those ports, and most users need neither.
+            may_skip_listeners: true,
             ..loaded.config
         })
     }

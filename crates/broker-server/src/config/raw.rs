@@ -100,6 +100,8 @@ pub struct Listeners {
     pub kafka: Vec<ClientListener>,
     /// Bind address of the listener for SQS clients, "host:port". Empty means none.
     pub sqs: String,
+    /// Bind address of the schema registry's listener, "host:port". Empty means none.
+    pub registry: String,
     /// `[listeners.peer]`
     pub peer: Peer,
     /// `[listeners.http]`
@@ -125,6 +127,7 @@ impl Default for Listeners {
             client: vec![client],
             kafka: Vec::new(),
             sqs: String::new(),
+            registry: String::new(),
             peer: Peer::default(),
             http: Http::default(),
             max_connections: None,

@@ -294,7 +294,7 @@ fn sqs_listener_is_off_unless_named_or_in_dev() {
         Config::load(&sources)
     };
     assert_eq!(with([]).unwrap().config.sqs_bind, None);
-    assert!(!named("127.0.0.1:9324").unwrap().config.is_sqs_optional);
+    assert!(!named("127.0.0.1:9324").unwrap().config.may_skip_listeners);
     for (address, problem) in [
         ("9324", "listeners.sqs"),
         ("127.0.0.1:7171", "already used by listeners.client"),

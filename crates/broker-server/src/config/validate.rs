@@ -80,10 +80,16 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         ));
     }
     let (client_listeners, kafka_listeners) = client_listeners(raw)?;
-    let sqs_bind = Some(raw.listeners.sqs.clone()).filter(|address| !address.is_empty());
-    if let Some(address) = &sqs_bind {
-        check_bind(address).map_err(|error| invalid("listeners.sqs", error))?;
-    }
+    let optional = |key, address: &String| {
+        let address = Some(address.clone()).filter(|address| !address.is_empty());
+        address
+            .iter()
+            .try_for_each(|address| check_bind(address).map(drop))
+            .map_err(|error| invalid(key, error))?;
+        Ok::<_, ConfigError>(address)
+    };
+    let sqs_bind = optional("listeners.sqs", &raw.listeners.sqs)?;
+    let registry_bind = optional("listeners.registry", &raw.listeners.registry)?;
     check_port_conflicts(raw)?;
     let security = security(raw)?;
     Ok(Config {
@@ -105,7 +111,9 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
             auto_create_topics: raw.kafka.auto_create_topics,
         },
         sqs_bind,
-        is_sqs_optional: false,
+        registry_bind,
+        may_skip_listeners: false,
+        schema_compiler: tidelog_registry::Compiler::default(),
         peer_bind: raw.listeners.peer.bind.clone(),
         peer_advertise,
         http_bind: raw.listeners.http.bind.clone(),
@@ -221,8 +229,12 @@ fn binds(raw: &RawConfig) -> impl Iterator<Item = (&'static str, &str)> {
         ("listeners.peer.bind", raw.listeners.peer.bind.as_str()),
         ("listeners.http.bind", raw.listeners.http.bind.as_str()),
     ];
-    let sqs = Some(("listeners.sqs", raw.listeners.sqs.as_str())).filter(|(_, address)| !address.is_empty());
-    clients.chain(kafka).chain(others).chain(sqs)
+    let optional = [
+        ("listeners.sqs", raw.listeners.sqs.as_str()),
+        ("listeners.registry", raw.listeners.registry.as_str()),
+    ];
+    let optional = optional.into_iter().filter(|(_, address)| !address.is_empty());
+    clients.chain(kafka).chain(others).chain(optional)
 }
 
 /// Refuses two listeners on the same port. Port 0 (any free port) never conflicts.

@@ -30,7 +30,7 @@ impl Hosts {
     }
 
     /// Refuses a request with no host, several hosts, or an unknown host.
-    pub(super) fn check(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
+    pub(crate) fn check(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
         let mut given = headers.get_all(header::HOST).iter();
         let (first, more) = (given.next(), given.next().is_some());
         // HTTP/2 requests and proxy requests carry the host in the URI.

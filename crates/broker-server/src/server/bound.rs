@@ -17,6 +17,8 @@ pub(super) struct BoundListeners {
     pub(super) kafka: Vec<BoundClients>,
     /// The listener for SQS clients, and its address.
     pub(super) sqs: Option<(TcpListener, String)>,
+    /// The schema registry's listener, and its address.
+    pub(super) registry: Option<(TcpListener, String)>,
     pub(super) peer: TcpListener,
     peer_address: String,
     http_address: String,
@@ -39,12 +41,14 @@ impl BoundListeners {
         let kafka = bind_all("Kafka listener", &config.kafka_listeners).await?;
         let (peer, peer_address) = bind("peer listener", &config.peer_bind).await?;
         let (http, http_address) = bind("HTTP listener", &config.http_bind).await?;
-        let sqs = bind_sqs(config).await?;
+        let sqs = bind_optional(config, "SQS", config.sqs_bind.as_deref()).await?;
+        let registry = bind_optional(config, "schema registry", config.registry_bind.as_deref()).await?;
         let hints = ListenerHints::of(config, &clients, &kafka, &http_address);
         let bound = Self {
             clients,
             kafka,
             sqs,
+            registry,
             peer,
             peer_address,
             http_address,
@@ -59,6 +63,7 @@ impl BoundListeners {
             client: self.clients.iter().map(address).collect(),
             kafka: self.kafka.iter().map(address).collect(),
             sqs: self.sqs.as_ref().map(|(_, address)| address.clone()),
+            registry: self.registry.as_ref().map(|(_, address)| address.clone()),
             peer: self.peer_address.clone(),
             http: self.http_address.clone(),
         }
@@ -86,15 +91,19 @@ async fn bind_all(what: &str, listeners: &[ClientListener]) -> Result<Vec<BoundC
     Ok(all)
 }
 
-async fn bind_sqs(config: &Config) -> Result<Option<(TcpListener, String)>, StartError> {
-    let Some(address) = &config.sqs_bind else {
+async fn bind_optional(
+    config: &Config,
+    kind: &str,
+    address: Option<&str>,
+) -> Result<Option<(TcpListener, String)>, StartError> {
+    let Some(address) = address else {
         return Ok(None);
     };
-    match bind("SQS listener", address).await {
-        Err(StartError::Bind { source, .. }) if config.is_sqs_optional => {
+    match bind(&format!("{kind} listener"), address).await {
+        Err(StartError::Bind { source, .. }) if config.may_skip_listeners => {
             tracing::warn!(
-                "broker {} starts without its SQS listener, because it cannot listen on {address}: {source}; \
-                 free that port if you need SQS",
+                "broker {} starts without its {kind} listener, because it cannot listen on {address}: {source}; \
+                 free that port if you need it",
                 config.broker_id
             );
             Ok(None)
@@ -131,6 +140,7 @@ pub(super) struct ListenerHints {
     pub(super) client: Arc<ListenerHint>,
     pub(super) kafka: Arc<ListenerHint>,
     pub(super) sqs: Arc<ListenerHint>,
+    pub(super) registry: Arc<ListenerHint>,
     pub(super) peer: Arc<ListenerHint>,
     pub(super) http: Arc<ListenerHint>,
 }
@@ -173,6 +183,13 @@ impl ListenerHints {
                 format!(
                     "{}, which serves HTTP{over}; {others}",
                     sentence("the SQS listener")
+                ),
+            ),
+            registry: ListenerHint::new(
+                ListenerKind::Http,
+                format!(
+                    "{}, which serves HTTP{over}; {others}",
+                    sentence("the schema registry's listener")
                 ),
             ),
             peer: ListenerHint::new(

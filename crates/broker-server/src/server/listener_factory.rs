@@ -223,13 +223,17 @@ impl ListenerFactory {
 }
 
 /// Returns the host names of this broker and of the other brokers in the configuration.
-fn hosts(config: &Config) -> Hosts {
+pub(super) fn hosts(config: &Config) -> Hosts {
     let clients = config.client_listeners.iter().chain(&config.kafka_listeners);
     let clients = clients.flat_map(|listener| listener.advertise.iter().chain([&listener.bind]));
     let voters = config.voters.iter().map(|voter| &voter.address);
     let own = [&config.peer_advertise, &config.peer_bind, &config.http_bind];
     Hosts::new(
         config.http_allowed_hosts.iter().map(String::as_str),
-        clients.chain(voters).chain(own).map(String::as_str),
+        clients
+            .chain(voters)
+            .chain(own)
+            .chain(&config.registry_bind)
+            .map(String::as_str),
     )
 }

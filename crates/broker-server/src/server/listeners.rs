@@ -11,6 +11,7 @@ use tidelog_broker::transaction::TransactionPeerService;
 use tidelog_broker_grpc::{client_routes, peer_routes};
 use tidelog_broker_kafka::{Kafka, KafkaSettings};
 use tidelog_broker_net::sniff::ListenerHint;
+use tidelog_broker_registry as registry;
 use tidelog_broker_sqs as sqs;
 use tidelog_metadata::Metadata;
 use tokio::net::TcpListener;
@@ -20,6 +21,7 @@ use tonic::service::Routes;
 use super::bound::{BoundClients, BoundListeners};
 use super::listener_factory::ListenerFactory;
 use super::stall::StallReceiver;
+use crate::http::Hosts;
 
 /// The components that the listeners serve.
 pub(super) struct Listeners<'a> {
@@ -27,6 +29,8 @@ pub(super) struct Listeners<'a> {
     pub(super) shares: &'a ShareService,
     pub(super) transactions: &'a TransactionPeerService,
     pub(super) kafka: KafkaSettings,
+    /// The names by which this broker may be called over HTTP.
+    pub(super) hosts: Hosts,
     pub(super) metadata: &'a Metadata,
     pub(super) controller: &'a Controller,
     pub(super) replicas: &'a Arc<ReplicaManager>,
@@ -53,6 +57,20 @@ impl Listeners<'_> {
             let listener = self
                 .factory
                 .for_http_clients(sqs::LISTENER, (socket, bound.hints.sqs), routes);
+            listener.start(self.services.stop.clone());
+        }
+        if let Some((socket, address)) = bound.registry {
+            tracing::info!(
+                listener = registry::LISTENER,
+                address,
+                "listening for schema registry clients"
+            );
+            let hosts = self.hosts.clone();
+            let check_host: registry::HostCheck = Box::new(move |head| hosts.check(&head.uri, &head.headers));
+            let routes = registry::routes(self.services, &bound.hints.registry, check_host);
+            let listener =
+                self.factory
+                    .for_http_clients(registry::LISTENER, (socket, bound.hints.registry), routes);
             listener.start(self.services.stop.clone());
         }
     }

@@ -82,6 +82,8 @@ impl MetricsCollector {
             disk_reserve_bytes: self.disk.reserve_bytes(),
             disk_hangs: self.hanging.borrow().is_some().into(),
             clock_skew_seconds: self.replicas.clock().skew_ms() / 1000,
+            schemas: image.schemas.schemas().len() as u64,
+            schema_bytes: image.schemas.size_bytes() as u64,
             slow_disk_brokers: image
                 .brokers
                 .values()

@@ -291,6 +291,7 @@ impl Server {
             shares: &shares,
             transactions: &transactions,
             kafka: config.kafka,
+            hosts: listener_factory::hosts(&config),
             metadata: &metadata,
             controller: &controller,
             replicas: &replicas,

@@ -20,6 +20,7 @@ use tidelog_broker::service::log::leaders::Leaders;
 use tidelog_broker::service::login::Logins;
 use tidelog_broker::service::moves::MoveService;
 use tidelog_broker::service::queues::QueueService;
+use tidelog_broker::service::schemas::SchemaService;
 use tidelog_broker::service::security::SecurityService;
 use tidelog_broker::service::topics::{TopicService, TopicSettings};
 use tidelog_broker::service::transactions::TransactionService;
@@ -74,7 +75,14 @@ impl Components<'_> {
             config: group_config(config),
         };
         let groups = Groups::new(self.coordinators.start(groups, &host));
-        let (dispatcher, shares) = share::start(self.coordinators, &host, groups.clone());
+        let schemas = SchemaService::new(
+            metadata.clone(),
+            Arc::clone(replicas),
+            config.schema_compiler.clone(),
+        );
+        let validator = schemas.validator(metrics);
+        let (dispatcher, shares) =
+            share::start(self.coordinators, &host, groups.clone(), Arc::clone(&validator));
         let (coordinators, hanging, markers) = transaction::start(
             self.coordinators,
             &host,
@@ -85,6 +93,7 @@ impl Components<'_> {
             Arc::clone(replicas),
             metadata.clone(),
             coordinators.clone(),
+            validator,
             Arc::clone(metrics),
         );
         let others = Arc::new(Peers(metadata.peers().clone()));
@@ -123,6 +132,7 @@ impl Components<'_> {
             ),
             log,
             queues,
+            schemas,
             topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
             moves: MoveService::new(metadata.clone(), Arc::clone(replicas)),

@@ -94,6 +94,9 @@ pub struct Snapshot {
     pub clock_skew_seconds: i64,
     /// Number of brokers marked as having a slow disk.
     pub slow_disk_brokers: u64,
+    /// Number and size of the schemas in the registry.
+    pub schemas: u64,
+    pub schema_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -114,6 +117,8 @@ struct Gauges {
     disk_hangs: Gauge,
     clock_skew: Gauge,
     slow_disks: Gauge,
+    schemas: Gauge,
+    schema_bytes: Gauge,
 }
 
 impl Metrics {
@@ -312,6 +317,16 @@ impl Gauges {
                 "Brokers marked as having a slow disk",
                 &self.slow_disks,
             ),
+            (
+                "schemas",
+                "Schemas in the registry, of at most 20,000",
+                &self.schemas,
+            ),
+            (
+                "schema_bytes",
+                "Size of the schemas in the registry, of at most 64 MiB",
+                &self.schema_bytes,
+            ),
         ];
         for (name, help, gauge) in gauges {
             registry.register(name, help, gauge.clone());
@@ -336,6 +351,8 @@ impl Gauges {
             (&self.disk_hangs, snapshot.disk_hangs),
             (&self.clock_skew, snapshot.clock_skew_seconds.cast_unsigned()),
             (&self.slow_disks, snapshot.slow_disk_brokers),
+            (&self.schemas, snapshot.schemas),
+            (&self.schema_bytes, snapshot.schema_bytes),
         ];
         for (gauge, value) in values {
             gauge.set(value.cast_signed());

@@ -11,6 +11,8 @@ use super::Caller;
 
 /// Maximum time that a metadata change may take to commit.
 pub const MAX_CHANGE_WAIT: Duration = Duration::from_secs(10);
+/// Maximum wait for all live brokers to apply a committed change.
+pub(super) const MAX_SPREAD_WAIT: Duration = Duration::from_secs(2);
 
 /// Proposes a caller's change. `authorize` repeats the checks of its rights, because they may
 /// have passed on old metadata.

@@ -17,6 +17,7 @@
 //! - [`groups`]: consumer groups
 //! - [`queues`]: queues and their workers
 //! - [`transactions`]: begins, ends and describes transactions
+//! - [`schemas`]: the schema registry
 //! - [`security`]: lists and changes users, tokens, rules and quotas
 //! - [`moves`]: moving partitions to other brokers
 //! - [`load`]: sizes, rates and lag, with their history
@@ -31,6 +32,7 @@ pub mod log;
 pub mod login;
 pub mod moves;
 pub mod queues;
+pub mod schemas;
 pub mod security;
 pub mod topics;
 pub mod transactions;
@@ -58,6 +60,7 @@ pub struct Services {
     pub groups: groups::GroupService,
     pub queues: queues::QueueService,
     pub transactions: transactions::TransactionService,
+    pub schemas: schemas::SchemaService,
     pub security: security::SecurityService,
     pub load: Arc<load::LoadService>,
     pub logins: Arc<login::Logins>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
-use tidelog_record::{BatchBuilder, Compression, HeaderRef, NewRecord};
+use tidelog_record::{Batch, BatchBuilder, Compression, HeaderRef, NewRecord};
 use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
 use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use tidelog_share::{Command, Labels, Place, Span, dispatch};
@@ -190,6 +190,63 @@ pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicIma
     Err(Refusal::new(ErrorCode::MessageTooLarge, text))
 }
 
+/// Publishes records in order, in as few batches as the topic allows. A record that the topic
+/// cannot take gets its own error, and holds up no other. Any other error ends the work, and is
+/// returned with no result for the records that remain.
+pub async fn publish_all<F>(
+    topic: &TopicImage,
+    records: &[&QueueRecord],
+    publish: impl Fn(Batch) -> F,
+) -> (Vec<Option<Result<Offset, Refusal>>>, Option<Refusal>)
+where
+    F: Future<Output = Result<Vec<Offset>, Refusal>>,
+{
+    let mut results = vec![None; records.len()];
+    loop {
+        let (mut builder, mut indexes) = (BatchBuilder::new(Compression::None), Vec::new());
+        for (index, result) in results
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, result)| result.is_none())
+        {
+            match append(&mut builder, records[index], topic) {
+                Ok(true) => indexes.push(index),
+                Ok(false) => break,
+                Err(error) => *result = Some(Err(error)),
+            }
+        }
+        if indexes.is_empty() {
+            return (results, None);
+        }
+        let published = async { publish(builder.build(None)?).await };
+        match published.await {
+            Ok(offsets) if offsets.len() == indexes.len() => {
+                for (index, offset) in indexes.into_iter().zip(offsets) {
+                    results[index] = Some(Ok(offset));
+                }
+            }
+            Ok(_) => {
+                let text = "the partition's leader sent an unexpected response; check that all brokers run one version";
+                return (results, Some(Refusal::new(ErrorCode::UnknownServerError, text)));
+            }
+            Err(error) => {
+                let culprits = error
+                    .records
+                    .iter()
+                    .filter_map(|culprit| indexes.get(*culprit as usize));
+                let refusal = Refusal::new(error.code, error.message.clone());
+                if culprits
+                    .map(|index| results[*index] = Some(Err(refusal.clone())))
+                    .count()
+                    == 0
+                {
+                    return (results, Some(error));
+                }
+            }
+        }
+    }
+}
+
 /// Copies dead records, and returns the command that reports the result.
 pub(super) async fn copy(leaders: &PartitionLeaders, job: DeadLetters) -> Command {
     let mut progress = Progress::default();
@@ -292,28 +349,24 @@ impl Progress {
         &mut self,
         leaders: &PartitionLeaders,
         (topic, partition): (&TopicImage, PartitionIndex),
-        mut copies: &[QueueRecord],
+        copies: &[QueueRecord],
     ) -> Result<(), Refusal> {
-        let topic_id = topic.id;
-        while !copies.is_empty() {
-            let (mut builder, mut offsets) = (BatchBuilder::new(Compression::None), Vec::new());
-            while let [copy, rest @ ..] = copies {
-                match append(&mut builder, copy, topic) {
-                    Ok(true) => offsets.push(copy.offset),
-                    Ok(false) => break,
-                    Err(error) => self.fail([copy.offset].into_iter(), error),
-                }
-                copies = rest;
-            }
-            if !offsets.is_empty() {
-                let base = leaders
-                    .publish(TopicIdPartition { topic_id, partition }, builder.build(None)?)
-                    .await?;
-                let results = (0..).map(|number| CopyResult::Written(partition, base + number));
-                self.copies.extend(offsets.into_iter().zip(results));
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition,
+        };
+        let publish = |batch| leaders.publish_each(id, batch);
+        let (results, error) = publish_all(topic, &copies.iter().collect::<Vec<_>>(), publish).await;
+        for (copy, result) in copies.iter().zip(results) {
+            match result {
+                Some(Ok(offset)) => self
+                    .copies
+                    .push((copy.offset, CopyResult::Written(partition, offset))),
+                Some(Err(error)) => self.fail([copy.offset].into_iter(), error),
+                None => {}
             }
         }
-        Ok(())
+        error.map_or(Ok(()), Err)
     }
 }
 

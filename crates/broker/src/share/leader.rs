@@ -18,6 +18,7 @@ use super::calls::{Read, ReadResult};
 use super::scans::{Scans, log_of};
 use super::selection::Selection;
 use crate::partition::{Acks, DiskUse, OffsetQuery, Produce, ProduceOnce, ReplicaManager, id_window};
+use crate::validator::BatchValidator;
 
 /// Time that a call waits for this broker's metadata to reach the caller's.
 const METADATA_WAIT: Duration = Duration::from_secs(1);
@@ -31,10 +32,15 @@ pub(super) struct Leader {
     kept: Mutex<Shelf<OpenBatch>>,
     opener: Arc<Opener>,
     scans: Scans,
+    validator: Arc<BatchValidator>,
 }
 
 impl Leader {
-    pub(super) fn new(replicas: Arc<ReplicaManager>, metadata: Metadata) -> Self {
+    pub(super) fn new(
+        replicas: Arc<ReplicaManager>,
+        metadata: Metadata,
+        validator: Arc<BatchValidator>,
+    ) -> Self {
         let opener = Arc::new(Opener::new(Arc::clone(&replicas)));
         Self {
             replicas,
@@ -42,6 +48,7 @@ impl Leader {
             kept: Mutex::default(),
             scans: Scans::new(Arc::clone(&opener)),
             opener,
+            validator,
         }
     }
 
@@ -125,8 +132,7 @@ impl Leader {
 
     /// Appends a batch that a broker has built, and returns its base offset once it is replicated.
     pub(super) async fn publish(&self, partition: TopicIdPartition, batch: Bytes) -> Result<Offset, Refusal> {
-        // The sender has applied the topic's own limit.
-        let batch = Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?;
+        let batch = self.checked(partition, batch).await?;
         let produce = Produce {
             permit: self.replicas.reserve(batch.bytes().len()).await,
             leader_epoch: None,
@@ -140,6 +146,16 @@ impl Leader {
         Ok(completion.wait(PUBLISH_TIMEOUT).await?.base_offset)
     }
 
+    /// Applies the topic's checks of records. The sender has applied its limit of size.
+    async fn checked(&self, partition: TopicIdPartition, batch: Bytes) -> Result<Batch, Refusal> {
+        let batch = Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?;
+        let Some(topic) = self.metadata.image().topic(partition.topic_id).cloned() else {
+            let text = "the partition's leader does not know the topic yet, or it was deleted; retry";
+            return Err(Refusal::new(ErrorCode::UnknownTopicId, text));
+        };
+        self.validator.check_built(&topic, batch, Instant::now()).await
+    }
+
     /// Like [`Self::publish`], but leaves out duplicates. Returns the place of each record.
     pub(super) async fn publish_once(
         &self,
@@ -148,7 +164,7 @@ impl Leader {
     ) -> Result<Vec<RecordOffset>, Refusal> {
         let produce = ProduceOnce {
             leader_epoch: None,
-            batch: Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?,
+            batch: self.checked(partition, batch).await?,
             acks: Acks::All,
             window: id_window(&self.metadata.image(), partition.topic_id),
             needs_ids: true,

@@ -103,6 +103,17 @@ impl PartitionLeaders {
         within(PUBLISH_TIMEOUT, leader, publishing).await
     }
 
+    /// Like [`Self::publish`], but returns the offset of each record.
+    pub async fn publish_each(
+        &self,
+        partition: TopicIdPartition,
+        batch: Batch,
+    ) -> Result<Vec<Offset>, Refusal> {
+        let count = batch.info().end_offset().0;
+        let base = self.publish(partition, batch).await?;
+        Ok((0..count).map(|number| base + number).collect())
+    }
+
     /// Like [`Self::publish`], but leaves out the records whose message id is already stored, and
     /// returns the place of each record. Each needs an id, and the topic a window for them. The
     /// call may be repeated after any retriable error.

@@ -14,15 +14,21 @@ use super::peer::ShareService;
 use crate::coordinator::{Coordinators, Host, ReplicaLog};
 use crate::group::Groups;
 use crate::ticks;
+use crate::validator::BatchValidator;
 
 /// Interval at which batches that stayed open are closed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the dispatcher for this broker's clients, and the service for other brokers.
-pub fn start(list: &Coordinators, host: &Host<'_>, groups: Groups<ReplicaLog>) -> (Dispatcher, ShareService) {
+pub fn start(
+    list: &Coordinators,
+    host: &Host<'_>,
+    groups: Groups<ReplicaLog>,
+    validator: Arc<BatchValidator>,
+) -> (Dispatcher, ShareService) {
     let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
     let links = Arc::new(Links::new(metadata.peers().clone(), stop.clone()));
-    let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone()));
+    let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone(), validator));
     let leaders = PartitionLeaders {
         metadata: metadata.clone(),
         local: Arc::clone(&leader),

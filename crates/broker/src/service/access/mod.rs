@@ -88,6 +88,11 @@ impl Caller {
         self.require(Right::Topic(operation, topic.as_str()))
     }
 
+    /// Refuses an operation by the rules for a topic of this name, which need not be a valid one.
+    pub(super) fn authorize_topic_name(&self, operation: Operation, name: &str) -> Result<(), Refusal> {
+        self.require(Right::Topic(operation, name))
+    }
+
     /// Refuses an operation on a group with GROUP_AUTHORIZATION_FAILED.
     pub(super) fn authorize_group(&self, operation: Operation, group: &GroupId) -> Result<(), Refusal> {
         self.require(Right::Group(operation, group.as_str()))

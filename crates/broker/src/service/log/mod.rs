@@ -1,12 +1,10 @@
 //! Record operations.
 //!
 //! - [`produce`], [`fetch`], [`offsets`], [`delete_records`], [`init_producer`]: one call each
-//! - `batch_check`: validates produced batches
 //! - [`plain`]: records outside a batch
 //! - `producer_ids`: allocates producer ids
 //! - [`leaders`]: queries local and remote partition leaders
 
-mod batch_check;
 pub mod delete_records;
 pub mod fetch;
 pub mod init_producer;
@@ -23,13 +21,13 @@ use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
-use self::batch_check::BatchValidator;
 use self::producer_ids::ProducerIds;
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::service::access::Operation;
 use crate::service::{Caller, TopicRef};
 use crate::transaction::TransactionCoordinators;
+use crate::validator::BatchValidator;
 
 pub use crate::partition::{
     Acks, AppendInfo, DeletedRecords, FetchPermit, FetchRequest, OffsetQuery, PartitionData, PartitionFetch,
@@ -46,7 +44,7 @@ struct LogServiceInner {
     replicas: Arc<ReplicaManager>,
     metadata: Metadata,
     producer_ids: ProducerIds,
-    validator: BatchValidator,
+    validator: Arc<BatchValidator>,
     transactions: TransactionCoordinators,
     metrics: Arc<Metrics>,
 }
@@ -63,13 +61,14 @@ impl LogService {
         replicas: Arc<ReplicaManager>,
         metadata: Metadata,
         transactions: TransactionCoordinators,
+        validator: Arc<BatchValidator>,
         metrics: Arc<Metrics>,
     ) -> Self {
         let shared = LogServiceInner {
             replicas,
             producer_ids: ProducerIds::new(metadata.clone()),
             metadata,
-            validator: BatchValidator::default(),
+            validator,
             transactions,
             metrics,
         };

@@ -136,13 +136,13 @@ impl LogService {
         let mut partitions = Vec::with_capacity(request.partitions.len());
         if let Some(transaction) = request.transaction {
             // Boxed, so that the future of every other produce stays small.
-            let joined = self.join(caller, &transaction, request.partitions, (acks, timeout));
+            let joined = self.join(caller, &transaction, request.partitions, (acks, timeout, began));
             for checked in Box::pin(joined).await {
                 partitions.push(self.append_one(checked, acks, began).await);
             }
         } else {
             for produce in request.partitions {
-                let checked = self.check(caller, produce, acks, false).await;
+                let checked = self.check(caller, produce, (acks, began), false).await;
                 partitions.push(self.append_one(checked, acks, began).await);
             }
         }
@@ -165,7 +165,7 @@ impl LogService {
         caller: &Caller,
         transaction: &InTransaction,
         partitions: Vec<DecodeResult<PartitionProduce>>,
-        (acks, timeout): (Acks, Duration),
+        (acks, timeout, began): (Acks, Duration, Instant),
     ) -> Vec<Result<CheckedBatch, Refusal>> {
         let allowed = caller
             .authorize_transaction(Operation::Write, &transaction.id)
@@ -173,7 +173,9 @@ impl LogService {
         let mut batches = Vec::with_capacity(partitions.len());
         let mut unjoined: BTreeMap<ProducerIdentity, Vec<_>> = BTreeMap::new();
         for produce in partitions {
-            let checked = self.check(caller, allowed.clone().and(produce), acks, true).await;
+            let checked = self
+                .check(caller, allowed.clone().and(produce), (acks, began), true)
+                .await;
             if let Ok(CheckedBatch { target, batch, .. }) = &checked
                 && let (Some(partition), Some(stamp)) =
                     (self.shared.replicas.partition(target.id), batch.info().producer)
@@ -212,15 +214,12 @@ impl LogService {
         &self,
         caller: &Caller,
         produce: DecodeResult<PartitionProduce>,
-        acks: Acks,
+        (acks, began): (Acks, Instant),
         is_in_transaction: bool,
     ) -> Result<CheckedBatch, Refusal> {
         let produce = produce?;
         let target = self.resolve(caller, Operation::Write, &produce.topic, produce.partition)?;
-        let (max_bytes, needs_keys) = (
-            target.topic.configs.max_message_bytes(),
-            target.topic.is_compacted(),
-        );
+        let (max_bytes, validator) = (target.topic.configs.max_message_bytes(), &self.shared.validator);
         let needs_ids = matches!(produce.data, ProduceData::Once(_));
         let checks_ids = needs_ids
             || matches!(&produce.data, ProduceData::Records(records)
@@ -228,18 +227,14 @@ impl LogService {
         let batch = match produce.data {
             ProduceData::Batch(bytes) => {
                 let batch = Batch::from_producer(bytes, max_bytes)?;
-                self.shared.validator.check(batch, needs_keys).await?
+                validator.check(&target.topic, batch, began.into()).await?
             }
             ProduceData::Records(records) | ProduceData::Once(records) => {
                 let mut batch = plain::build(&records, max_bytes, machine_ms())?;
                 if is_in_transaction {
                     batch = batch.stamped_in_transaction(records.producer.ok_or_else(without_producer)?);
                 }
-                if needs_keys {
-                    self.shared.validator.check(batch, needs_keys).await?
-                } else {
-                    batch
-                }
+                validator.check_built(&target.topic, batch, began.into()).await?
             }
         };
         if batch.info().kind == BatchKind::Transactional {

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_record::{BatchBuilder, Compression};
 use tidelog_share::command::{Acknowledgement, DeadAction, Outcome};
 use tidelog_share::limits::MAX_ACQUIRED_RECORDS;
 use tidelog_share::report::Phase;
@@ -344,13 +343,10 @@ impl Run<'_> {
         if let Some(meter) = self.caller.meter(Direction::Produce) {
             meter.admit_produce(record.content_bytes(), false).await;
         }
-        let mut builder = BatchBuilder::new(Compression::None);
+        let publish = |batch| leaders.publish_each(to, batch);
+        let (results, error) = dead_letters::publish_all(topic, &[&record], publish).await;
         // A record that the topic cannot take stays a dead letter, and holds up no other.
-        if dead_letters::append(&mut builder, &record, topic).is_err() {
-            return Ok(false);
-        }
-        leaders.publish(to, builder.build(None)?).await?;
-        Ok(true)
+        error.map_or(Ok(matches!(results[..], [Some(Ok(_))])), Err)
     }
 }
 

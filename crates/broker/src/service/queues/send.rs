@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
-use tidelog_record::{Batch, BatchBuilder, Compression};
+use tidelog_record::Batch;
 use tidelog_types::{
     ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, partition_for_key,
 };
@@ -106,39 +106,24 @@ impl QueueService {
         &self,
         topic: &TopicImage,
         partition: PartitionIndex,
-        mut records: &[(usize, &QueueRecord)],
+        records: &[(usize, &QueueRecord)],
         deduplicates: bool,
     ) -> Vec<(usize, SendResult)> {
-        let (topic_id, mut results) = (topic.id, Vec::new());
-        let id = TopicIdPartition { topic_id, partition };
-        while !records.is_empty() {
-            let (mut builder, mut indexes) = (BatchBuilder::new(Compression::None), Vec::new());
-            while let [(index, record), rest @ ..] = records {
-                match dead_letters::append(&mut builder, record, topic) {
-                    Ok(true) => indexes.push(*index),
-                    Ok(false) => break,
-                    Err(error) => results.push((*index, Err(error))),
-                }
-                records = rest;
-            }
-            if indexes.is_empty() {
-                break;
-            }
-            let publishing = async { self.publish(id, builder.build(None)?, deduplicates).await };
-            match publishing.await {
-                Ok(offsets) => results.extend(
-                    indexes
-                        .into_iter()
-                        .zip(offsets.into_iter().map(|at| Ok((id, at)))),
-                ),
-                // Later records must not overtake those that failed.
-                Err(error) => {
-                    indexes.extend(std::mem::take(&mut records).iter().map(|(index, _)| *index));
-                    results.extend(indexes.into_iter().map(|index| (index, Err(error.clone()))));
-                }
-            }
-        }
-        results
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition,
+        };
+        let (indexes, records): (Vec<_>, Vec<_>) = records.iter().copied().unzip();
+        let publish = |batch| self.publish(id, batch, deduplicates);
+        let (results, error) = dead_letters::publish_all(topic, &records, publish).await;
+        // Later records must not overtake those that failed.
+        let results = results
+            .into_iter()
+            .filter_map(|result| result.or_else(|| error.clone().map(Err)));
+        indexes
+            .into_iter()
+            .zip(results.map(|result| result.map(|offset| (id, offset))))
+            .collect()
     }
 
     /// Publishes a batch once. If its leader is lost, the error waits for the next one: a client
@@ -150,14 +135,13 @@ impl QueueService {
         deduplicates: bool,
     ) -> Result<Vec<Offset>, Refusal> {
         let (leaders, metrics) = (self.shared.dispatcher.leaders(), &self.shared.metrics);
-        let (began, size_bytes, count) = (Instant::now(), batch.bytes().len(), batch.info().end_offset().0);
+        let (began, size_bytes) = (Instant::now(), batch.bytes().len());
         let epoch = self.await_leader(id, None).await;
         let result = if deduplicates {
             let stored = leaders.publish_once(id, batch).await;
             stored.map(|all| all.into_iter().map(|one| one.offset).collect())
         } else {
-            let base = leaders.publish(id, batch).await;
-            base.map(|base| (0..count).map(|number| base + number).collect())
+            leaders.publish_each(id, batch).await
         };
         match &result {
             Ok(_) => {

@@ -9,7 +9,6 @@ pub mod rights;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use tidelog_cluster::command::AlterSecurity;
 use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Operation, SecurityImage, Token, User};
 use tidelog_cluster::{MetadataIndex, proposal};
@@ -18,6 +17,7 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::change::MAX_SPREAD_WAIT;
 use crate::clock::WallClock;
 use crate::service::access::authorizer::{Authorizer, RefusedCall, SecurityMode};
 use crate::service::change::refused_proposal;
@@ -28,8 +28,6 @@ use crate::service::{Caller, DecodeResult, MAX_CHANGE_WAIT};
 
 /// Target of the log lines that record security changes. The log's rate limit exempts it.
 pub const AUDIT_TARGET: &str = "tidelog_broker::audit";
-/// Maximum wait for all live brokers to apply a committed change.
-const MAX_SPREAD_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum wait for this broker to learn the newest changes.
 const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(5);
@@ -201,11 +199,7 @@ impl SecurityService {
 
     /// Waits for every unfenced broker to apply `index`, and returns those that did not in time.
     async fn spread(&self, index: MetadataIndex) -> Receipt {
-        let (image, local) = (self.metadata.image(), self.metadata.broker());
-        let brokers = image.brokers.values();
-        let live = brokers.filter(|broker| !broker.fenced || broker.id == local);
-        let waits = live.map(|broker| self.lags(broker.id, index));
-        let lagging: Vec<_> = join_all(waits).await.into_iter().flatten().collect();
+        let lagging = self.metadata.spread(index, MAX_SPREAD_WAIT).await;
         if !lagging.is_empty() {
             let brokers: Vec<_> = lagging.iter().map(|broker| broker.get()).collect();
             tracing::warn!(
@@ -215,11 +209,6 @@ impl SecurityService {
             );
         }
         Receipt { index, lagging }
-    }
-
-    async fn lags(&self, broker: BrokerId, index: MetadataIndex) -> Option<BrokerId> {
-        let has_applied = self.metadata.wait_for_index_at(broker, index, MAX_SPREAD_WAIT);
-        (!has_applied.await).then_some(broker)
     }
 }
 

@@ -13,6 +13,7 @@ use tidelog_proto::v1::admin_client::AdminClient;
 use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_proto::v1::log_client::LogClient;
 use tidelog_proto::v1::queues_client::QueuesClient;
+use tidelog_proto::v1::schemas_client::SchemasClient;
 use tidelog_proto::v1::security_client::SecurityClient;
 use tidelog_proto::v1::transactions_client::TransactionsClient;
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
@@ -200,6 +201,10 @@ impl Grpc {
 
     pub(super) fn queues(&self) -> QueuesClient<Login> {
         QueuesClient::new(self.login())
+    }
+
+    pub(super) fn schemas(&self) -> SchemasClient<Login> {
+        SchemasClient::new(self.login())
     }
 
     pub(super) fn transactions(&self) -> TransactionsClient<Login> {

@@ -148,8 +148,8 @@ async fn state(rig: &Rig) -> String {
     let queues = rig.admin.queues().list(v1::ListQueuesRequest::default()).await;
     let queues = queues.unwrap().into_inner();
     format!(
-        "{topic:?} {group:?} {groups:?} {topics:?} {users:?} {quotas:?} {:?} {:?} {queues:?}",
-        image.next_producer_id, image.queues
+        "{topic:?} {group:?} {groups:?} {topics:?} {users:?} {quotas:?} {:?} {:?} {:?} {queues:?}",
+        image.next_producer_id, image.queues, image.schemas
     )
 }
 

@@ -107,10 +107,11 @@ impl Right<&str> {
     }
 
     /// Returns the resource as an argument that is safe to paste into a shell. A client chooses its
-    /// group id, so an id with unusual characters is replaced by a placeholder.
+    /// ids and subjects, so one with unusual characters is replaced by a placeholder.
     fn argument(self) -> String {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@/:".contains(c);
         match self {
+            Self::Topic(_, name) if !name.chars().all(is_plain) => "topic:NAME".to_owned(),
             Self::Group(_, group) if !group.chars().all(is_plain) => "group:NAME".to_owned(),
             Self::TransactionalId(_, id) if !id.chars().all(is_plain) => "transactional-id:NAME".to_owned(),
             Self::Pattern(_) => format!("'{}'", self.resource()),
