@@ -26,7 +26,7 @@
 //!
 //! Start with a [`Client`], which holds the cluster's metadata and the connections. It creates:
 //!
-//! - [`Admin`]: manages topics, groups, queues, offsets and the cluster
+//! - [`Admin`]: manages topics, groups, queues, offsets, schemas and the cluster
 //! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from manually
 //!   assigned partitions ([`Client::consumer`])
 //! - [`Producer`]: sends records and returns acknowledgements
@@ -44,8 +44,9 @@
 //! tokio = { version = "1", features = ["rt-multi-thread", "macros"] }
 //! ```
 //!
-//! It needs Rust 1.95, has no Cargo features, and runs on the tokio runtime in which the client was
-//! created. It needs no `protoc`.
+//! It needs Rust 1.95, and runs on the tokio runtime in which the client was created. It needs no
+//! `protoc`. The Cargo features `avro`, `protobuf` and `json` add the module `typed`, which encodes
+//! and decodes values by the registry's schemas.
 //!
 //! # Errors and the log
 //!
@@ -71,6 +72,8 @@
 //! | `dead_letter` | retries, and a dead-letter topic for records that cannot be processed |
 //! | `billing` | a transaction for each order: exactly one invoice, whatever crashes |
 //! | `json` | values in JSON with serde |
+//! | `order_schemas` | `OrderPlaced` gains a field, and an incompatible change is refused; needs `--features avro` |
+//! | `typed_values` | one type in Avro, Protobuf and JSON Schema; needs `--all-features` |
 //! | `headers` | headers, timestamps, null values |
 //! | `errors` | how to handle each [`ErrorKind`] |
 
@@ -85,6 +88,7 @@ mod connection;
 mod connector;
 mod consumer;
 mod coordinators;
+mod encoded;
 mod error;
 mod leaders;
 mod metadata;
@@ -97,12 +101,19 @@ mod record;
 #[cfg(test)]
 mod testing;
 mod transactions;
+#[cfg(any(feature = "avro", feature = "protobuf", feature = "json"))]
+pub mod typed;
 mod wire;
 
-pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers};
+pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers, SchemaFrame, SchemaKey};
 pub use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, QueueId, Refusal, TopicId,
     TopicName, TopicPartition, UnknownOperation,
+};
+
+pub use tidelog_types::{
+    Compatibility, CompatibilityPolicy, RecordPart, SchemaFormat, SchemaGuid, SchemaId, SchemaMode,
+    SchemaReference, SchemaSettings, SchemaValidation, SchemaVersion, Subject,
 };
 
 pub use acks::Acks;
@@ -114,6 +125,10 @@ pub use admin_types::queues::{
     DeadLetterPage, NewQueue, QueueChange, QueueConfig, QueueCounts, QueueDescription, QueuePartition,
     QueueSummary, QueueTotals, RecordState, RecordStatus, Redrive, RedriveCounts, RedriveStep,
     WorkerDescription,
+};
+pub use admin_types::schemas::{
+    KnownSchema, NewSchema, RegisteredSchema, Registration, ResolvedSchema, SchemaFilter, SchemaName,
+    SubjectSettings, SubjectVersion,
 };
 pub use admin_types::security::{
     AclHost, AclNames, AclOperation, AclResource, AclRule, CreatedAccessKey, CreatedToken, InvalidAclHost,
@@ -132,6 +147,7 @@ pub use consumer::{
     AssignedConsumerBuilder, Committer, Consumer, Ends, GroupConsumerBuilder, HookFuture, Marker,
     OffsetAndMetadata, OffsetReset, RebalanceListener, StartAt,
 };
+pub use encoded::EncodedRecord;
 pub use error::{Error, ErrorKind, Result};
 pub use offsets::{OffsetAt, PartitionOffset};
 pub use producer::{DeliveryFuture, OnceFuture, Producer, ProducerBuilder, SendError};

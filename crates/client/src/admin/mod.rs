@@ -1,4 +1,4 @@
-//! Admin: topics, groups, queues, offsets, security and the cluster.
+//! Admin: topics, groups, queues, offsets, schemas, security and the cluster.
 
 mod change;
 mod groups;
@@ -7,6 +7,7 @@ mod moves;
 pub(crate) mod queues;
 pub(crate) mod read;
 pub(crate) mod retry;
+mod schemas;
 mod security;
 mod transactions;
 

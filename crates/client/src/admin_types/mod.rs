@@ -3,6 +3,7 @@
 pub(crate) mod load;
 pub(crate) mod moves;
 pub(crate) mod queues;
+pub(crate) mod schemas;
 pub(crate) mod security;
 pub(crate) mod transactions;
 

@@ -11,6 +11,7 @@ pub(crate) mod moves;
 pub(crate) mod produce;
 pub(crate) mod queue_messages;
 pub(crate) mod queues;
+pub(crate) mod schemas;
 pub(crate) mod security;
 pub(crate) mod session;
 pub(crate) mod transactions;
