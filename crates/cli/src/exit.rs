@@ -127,6 +127,9 @@ fn of_client(error: &tidelog_client::Error) -> Exit {
             | ErrorCode::UnknownTopicId
             | ErrorCode::GroupIdNotFound
             | ErrorCode::TransactionalIdNotFound
+            | ErrorCode::UnknownSubject
+            | ErrorCode::UnknownSchemaVersion
+            | ErrorCode::UnknownSchema
             | ErrorCode::ResourceNotFound,
         ) => Exit::NotFound,
         ErrorKind::Refused(

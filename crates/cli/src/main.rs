@@ -5,6 +5,7 @@
 //! | `args` | the command line, and parsers for values with their own syntax |
 //! | `commands` | one file per command: parse → options → validate → run |
 //! | `output` | tables, JSON and record formats |
+//! | `encoding` | text files with a byte order mark |
 //! | `escape` | escape sequences such as `\t` in delimiters and formats |
 //! | `exit` | exit codes and the final error message |
 //! | `fail_stop` | reports panics, and aborts a broker after one |
@@ -17,6 +18,7 @@
 
 mod args;
 mod commands;
+mod encoding;
 mod escape;
 mod exit;
 mod fail_stop;
@@ -60,6 +62,9 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
+    if std::env::args_os().skip(1).eq([commands::COMPILER_ARGUMENT]) {
+        return tidelog_broker_server::compile_as_child().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     fail_stop::report_panics();
     if commands::try_complete() {
         return Exit::Ok.into();

@@ -4,6 +4,7 @@ use tidelog_client::ConsumedRecord;
 
 pub use self::pattern::Pattern;
 use self::unescape::unescaped;
+use crate::schemas::JsonParts;
 
 mod pattern;
 mod unescape;
@@ -30,13 +31,19 @@ impl Filter {
     }
 
     /// True if the record meets all conditions. A null key or value matches nothing. JSON
-    /// matches as it is written, and also with its escapes resolved.
-    pub fn matches(&self, record: &ConsumedRecord) -> bool {
-        self.matches_unless(record, &|| false) == Some(true)
+    /// matches as it is written, and also with its escapes resolved. A part that decodes matches as
+    /// bytes and as JSON.
+    pub fn matches(&self, record: &ConsumedRecord, json: &JsonParts) -> bool {
+        self.matches_unless(record, json, &|| false) == Some(true)
     }
 
     /// Like [`Self::matches`], but returns `None` soon after `is_stopped` returns true.
-    pub fn matches_unless(&self, record: &ConsumedRecord, is_stopped: &dyn Fn() -> bool) -> Option<bool> {
+    pub fn matches_unless(
+        &self,
+        record: &ConsumedRecord,
+        json: &JsonParts,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Option<bool> {
         let find = |pattern: &Pattern, bytes: Option<&[u8]>| {
             let Some(bytes) = bytes else { return Some(false) };
             if pattern.find(bytes, is_stopped)? {
@@ -44,14 +51,19 @@ impl Filter {
             }
             unescaped(bytes).map_or(Some(false), |plain| pattern.find(&plain, is_stopped))
         };
+        let find_in = |pattern, [json, bytes]: [Option<&[u8]>; 2]| {
+            let unquoted = json.and_then(|json| json.strip_prefix(b"\"")?.strip_suffix(b"\""));
+            let forms = [json, unquoted, bytes];
+            first_other(false, forms.into_iter().map(|form| find(pattern, form)))
+        };
         let values = self
             .value
             .iter()
-            .map(|pattern| find(pattern, record.value.as_deref()));
+            .map(|pattern| find_in(pattern, [json.value_text(), record.value.as_deref()]));
         let keys = self
             .key
             .iter()
-            .map(|pattern| find(pattern, record.key.as_deref()));
+            .map(|pattern| find_in(pattern, [json.key_text(), record.key.as_deref()]));
         let headers = self.header.iter().map(|(name, pattern)| {
             let named = record
                 .headers
@@ -81,17 +93,20 @@ mod tests {
             value: vec![regex::bytes::Regex::new(pattern).unwrap().into()],
             ..Filter::default()
         };
-        filter.matches(&ConsumedRecord {
-            topic: "t".parse().unwrap(),
-            topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
-            partition: 0,
-            offset: 0,
-            leader_epoch: 0,
-            timestamp_ms: 0,
-            key: None,
-            value: Some(value.to_owned().into()),
-            headers: Headers::default(),
-        })
+        filter.matches(
+            &ConsumedRecord {
+                topic: "t".parse().unwrap(),
+                topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
+                partition: 0,
+                offset: 0,
+                leader_epoch: 0,
+                timestamp_ms: 0,
+                key: None,
+                value: Some(value.to_owned().into()),
+                headers: Headers::default(),
+            },
+            JsonParts::NONE,
+        )
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //!
 //! - [`moment`], [`position`]: points in time, and places in a partition
 //! - [`record_output`], [`record_input`]: a record as JSON
+//! - [`schemas`]: keys and values as JSON, by the registry's schemas
 //! - [`filter`]: selects records by regular expressions
 //! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
 //! - [`queue`]: a queue's options, and its JSON forms
@@ -20,6 +21,7 @@ pub mod queue;
 pub mod record_input;
 pub mod record_output;
 pub mod reset;
+pub mod schemas;
 pub mod suggest;
 pub mod units;
 pub mod verdict;

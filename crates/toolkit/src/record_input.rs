@@ -8,9 +8,10 @@ use bytes::Bytes;
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use tidelog_client::{Header, Record};
+use tidelog_client::{Header, Record, RecordPart, SchemaFrame};
 
 use crate::moment::{is_in_seconds, moment};
+use crate::schemas::Encoder;
 
 /// Maximum number of a record's headers. Each takes a hundred bytes of memory, but few in JSON.
 const MAX_HEADERS: usize = 100_000;
@@ -42,6 +43,10 @@ pub struct JsonRecord {
     pub timestamp_ms: Option<i64>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
+    /// JSON for [`Self::encode`]. It is `None` if the bytes are given too, so that copies stay
+    /// exact.
+    pub key_json: Option<String>,
+    pub value_json: Option<String>,
     pub headers: Vec<Header>,
     /// True if a header's name was not UTF-8. Its invalid bytes became U+FFFD, as in Kafka's Java
     /// client, because a producer takes only text.
@@ -65,6 +70,14 @@ struct Line {
     value: Option<Text>,
     #[serde(default)]
     value_base64: Option<String>,
+    #[serde(default)]
+    key_json: Option<Box<RawValue>>,
+    #[serde(default)]
+    value_json: Option<Box<RawValue>>,
+    #[serde(default, rename = "key_schema_id")]
+    _key_schema_id: IgnoredAny,
+    #[serde(default, rename = "value_schema_id")]
+    _value_schema_id: IgnoredAny,
     #[serde(default)]
     headers: Option<Headers>,
     #[serde(default, rename = "topic")]
@@ -228,6 +241,21 @@ impl Line {
 }
 
 impl JsonRecord {
+    /// Turns the parts that are given as JSON into bytes.
+    pub fn encode(&mut self, encoder: &Encoder) -> Result<(), String> {
+        if let Some(json) = self.key_json.take() {
+            self.key = Some(encoder.encode_json(RecordPart::Key, &json)?);
+        }
+        if let Some(json) = self.value_json.take() {
+            self.value = Some(encoder.encode_json(RecordPart::Value, &json)?);
+        }
+        Ok(())
+    }
+
+    pub const fn needs_encoding(&self) -> bool {
+        self.key_json.is_some() || self.value_json.is_some()
+    }
+
     /// Returns the record for a topic.
     pub fn to(self, topic: &str) -> Record {
         Record {
@@ -254,11 +282,16 @@ impl JsonRecord {
                 key: String::from_utf8_lossy(&name).into_owned(),
             })
         };
-        Ok(Self {
+        let key = bytes("key", line.key, line.key_base64)?;
+        let value = bytes("value", line.value, line.value_base64)?;
+        let text = |json: Box<RawValue>| json.get().to_owned();
+        let mut record = Self {
             partition: line.partition,
             timestamp_ms,
-            key: bytes("key", line.key, line.key_base64)?,
-            value: bytes("value", line.value, line.value_base64)?,
+            key_json: line.key_json.filter(|_| key.is_none()).map(text),
+            value_json: line.value_json.filter(|_| value.is_none()).map(text),
+            key,
+            value,
             headers: line
                 .headers
                 .unwrap_or_default()
@@ -267,7 +300,17 @@ impl JsonRecord {
                 .map(header)
                 .collect::<Result<_, String>>()?,
             has_altered_header,
-        })
+        };
+        // Such a header would win over the id that encoding puts before the bytes.
+        for (part, json) in [
+            (RecordPart::Key, &record.key_json),
+            (RecordPart::Value, &record.value_json),
+        ] {
+            record
+                .headers
+                .retain(|header| json.is_none() || header.key != SchemaFrame::header_name(part));
+        }
+        Ok(record)
     }
 }
 
@@ -313,7 +356,7 @@ mod tests {
             timestamp_ms in any::<i64>(),
             partition in any::<u32>(),
         ) {
-            let shown = ShownRecord {
+            let shown = ShownRecord { json: crate::schemas::JsonParts::NONE,
                 topic: "flights",
                 partition,
                 offset: 41,
@@ -328,7 +371,7 @@ mod tests {
             };
             let line = serde_json::to_vec(&shown).unwrap();
             let read = JsonRecord::parse(&line).unwrap();
-            let expected = JsonRecord {
+            let expected = JsonRecord { key_json: None, value_json: None,
                 partition: Some(partition),
                 timestamp_ms: Some(timestamp_ms),
                 key: key.map(Bytes::from),

@@ -1,11 +1,13 @@
 //! The JSON form of a record. Bytes are shown as text if they are valid UTF-8, and as base64
-//! otherwise.
+//! otherwise. A key or value that decodes by a schema is also shown as JSON.
 
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use tidelog_client::{ConsumedRecord, Headers, QueueRecord};
+
+use crate::schemas::JsonParts;
 
 /// A record to show, borrowed from wherever it was read.
 #[derive(Debug, Clone)]
@@ -22,6 +24,7 @@ pub struct ShownRecord<'a> {
     pub value: Option<&'a [u8]>,
     /// The headers, in order.
     pub headers: Vec<ShownHeader<'a>>,
+    pub json: &'a JsonParts,
 }
 
 /// A header to show.
@@ -34,7 +37,7 @@ pub struct ShownHeader<'a> {
 
 /// Serializes like [`ShownRecord`], but takes no memory, however many headers the record has.
 #[derive(Debug, Clone, Copy)]
-pub struct WholeRecord<'a>(pub &'a ConsumedRecord);
+pub struct WholeRecord<'a>(pub &'a ConsumedRecord, pub &'a JsonParts);
 
 struct HeaderList<'a>(&'a Headers);
 
@@ -63,6 +66,7 @@ impl<'a> From<&'a QueueRecord> for ShownRecord<'a> {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: headers.collect(),
+            json: JsonParts::NONE,
         }
     }
 }
@@ -79,7 +83,23 @@ impl<'a> ShownRecord<'a> {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: Vec::new(),
+            json: JsonParts::NONE,
         }
+    }
+
+    #[must_use]
+    pub fn with(self, json: &'a JsonParts) -> Self {
+        Self { json, ..self }
+    }
+
+    /// Returns the key as people read it: as JSON if it decodes, or else its bytes.
+    pub fn readable_key(&self) -> Option<&'a [u8]> {
+        self.json.key_text().or(self.key)
+    }
+
+    /// Like [`Self::readable_key`], for the value.
+    pub fn readable_value(&self) -> Option<&'a [u8]> {
+        self.json.value_text().or(self.value)
     }
 
     fn serialize_with<S: Serializer>(
@@ -94,6 +114,13 @@ impl<'a> ShownRecord<'a> {
         map.serialize_entry("timestamp", &self.timestamp_ms)?;
         entry(&mut map, KEY, self.key)?;
         entry(&mut map, VALUE, self.value)?;
+        let key = (&self.json.key, "key_json", "key_schema_id");
+        for (part, json, id) in [key, (&self.json.value, "value_json", "value_schema_id")] {
+            if let Some(part) = part {
+                map.serialize_entry(json, &part.json)?;
+                map.serialize_entry(id, &part.schema_id)?;
+            }
+        }
         map.serialize_entry("headers", headers)?;
         map.end()
     }
@@ -132,7 +159,9 @@ impl Serialize for ShownRecord<'_> {
 
 impl Serialize for WholeRecord<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        ShownRecord::without_headers(self.0).serialize_with(&HeaderList(&self.0.headers), serializer)
+        ShownRecord::without_headers(self.0)
+            .with(self.1)
+            .serialize_with(&HeaderList(&self.0.headers), serializer)
     }
 }
 
@@ -158,6 +187,7 @@ mod tests {
     /// Builds a record of topic `flights`, partition 3, offset 41.
     fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> ShownRecord<'a> {
         ShownRecord {
+            json: JsonParts::NONE,
             topic: "flights",
             partition: 3,
             offset: 41,

@@ -194,6 +194,47 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog transaction abort --hanging invoices-3",
     ),
     (
+        "schema register",
+        "  tidelog schema register orders-value order.avsc
+  tidelog schema register orders-value proto/shop/order.proto -I proto",
+    ),
+    (
+        "schema check",
+        "  tidelog schema check orders-value order.avsc
+  tidelog schema check orders-value order.json -o json",
+    ),
+    (
+        "schema list",
+        "  tidelog schema list
+  tidelog schema list orders- --all -o json",
+    ),
+    (
+        "schema show",
+        "  tidelog schema show orders-value
+  tidelog schema show orders-value 2
+  tidelog schema show --id 7 -o json",
+    ),
+    (
+        "schema delete",
+        "  tidelog schema delete orders-value 2
+  tidelog schema delete orders-value --permanent --yes",
+    ),
+    (
+        "schema config",
+        "  tidelog schema config orders-value --compatibility full_transitive
+  tidelog schema config --mode readonly",
+    ),
+    (
+        "schema export",
+        "  tidelog schema export > schemas.json
+  tidelog schema export -b old:7171 > old.json",
+    ),
+    (
+        "schema import",
+        "  tidelog schema import schemas.json
+  tidelog schema import page-1.json page-2.json -o json",
+    ),
+    (
         "cluster status",
         "  tidelog cluster status
   tidelog cluster status --bootstrap 10.0.0.1:7171,10.0.0.2:7171 -o json",

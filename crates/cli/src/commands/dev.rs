@@ -33,8 +33,8 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// The first broker's client port; its peer and HTTP ports are the next two, and each further
-    /// broker adds 100. Kafka's port is 9092 and SQS's 9324, or PORT + 3 and PORT + 4 if PORT is
-    /// not 7171
+    /// broker adds 100. Kafka's port is 9092, SQS's 9324 and the schema registry's 8081, or PORT +
+    /// 3 to PORT + 5 if PORT is not 7171
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
     port: u16,
     /// Log filter, e.g. info,tidelog_broker=debug
@@ -80,6 +80,7 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
     let config = Config::for_dev(index, flags.brokers, flags.port, dir);
     let mut config = config.map_err(|error| Failure::usage(error.to_string()))?;
     VERSION.clone_into(&mut config.version);
+    config.schema_compiler = super::schema::compiler();
     Ok(config)
 }
 
@@ -181,10 +182,15 @@ impl Banner<'_> {
                 .first()
                 .map(|first| format!("  console   http://{}", first.http)),
         );
-        let sqs = addresses.iter().filter_map(|addresses| addresses.sqs.as_ref());
-        let sqs: Vec<_> = sqs.map(|address| format!("http://{address}")).collect();
-        if !sqs.is_empty() {
-            lines.push(format!("  SQS       {}", sqs.join(" or ")));
+        let urls = |address: fn(&Addresses) -> Option<&String>| -> Vec<_> {
+            let addresses = addresses.iter().filter_map(|addresses| address(addresses));
+            addresses.map(|address| format!("http://{address}")).collect()
+        };
+        for (name, urls) in [
+            ("SQS", urls(|all| all.sqs.as_ref())),
+            ("schemas", urls(|all| all.registry.as_ref())),
+        ] {
+            lines.extend((!urls.is_empty()).then(|| format!("  {name:<9} {}", urls.join(" or "))));
         }
         let dir = self.dir.display();
         lines.push(if self.is_temporary {
@@ -218,6 +224,7 @@ mod tests {
             client: BTreeMap::from([("default".to_owned(), format!("127.0.0.1:{port}"))]),
             kafka: BTreeMap::from([("kafka".to_owned(), format!("127.0.0.1:{}", port + 1921))]),
             sqs: Some(format!("127.0.0.1:{}", port + 2153)),
+            registry: Some(format!("127.0.0.1:{}", port + 910)),
             peer: format!("127.0.0.1:{}", port + 1),
             http: format!("127.0.0.1:{}", port + 2),
         };
@@ -236,6 +243,7 @@ mod tests {
             "broker 2  clients 127.0.0.1:7271  Kafka clients 127.0.0.1:9192  peers 127.0.0.1:7272  HTTP (health, metrics) 127.0.0.1:7273",
             "console   http://127.0.0.1:7173",
             "SQS       http://127.0.0.1:9324 or http://127.0.0.1:9424",
+            "schemas   http://127.0.0.1:8081 or http://127.0.0.1:8181",
             "rm -r /data",
             "connect to this cluster by default",
             "kill 42",

@@ -343,6 +343,7 @@ fn dump_records(
                     value: header.value,
                 })
                 .collect(),
+            json: tidelog_toolkit::schemas::JsonParts::NONE,
         };
         match format {
             Some(format) => format.write(&shown, out)?,

@@ -17,6 +17,7 @@ mod log_outcomes;
 mod produce;
 mod queue;
 mod recover;
+mod schema;
 mod security;
 mod server;
 mod topic;
@@ -24,12 +25,14 @@ mod transaction;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
+use tidelog_toolkit::schemas::Decoder;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::{Exit, Failure};
 use crate::{interrupt, logging, waiting};
 
 pub(crate) use completions::try_complete;
+pub(crate) use schema::COMPILER_ARGUMENT;
 
 /// The top-level subcommands.
 #[derive(Debug, Subcommand)]
@@ -58,6 +61,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Transaction(transaction::Command),
+    /// Register, check and list the schemas of records
+    #[command(subcommand)]
+    Schema(schema::Command),
     /// Show cluster status and health, and finalize upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -103,6 +109,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Group(command) => group::run(command),
         Command::Queue(command) => queue::run(command),
         Command::Transaction(command) => transaction::run(command),
+        Command::Schema(command) => schema::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::User(command) => security::user::run(command),
         Command::Token(command) => security::token::run(command),
@@ -115,6 +122,12 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Bench(command) => bench::run(command),
         Command::Completions(flags) => completions::run(flags),
     }
+}
+
+/// Returns the decoder of a command that shows records.
+fn decoder(admin: tidelog_client::Admin) -> Decoder {
+    const MAX_JSON_BYTES: usize = 128 * 1024 * 1024;
+    Decoder::new(admin, std::sync::Arc::default(), MAX_JSON_BYTES)
 }
 
 /// Sets the umask so that other users cannot read this process's files: records and metadata.

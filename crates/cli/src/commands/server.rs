@@ -50,6 +50,9 @@ pub(crate) struct Flags {
     /// The listener for SQS clients (listeners.sqs)
     #[arg(long, value_name = "ADDRESS")]
     sqs_listen: Option<String>,
+    /// The listener for the schema registry's REST API (listeners.registry)
+    #[arg(long, value_name = "ADDRESS")]
+    registry_listen: Option<String>,
     /// The listener for other brokers (listeners.peer)
     #[arg(long, value_name = "BIND[@ADVERTISED]")]
     peer_listen: Option<String>,
@@ -106,6 +109,7 @@ impl Flags {
             ("cluster.voters", &self.cluster),
             ("listeners.http.bind", &self.http_listen),
             ("listeners.sqs", &self.sqs_listen),
+            ("listeners.registry", &self.registry_listen),
             ("log.filter", &self.log),
             ("security.certs", &self.certs),
         ];
@@ -126,6 +130,7 @@ impl Flags {
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     let mut loaded = Config::load(&flags.sources()).map_err(|error| Failure::usage(error.to_string()))?;
     VERSION.clone_into(&mut loaded.config.version);
+    loaded.config.schema_compiler = super::schema::compiler();
     if flags.print_config {
         return output::line(loaded.effective.trim_end());
     }

@@ -59,10 +59,10 @@ impl Piece {
             Self::Offset => write!(out, "{}", record.offset),
             Self::LeaderEpoch => write!(out, "{}", record.leader_epoch),
             Self::Timestamp => write!(out, "{}", record.timestamp_ms),
-            Self::Key => out.write_all(record.key.unwrap_or_default()),
-            Self::KeyLength => write_length(record.key, out),
-            Self::Value => out.write_all(record.value.unwrap_or_default()),
-            Self::ValueLength => write_length(record.value, out),
+            Self::Key => out.write_all(record.readable_key().unwrap_or_default()),
+            Self::KeyLength => write_length(record.readable_key(), out),
+            Self::Value => out.write_all(record.readable_value().unwrap_or_default()),
+            Self::ValueLength => write_length(record.readable_value(), out),
             Self::Headers => write_headers(record, out),
         }
     }
@@ -140,6 +140,7 @@ mod tests {
             key,
             value,
             headers: Vec::new(),
+            json: tidelog_toolkit::schemas::JsonParts::NONE,
         }
     }
 

@@ -9,6 +9,7 @@ use tidelog_client::{
 };
 
 use crate::record_output::ShownRecord;
+use crate::schemas::JsonParts;
 
 #[derive(Debug, Serialize)]
 pub struct ShownQueue<'a> {
@@ -214,9 +215,9 @@ impl<'a> From<&'a QueueDescription> for ShownDescription<'a> {
 
 impl<'a> ShownMessage<'a> {
     /// `received_ms` is the time at which the message arrived.
-    pub fn new(message: &'a QueueMessage, received_ms: i64) -> Self {
+    pub fn new(message: &'a QueueMessage, json: &'a JsonParts, received_ms: i64) -> Self {
         Self {
-            record: (&message.record).into(),
+            record: ShownRecord::from(&message.record).with(json),
             receipt: &message.receipt,
             delivery: message.delivery,
             locked_until: received_ms.saturating_add(message.lock.as_millis() as i64),
@@ -224,8 +225,8 @@ impl<'a> ShownMessage<'a> {
     }
 }
 
-impl<'a> From<&'a RecordStatus> for ShownStatus<'a> {
-    fn from(status: &'a RecordStatus) -> Self {
+impl<'a> ShownStatus<'a> {
+    pub fn new(status: &'a RecordStatus, json: &'a JsonParts) -> Self {
         Self {
             position: (&status.position).into(),
             state: state_name(status.state),
@@ -235,7 +236,10 @@ impl<'a> From<&'a RecordStatus> for ShownStatus<'a> {
             worker: status.worker.as_deref(),
             reason: status.reason.as_deref(),
             dead_letter: status.dead_letter.as_ref().map(Into::into),
-            record: status.record.as_ref().map(Into::into),
+            record: status
+                .record
+                .as_ref()
+                .map(|record| ShownRecord::from(record).with(json)),
             waits_for: status.waits_for,
             value_cut: status.is_value_cut,
         }

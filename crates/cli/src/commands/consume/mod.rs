@@ -88,6 +88,9 @@ pub(crate) struct Flags {
     uncommitted: bool,
     #[command(flatten)]
     filter: FilterFlags,
+    /// Print keys and values as they are stored, even if they name a schema
+    #[arg(long)]
+    raw: bool,
     /// Output format
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t)]
     output: RecordFormat,
@@ -100,10 +103,11 @@ pub(crate) struct Flags {
 /// The output format for records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RecordFormat {
-    /// The value, followed by a newline
+    /// The value, followed by a newline; as JSON if it names a schema
     #[default]
     Text,
-    /// One JSON object per line: {topic, partition, offset, timestamp, key, value, headers}
+    /// One JSON object per line: {topic, partition, offset, timestamp, key, value, headers}. A
+    /// schema adds `value_json` and `value_schema_id`, or the same for the key
     Json,
     /// Only the value's bytes, without a separator
     Raw,
@@ -138,6 +142,7 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
         consumer,
         printer: Printer::new(flags.output, flags.format.clone()),
         filter: flags.filter.to_filter(),
+        decoder: (!flags.raw).then(|| super::decoder(client.admin())),
         stop: Stop {
             until: flags.until.filter(|_| ends.is_none()).map(|moment_ms| Until {
                 moment_ms,

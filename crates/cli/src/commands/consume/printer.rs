@@ -4,6 +4,7 @@ use std::io::Write;
 
 use anyhow::Result;
 use tidelog_client::ConsumedRecord;
+use tidelog_toolkit::schemas::JsonParts;
 
 use super::RecordFormat;
 use crate::output::{Format, ShownRecord, Stdout, write_json_line};
@@ -31,14 +32,15 @@ impl Printer {
         }
     }
 
-    pub(super) fn print(&mut self, record: &ConsumedRecord) -> Result<()> {
+    pub(super) fn print(&mut self, record: &ConsumedRecord, json: &JsonParts) -> Result<()> {
+        let shown = || ShownRecord::from(record).with(json);
         let value = record.value.as_deref().unwrap_or_default();
         match (&self.format, self.output) {
-            (Some(format), _) => format.write(&ShownRecord::from(record), &mut self.buffer)?,
-            (None, RecordFormat::Json) => write_json_line(&mut self.buffer, &ShownRecord::from(record))?,
+            (Some(format), _) => format.write(&shown(), &mut self.buffer)?,
+            (None, RecordFormat::Json) => write_json_line(&mut self.buffer, &shown())?,
             (None, RecordFormat::Raw) => self.buffer.write_all(value)?,
             (None, RecordFormat::Text) => {
-                self.buffer.write_all(value)?;
+                self.buffer.write_all(json.value_text().unwrap_or(value))?;
                 self.buffer.write_all(b"\n")?;
             }
         }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use futures::FutureExt;
 use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, TopicPartition};
 use tidelog_toolkit::filter::Filter;
+use tidelog_toolkit::schemas::{Decoder, JsonParts};
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +30,8 @@ pub(super) struct ConsumeLoop<'a> {
     pub(super) consumer: Consumer,
     pub(super) printer: Printer,
     pub(super) filter: Filter,
+    /// `None` if records are shown as bytes.
+    pub(super) decoder: Option<Decoder>,
     pub(super) stop: Stop<'a>,
     /// Number of records that may still be shown.
     pub(super) left: u64,
@@ -125,7 +128,11 @@ impl ConsumeLoop<'_> {
                 }
                 continue;
             }
-            self.print(record)?;
+            let json = match &self.decoder {
+                Some(decoder) => decoder.decode(&record).await?,
+                None => JsonParts::default(),
+            };
+            self.print(record, &json)?;
             if self.unmarked.len() >= MAX_UNFLUSHED || self.printer.is_full() {
                 self.flush().await?;
                 self.stop.resolve_ends().await?;
@@ -134,12 +141,12 @@ impl ConsumeLoop<'_> {
         Ok(())
     }
 
-    fn print(&mut self, record: ConsumedRecord) -> Result<()> {
+    fn print(&mut self, record: ConsumedRecord, json: &JsonParts) -> Result<()> {
         if let Some(group) = &mut self.group {
             group.begun.insert(record.topic_partition());
         }
-        if self.filter.matches(&record) {
-            self.printer.print(&record)?;
+        if self.filter.matches(&record, json) {
+            self.printer.print(&record, json)?;
             self.left -= 1;
             self.unwritten += 1;
             self.is_shown = true;

@@ -59,7 +59,11 @@ async fn read_all(settings: &mut RunSettings<'_>) -> Result<Vec<Record>> {
                     let text = "the input is too large for the one batch of --expect-offset, so nothing was sent; send it in parts";
                     return Err(Failure::new(Exit::Failed, text).into());
                 }
-                records.extend(record_of(line, (settings.input, settings.topic), &source.name)?);
+                records.extend(record_of(
+                    line,
+                    (settings.input, settings.topic, &settings.encoder),
+                    &source.name,
+                )?);
             }
         }
     }

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use tidelog_client::{Header, Record};
+use tidelog_client::{Header, Record, RecordPart};
 
 use tidelog_toolkit::moment::coming_moment;
 use tidelog_toolkit::record_input::JsonRecord;
+use tidelog_toolkit::schemas::Encoder;
 
 use super::line::InvalidRecord;
 use super::lines::Framing;
@@ -68,12 +69,17 @@ pub(super) enum InputFormat {
     #[default]
     Text,
     /// Objects as printed by `consume -o json`: {partition, timestamp, key, value, headers}, with
-    /// `key_base64` and `value_base64` for binary data. All fields are optional. Objects may span
-    /// lines, or be in one array
+    /// `key_base64` and `value_base64` for binary data, and `key_json` and `value_json` for data
+    /// that the topic's schemas encode. All fields are optional. Objects may span lines, or be in
+    /// one array
     Json,
 }
 
 impl InputFlags {
+    pub(super) fn is_json(&self) -> bool {
+        self.input == InputFormat::Json
+    }
+
     /// Returns how the input is split into records.
     pub(super) fn framing(&self) -> Framing {
         match self.input {
@@ -83,19 +89,33 @@ impl InputFlags {
         }
     }
 
-    /// Parses a line into a record. Returns `None` for a blank line of JSON input.
-    pub(super) fn record(&self, topic: &str, line: Bytes) -> Result<Option<Record>, InvalidRecord> {
+    /// Parses a line into a record. Returns `None` for a blank line where JSON is expected.
+    pub(super) fn record(
+        &self,
+        topic: &str,
+        line: Bytes,
+        encoder: &Encoder,
+    ) -> Result<Option<Record>, InvalidRecord> {
+        let is_blank = line.iter().all(u8::is_ascii_whitespace);
         let mut record = match self.input {
-            InputFormat::Json if line.iter().all(u8::is_ascii_whitespace) => return Ok(None),
-            InputFormat::Json => of_json(topic, &line)?,
+            InputFormat::Json if is_blank => return Ok(None),
+            InputFormat::Json => of_json(topic, &line, encoder)?,
             InputFormat::Text => self.of_text(topic, line)?,
         };
         record.headers.extend(self.header.iter().cloned());
-        if record.key.is_none() {
-            record.key = self.key.clone().map(Bytes::from);
-        }
+        let is_key_text = record.key.is_none() || !self.is_json();
+        record.key = record.key.or_else(|| self.key.clone().map(Bytes::from));
         if self.tombstone && record.value.as_ref().is_some_and(Bytes::is_empty) {
             record.value = None;
+        }
+        if let Some(text) = record.key.take_if(|_| is_key_text) {
+            record.key = Some(encoder.encode_text(RecordPart::Key, text)?);
+        }
+        if let Some(text) = record.value.take_if(|_| !self.is_json()) {
+            record.value = match encoder.encode_text(RecordPart::Value, text) {
+                Err(_) if is_blank && !self.whole_file => return Ok(None),
+                value => Some(value?),
+            };
         }
         record.partition = self.partition.or(record.partition);
         record.timestamp_ms = self.timestamp.or(record.timestamp_ms);
@@ -144,9 +164,10 @@ fn with_id(record: Record, name: &str) -> Result<Record, String> {
     })
 }
 
-fn of_json(topic: &str, line: &[u8]) -> Result<Record, InvalidRecord> {
+fn of_json(topic: &str, line: &[u8], encoder: &Encoder) -> Result<Record, InvalidRecord> {
     static NOTICE: std::sync::Once = std::sync::Once::new();
-    let record = JsonRecord::parse(line)?;
+    let mut record = JsonRecord::parse(line)?;
+    record.encode(encoder)?;
     if record.has_altered_header {
         NOTICE.call_once(|| {
             crate::report!(
@@ -227,12 +248,20 @@ mod tests {
 
     fn record(words: &[&str], line: &'static str) -> Record {
         let parsed = Line::try_parse_from([&["tidelog"], words].concat()).unwrap();
-        parsed.flags.record("t", line.into()).unwrap().unwrap()
+        parsed
+            .flags
+            .record("t", line.into(), &Encoder::default())
+            .unwrap()
+            .unwrap()
     }
 
     fn refused(words: &[&str], line: &'static str) -> String {
         let parsed = Line::try_parse_from([&["tidelog"], words].concat()).unwrap();
-        parsed.flags.record("t", line.into()).unwrap_err().why
+        parsed
+            .flags
+            .record("t", line.into(), &Encoder::default())
+            .unwrap_err()
+            .why
     }
 
     fn key_and_value(words: &[&str], line: &'static str) -> (Option<Bytes>, Option<Bytes>) {
@@ -328,7 +357,13 @@ mod tests {
     #[test]
     fn blank_json_line_skipped_and_malformed_one_fails() {
         let parsed = Line::try_parse_from(["tidelog", "-i", "json"]).unwrap();
-        assert_eq!(parsed.flags.record("t", "  ".into()).unwrap(), None);
+        assert_eq!(
+            parsed
+                .flags
+                .record("t", "  ".into(), &Encoder::default())
+                .unwrap(),
+            None
+        );
         assert!(refused(&["-i", "json"], "{").contains("EOF"));
     }
 

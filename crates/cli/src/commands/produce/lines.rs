@@ -11,9 +11,9 @@ use bytes::Bytes;
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tokio::sync::mpsc;
 
-use super::encoding::decoded;
 use super::line::Line;
 use super::values::Values;
+use crate::encoding::decoded;
 use crate::exit::{Exit, Failure};
 
 /// Maximum line length in bytes. No topic accepts a larger record.

@@ -2,7 +2,6 @@
 
 mod acks;
 mod conditional;
-mod encoding;
 mod input;
 mod line;
 mod lines;
@@ -13,10 +12,13 @@ mod values;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::exit::Failure;
 use anyhow::Result;
 use bytesize::ByteSize;
 use clap::{Args, ValueEnum};
+use tidelog_client::RecordPart;
 use tidelog_client::{Acks, Client, Compression, Producer};
+use tidelog_toolkit::schemas::{Encoder, Models};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tokio_util::sync::CancellationToken;
 
@@ -43,6 +45,12 @@ pub(crate) struct Flags {
     output: AckFormat,
     #[command(flatten)]
     producer: ProducerFlags,
+    /// Send keys and values as they are, even if the topic has a schema
+    #[arg(long)]
+    raw: bool,
+    /// The Protobuf message that the values are; by default the schema's first
+    #[arg(long, value_name = "NAME", conflicts_with = "raw")]
+    message: Option<String>,
     /// Send at most this many records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
@@ -147,7 +155,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
 
 async fn produce(flags: &Flags, signalled: CancellationToken) -> Result<()> {
     let sources = lines::sources(&flags.files, flags.input.framing())?;
-    let (client, producer) = tokio::select! {
+    let (client, producer, encoder) = tokio::select! {
         biased;
         prepared = prepare(flags) => prepared?,
         () = signalled.cancelled() => return Err(interrupt::ended("nothing was sent")),
@@ -156,6 +164,7 @@ async fn produce(flags: &Flags, signalled: CancellationToken) -> Result<()> {
     let settings = RunSettings {
         topic: &flags.topic,
         input: &flags.input,
+        encoder,
         rate: flags.rate,
         producer,
         client,
@@ -169,7 +178,7 @@ async fn produce(flags: &Flags, signalled: CancellationToken) -> Result<()> {
 }
 
 /// Connects. Fails before any input is sent if the topic or the partition does not exist.
-async fn prepare(flags: &Flags) -> Result<(Client, Producer)> {
+async fn prepare(flags: &Flags) -> Result<(Client, Producer, Encoder)> {
     let client = flags.connect.client().await?;
     let partitions = waiting::for_topic(&client, &flags.topic, flags.connect.timeout()).await?;
     if let Some(wanted) = flags.input.partition
@@ -177,8 +186,34 @@ async fn prepare(flags: &Flags) -> Result<(Client, Producer)> {
     {
         return Err(waiting::no_partition(&flags.topic, partitions.len(), wanted).into());
     }
-    let producer = producer(flags, &client).await?;
-    Ok((client, producer))
+    let (producer, encoder) = futures::try_join!(producer(flags, &client), encoder(flags, &client))?;
+    Ok((client, producer, encoder))
+}
+
+async fn encoder(flags: &Flags, client: &Client) -> Result<Encoder> {
+    if flags.raw {
+        return Ok(Encoder::default());
+    }
+    let (topic, message) = (&flags.topic, flags.message.as_deref());
+    let encoder = Encoder::of_topic(&client.admin(), &Models::default(), topic, message).await?;
+    if message.is_some() && encoder.schema_name(RecordPart::Value).is_none() {
+        return Err(Failure::usage(format!(
+            "--message needs a schema, but {topic}-value has none; register one"
+        ))
+        .into());
+    }
+    for part in [RecordPart::Key, RecordPart::Value] {
+        if let Some(schema) = encoder.schema_name(part) {
+            let (name, input) = (part.name(), &flags.input);
+            let what = if input.is_json() {
+                format!("each {name}_json is")
+            } else {
+                format!("{name}s are")
+            };
+            crate::report!("tidelog: {what} encoded by {schema}; --raw turns that off");
+        }
+    }
+    Ok(encoder)
 }
 
 async fn producer(flags: &Flags, client: &Client) -> Result<Producer> {

@@ -14,6 +14,7 @@ use futures::{FutureExt, StreamExt};
 use tidelog_client::{
     Client, DeliveryFuture, Error, ErrorCode, ErrorKind, OnceFuture, Producer, Record, RecordMetadata,
 };
+use tidelog_toolkit::schemas::Encoder;
 use tidelog_types::plural;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +36,7 @@ const END: Duration = Duration::from_millis(200);
 pub(super) struct RunSettings<'a> {
     pub(super) topic: &'a str,
     pub(super) input: &'a InputFlags,
+    pub(super) encoder: Encoder,
     pub(super) rate: Option<u32>,
     pub(super) producer: Producer,
     pub(super) client: Client,
@@ -181,7 +183,11 @@ impl<'a> Run<'a> {
             while let Some(lines) = self.next_lines().await? {
                 self.unsent += lines.len() as u64;
                 for line in lines {
-                    match record_of(line, (self.settings.input, self.settings.topic), &name)? {
+                    match record_of(
+                        line,
+                        (self.settings.input, self.settings.topic, &self.settings.encoder),
+                        &name,
+                    )? {
                         Some(record) => {
                             has_key |= record.key.is_some();
                             self.send(record).await?;
@@ -400,11 +406,11 @@ impl<'a> Run<'a> {
 /// Parses a line of the source `name`. Returns `None` if the line is to be skipped.
 pub(super) fn record_of(
     line: Line,
-    (input, topic): (&InputFlags, &str),
+    (input, topic, encoder): (&InputFlags, &str, &Encoder),
     name: &str,
 ) -> Result<Option<Record>, Failure> {
     input
-        .record(topic, line.bytes)
+        .record(topic, line.bytes, encoder)
         .map_err(|InvalidRecord { why, after }| {
             let text = format!(
                 "line {} of {name} is not a valid record: {why}",

@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use tidelog_client::RecordStatus;
 use tidelog_toolkit::queue::json::ShownStatus;
+use tidelog_toolkit::schemas::JsonParts;
 
 use super::cells::content;
 use crate::args::ConnectFlags;
@@ -29,15 +30,17 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let (admin, format) = (flags.connect.admin().await?, flags.output.output);
     let mut columns = Columns::new(&["RECORD", "DELIVERIES", "REASON", "COPY", "KEY", "VALUE"]);
     let (mut token, mut found) = (None, 0);
+    let decoder = crate::commands::decoder(admin.clone());
     loop {
         let page = admin.list_dead_letters(&flags.queue, token.as_deref()).await;
         let page = for_queue(&admin, &flags.queue, page).await?;
         for status in &page.dead_letters {
             found += 1;
+            let json = decoder.decode(status).await?;
             match format {
                 _ if found > flags.max_messages => break,
-                OutputFormat::Json => output::json_line(&ShownStatus::from(status))?,
-                _ => columns.row(row(status, format == OutputFormat::Wide)),
+                OutputFormat::Json => output::json_line(&ShownStatus::new(status, &json))?,
+                _ => columns.row(row(status, &json, format == OutputFormat::Wide)),
             }
         }
         token = page.next_token;
@@ -57,14 +60,20 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(())
 }
 
-fn row(status: &RecordStatus, wide: bool) -> [String; 6] {
+fn row(status: &RecordStatus, json: &JsonParts, wide: bool) -> [String; 6] {
     let record = status.record.as_ref();
     [
         status.position.to_string(),
         status.deliveries.to_string(),
         or_dash(status.reason.as_ref()),
         or_dash(status.dead_letter.as_ref()),
-        content(record.and_then(|record| record.key.as_deref()), wide),
-        content(record.and_then(|record| record.value.as_deref()), wide),
+        content(
+            record.and_then(|record| json.key_text().or(record.key.as_deref())),
+            wide,
+        ),
+        content(
+            record.and_then(|record| json.value_text().or(record.value.as_deref())),
+            wide,
+        ),
     ]
 }

@@ -6,6 +6,7 @@ use tidelog_client::{RecordPosition, RecordState, RecordStatus};
 use tidelog_toolkit::position::Position;
 use tidelog_toolkit::queue::json::ShownStatus;
 use tidelog_toolkit::queue::record_position;
+use tidelog_toolkit::schemas::JsonParts;
 
 use super::cells::{content, report_hindrance};
 use super::search;
@@ -52,12 +53,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     };
     let status = admin.inspect_record(&flags.queue, &position).await;
     let status = for_queue(&admin, &flags.queue, status).await?;
-    output::show(flags.output.output, &ShownStatus::from(&status), |wide| {
-        columns(&status, wide)
+    let json = crate::commands::decoder(admin).decode(&status).await?;
+    output::show(flags.output.output, &ShownStatus::new(&status, &json), |wide| {
+        columns(&status, &json, wide)
     })
 }
 
-fn columns(status: &RecordStatus, wide: bool) -> Columns {
+fn columns(status: &RecordStatus, json: &JsonParts, wide: bool) -> Columns {
     let time_name = match status.state {
         RecordState::Acquired => "locked until",
         RecordState::Delayed => "delayed until",
@@ -83,10 +85,13 @@ fn columns(status: &RecordStatus, wide: bool) -> Columns {
             status.dead_letter.as_ref().map(ToString::to_string),
         ),
         ("timestamp", record.map(|record| moment(record.timestamp_ms))),
-        ("key", record.map(|record| content(record.key.as_deref(), wide))),
+        (
+            "key",
+            record.map(|record| content(json.key_text().or(record.key.as_deref()), wide)),
+        ),
         (
             "value",
-            record.map(|record| content(record.value.as_deref(), wide)),
+            record.map(|record| content(json.value_text().or(record.value.as_deref()), wide)),
         ),
     ];
     let mut columns = Columns::new(&["RECORD", &status.position.to_string()]);

@@ -7,6 +7,7 @@ use clap::Args;
 use jiff::Timestamp;
 use tidelog_client::{Admin, QueueMessage, ReceiveOptions, ReceivedMessages};
 use tidelog_toolkit::queue::json::ShownMessage;
+use tidelog_toolkit::schemas::JsonParts;
 use tidelog_toolkit::units::duration;
 use tokio::time::Instant;
 
@@ -49,10 +50,13 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
         let received = signalled
             .run_until_cancelled(waiting::on(what, poll(&admin, flags)))
             .await;
-        show(
-            flags,
-            received.ok_or_else(|| interrupt::ended("no message was received"))??,
-        )
+        let received = received.ok_or_else(|| interrupt::ended("no message was received"))??;
+        let (decoder, mut parts) = (crate::commands::decoder(admin), Vec::new());
+        for message in &received.messages {
+            // The messages are locked by now, so they are shown in any case.
+            parts.push(decoder.decode(message).await.unwrap_or_default());
+        }
+        show(flags, received, &parts)
     })
 }
 
@@ -83,7 +87,7 @@ async fn poll(admin: &Admin, flags: &Flags) -> Result<ReceivedMessages> {
     }
 }
 
-fn show(flags: &Flags, received: ReceivedMessages) -> Result<()> {
+fn show(flags: &Flags, received: ReceivedMessages, parts: &[JsonParts]) -> Result<()> {
     let (queue, messages) = (&flags.queue, received.messages);
     if messages.is_empty() {
         if let Some(hindrance) = received.hindrance {
@@ -95,21 +99,22 @@ fn show(flags: &Flags, received: ReceivedMessages) -> Result<()> {
         return Ok(());
     }
     if flags.output.output != OutputFormat::Json {
-        return columns(&messages).print();
+        return columns(&messages, parts).print();
     }
     let now_ms = Timestamp::now().as_millisecond();
-    (messages.iter()).try_for_each(|message| output::json_line(&ShownMessage::new(message, now_ms)))
+    (messages.iter().zip(parts))
+        .try_for_each(|(message, json)| output::json_line(&ShownMessage::new(message, json, now_ms)))
 }
 
-fn columns(messages: &[QueueMessage]) -> Columns {
+fn columns(messages: &[QueueMessage], parts: &[JsonParts]) -> Columns {
     let mut columns = Columns::new(&["RECEIPT", "RECORD", "DELIVERY", "KEY", "VALUE"]);
-    for message in messages {
+    for (message, json) in messages.iter().zip(parts) {
         columns.row([
             message.receipt.clone(),
             message.record.position().to_string(),
             message.delivery.to_string(),
-            content(message.record.key.as_deref(), true),
-            content(message.record.value.as_deref(), true),
+            content(json.key_text().or(message.record.key.as_deref()), true),
+            content(json.value_text().or(message.record.value.as_deref()), true),
         ]);
     }
     columns

@@ -75,6 +75,7 @@ struct DeliveryOutput<'a> {
 /// The state that all workers share.
 struct Run<'a> {
     flags: &'a Flags,
+    decoder: tidelog_toolkit::schemas::Decoder,
     signals: Signals,
     /// Cancelled when no further message is to be taken.
     stop: CancellationToken,
@@ -110,6 +111,7 @@ async fn work(flags: &Flags, signals: Signals) -> Result<()> {
     );
     let run = Run {
         flags,
+        decoder: crate::commands::decoder(admin.clone()),
         stop: signals.first.child_token(),
         signals,
         left: Cell::new(flags.max_messages.unwrap_or(u64::MAX)),
@@ -168,7 +170,12 @@ impl Run<'_> {
 
     async fn handle(&self, message: Message) -> Result<()> {
         let is_json = self.flags.output.output == OutputFormat::Json;
-        let job = match self.flags.program.start(&self.flags.queue, &message, is_json) {
+        let job = match self
+            .flags
+            .program
+            .start(&self.flags.queue, (&message, &self.decoder), is_json)
+            .await
+        {
             Ok(job) => job,
             Err(error) => {
                 // The other workers must not take the record that this one gives back.

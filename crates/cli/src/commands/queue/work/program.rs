@@ -14,6 +14,7 @@ use clap::{Args, ValueEnum};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal};
 use tidelog_client::Message;
+use tidelog_toolkit::schemas::{Decoder, JsonParts};
 use tidelog_toolkit::units::duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
@@ -88,13 +89,13 @@ impl ProgramFlags {
 
     /// Returns the program's input as a file in memory. With a pipe, a program whose worker is
     /// killed would take the beginning of a value for all of it.
-    fn input_file(&self, message: &Message) -> anyhow::Result<File> {
+    fn input_file(&self, message: &Message, json: &JsonParts) -> anyhow::Result<File> {
         let mut file = File::from(memfd_create("tidelog-record", MemfdFlags::CLOEXEC)?);
         match self.input {
             InputFormat::Value => file.write_all(message.value.as_deref().unwrap_or_default())?,
             InputFormat::Json => {
                 let mut line = Vec::new();
-                write_json_line(&mut line, &ShownRecord::from(&**message))?;
+                write_json_line(&mut line, &ShownRecord::from(&**message).with(json))?;
                 file.write_all(&line)?;
             }
         }
@@ -103,14 +104,21 @@ impl ProgramFlags {
     }
 
     /// Starts the program. With `keeps_stdout_clean`, its standard output goes to standard error.
-    pub(super) fn start(
+    pub(super) async fn start(
         &self,
         queue: &str,
-        message: &Message,
+        (message, decoder): (&Message, &Decoder),
         keeps_stdout_clean: bool,
     ) -> anyhow::Result<Job> {
+        let json = match self.input {
+            InputFormat::Value => JsonParts::default(),
+            InputFormat::Json => decoder
+                .decode(message)
+                .await
+                .context("cannot look up the record's schema")?,
+        };
         let input = self
-            .input_file(message)
+            .input_file(message, &json)
             .context("cannot prepare the program's input")?;
         let mut command = Command::new(&self.exec);
         command

@@ -22,7 +22,7 @@ enum Encoding {
 
 /// Returns a reader for the text as UTF-8, without its byte order mark. Input without a mark is
 /// passed through.
-pub(super) fn decoded(mut input: impl BufRead + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+pub(crate) fn decoded(mut input: impl BufRead + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
     let begun = beginning(&mut input)?;
     let found = MARKS.iter().find(|(mark, _)| begun.starts_with(mark));
     let Some((mark, encoding)) = found else {

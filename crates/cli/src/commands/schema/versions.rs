@@ -1,0 +1,122 @@
+//! `tidelog schema list`, `show` and `delete`
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::json;
+use tidelog_client::{SchemaFilter, SchemaId, SchemaKey, SchemaName, SchemaVersion};
+use tidelog_toolkit::schemas::{ShownSchema, ShownVersion};
+use tidelog_types::plural;
+
+use super::CommonFlags;
+use crate::commands::confirm::{self, ConfirmFlag};
+use crate::output::{self, Columns, OutputFormat};
+
+/// Flags of `tidelog schema list`.
+#[derive(Debug, Args)]
+pub(crate) struct ListFlags {
+    /// List only the subjects that begin with this
+    prefix: Option<String>,
+    /// List every version, also deleted ones, instead of each subject's latest
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    common: CommonFlags,
+}
+
+/// Flags of `tidelog schema show`.
+#[derive(Debug, Args)]
+pub(crate) struct ShowFlags {
+    /// Subject
+    #[arg(required_unless_present = "id")]
+    subject: Option<String>,
+    /// Version; by default the latest
+    version: Option<u32>,
+    /// Print the schema with this id instead
+    #[arg(long, value_name = "N", conflicts_with = "subject")]
+    id: Option<u32>,
+    #[command(flatten)]
+    common: CommonFlags,
+}
+
+/// Flags of `tidelog schema delete`.
+#[derive(Debug, Args)]
+pub(crate) struct DeleteFlags {
+    /// Subject
+    subject: String,
+    /// Version; by default all
+    version: Option<u32>,
+    /// Remove versions that are already deleted, so that their records no longer decode
+    #[arg(long)]
+    permanent: bool,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    common: CommonFlags,
+}
+
+pub(super) async fn list(flags: &ListFlags) -> Result<()> {
+    let filter = SchemaFilter {
+        prefix: flags.prefix.clone().unwrap_or_default(),
+        with_deleted: flags.all,
+        latest_only: !flags.all,
+        with_text: false,
+    };
+    let versions = flags.common.connect.admin().await?.list_schemas(&filter).await?;
+    let shown: Vec<ShownVersion<'_>> = versions.iter().map(Into::into).collect();
+    output::show(flags.common.output.output, &shown, |_| {
+        let mut columns = Columns::new(&["SUBJECT", "VERSION", "ID", "FORMAT", "COMPATIBILITY", "STATE"]);
+        for one in &shown {
+            columns.row([
+                one.subject.to_string(),
+                one.version.to_string(),
+                one.id.to_string(),
+                one.format.to_string(),
+                one.compatibility.to_string(),
+                if one.deleted { "deleted" } else { "live" }.to_owned(),
+            ]);
+        }
+        columns
+    })
+}
+
+pub(super) async fn show(flags: &ShowFlags) -> Result<()> {
+    let subject = flags.subject.clone().unwrap_or_default();
+    let name = match (flags.id, flags.version) {
+        (Some(id), _) => SchemaName::Key(SchemaKey::Id(SchemaId(id))),
+        (None, Some(version)) => SchemaName::Version(subject, SchemaVersion(version)),
+        (None, None) => SchemaName::Latest(subject),
+    };
+    let resolved = flags.common.connect.admin().await?.schema(&name).await?;
+    if flags.common.output.output == OutputFormat::Json {
+        return output::json_line(&ShownSchema::from(&resolved));
+    }
+    output::line(resolved.schema.text.trim_end())
+}
+
+pub(super) async fn delete(flags: &DeleteFlags) -> Result<()> {
+    let (admin, subject) = (flags.common.connect.admin().await?, &flags.subject);
+    let what = flags.version.map_or_else(
+        || "all versions".to_owned(),
+        |version| format!("version {version}"),
+    );
+    let result = if flags.permanent {
+        "Their records may no longer decode"
+    } else {
+        "Old records will still decode"
+    };
+    confirm::ask(flags.confirm, &format!("Delete {what} of {subject}? {result}."))?;
+    let versions = admin
+        .delete_schemas(subject, flags.version.map(SchemaVersion), flags.permanent)
+        .await?;
+    let shown = json!({"subject": subject, "versions": versions, "permanent": flags.permanent});
+    let count = if versions.is_empty() {
+        what
+    } else {
+        plural(versions.len(), "version")
+    };
+    output::done(
+        flags.common.output.output,
+        &shown,
+        &format!("deleted {count} of {subject}"),
+    )
+}
