@@ -32,4 +32,10 @@ export const send = async (method, path, { query, body, signal, authorization } 
   throw { ...error, status: response.status };
 };
 
-export const call = async (method, path, options) => (await send(method, path, options)).json();
+// A decoded record may have numbers with more digits than JavaScript's.
+export const keepDigits = (_name, value, context) => (Math.abs(typeof value === 'number' && value) > Number.MAX_SAFE_INTEGER && context ? JSON.rawJSON(context.source) : value);
+
+export const call = async (method, path, options) => {
+  const text = await (await send(method, path, options)).text();
+  return JSON.parse(text, text.includes('_schema_id":') ? keepDigits : undefined);
+};

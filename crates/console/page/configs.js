@@ -14,6 +14,7 @@ const MEANINGS = new Map([
   ['compression.type', 'Has no effect: batches are stored as producers compress them.'],
   ['delete.delay.ms', 'Time for which the topic can be restored after it is deleted.'],
   ['delete.retention.ms', 'Time for which compaction keeps a record whose value is null.'],
+  ['key.schema.validation', 'Like value.schema.validation, for keys.'],
   ['max.compaction.lag.ms', 'Time after which a record is due for compaction, whatever the ratio.'],
   ['max.message.bytes', 'Size of the largest batch that a producer may send.'],
   ['message.id.window.ms', 'Time in which a repeated message id is left out. 0 is off.'],
@@ -24,6 +25,7 @@ const MEANINGS = new Map([
   ['retention.bytes', 'Size of one partition beyond which the policy delete removes its oldest records.'],
   ['retention.ms', 'Age at which the policy delete removes a record.'],
   ['unclean.leader.election.enable', 'If true, a replica that lacks records may lead, and these are lost.'],
+  ['value.schema.validation', 'With id, record or json, values must suit the schema of the topic.'],
 
   ['errors.deadletterqueue.copy.record.enable', 'If false, a dead letter only points to its original.'],
   ['errors.deadletterqueue.topic.name', 'Topic for dead records. Without one, they stay in the queue.'],

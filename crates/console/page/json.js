@@ -5,6 +5,9 @@ import { h } from './dom.js';
 const TOKEN = /\s*("(?:[^"\\]|\\.)*"|[{}[\],:]|true|false|null|-?\d[\d.eE+-]*)/gy;
 const MAX_INDENT = 40;
 
+// Returns the JSON of a key or value that names a schema.
+export const decoded = (holder, name) => holder[`${name}_preview`] ?? JSON.stringify(holder[`${name}_json`]);
+
 // Returns the parts to show, or null if the text is no JSON object or list.
 export const json = (text) => {
   if (!/^\s*[{[]/.test(text)) return null;

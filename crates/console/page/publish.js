@@ -1,7 +1,8 @@
-// The form that publishes one record, exactly as it is typed.
+// The form that publishes one record: exactly as it is typed, or encoded by the topic's schemas.
 
-import { call } from './api.js';
+import { call, keepDigits } from './api.js';
 import { field, h, link } from './dom.js';
+import { decoded } from './json.js';
 import { dialog } from './table.js';
 
 const describe = (text) => {
@@ -38,15 +39,27 @@ const parseHeader = (line) => {
 const withLineEnds = (text, original) =>
   (original?.includes('\r\n') && !/(?<!\r)\n/.test(original) ? text.replaceAll('\n', '\r\n') : text);
 
+// The API encodes a field named `key_json` or `value_json`. A text that is no JSON is a string.
+const asJson = (text) => {
+  try {
+    return JSON.parse(text, keepDigits);
+  } catch (error) {
+    if (/^\s*[{[]/.test(text)) throw { message: `the text begins like JSON, but is not valid: ${error.message}` };
+    return text;
+  }
+};
+
 // A field of `original` that is not edited is sent as it was stored, even if it is no text.
 export const publish = (page, topic, original = {}) => {
-  const hint = h('p', { class: 'quiet', role: 'status' }), before = {};
+  const hint = h('p', { class: 'quiet', role: 'status' }), before = {}, subjects = new Set();
+  const choice = h('label', { class: 'tick' });
   const submit = async (fields) => {
     const isKept = (name) => 'offset' in original && fields[name].value === before[name];
     const kept = (name) => ({ [name]: original[name], [`${name}_base64`]: original[`${name}_base64`] });
+    const typed = (name, text) => (text !== null && fields.isEncoded?.checked && subjects.has(`${topic}-${name}`) ? { [`${name}_json`]: asJson(text) } : { [name]: text });
     const body = {
-      ...(isKept('key') ? kept('key') : { key: fields.key.value || null }),
-      ...(fields.isNull.checked ? { value: null } : isKept('value') && original.value !== null ? kept('value') : { value: withLineEnds(fields.value.value, original.value) }),
+      ...(isKept('key') ? kept('key') : typed('key', fields.key.value || null)),
+      ...(fields.isNull.checked ? { value: null } : isKept('value') && original.value !== null ? kept('value') : typed('value', withLineEnds(fields.value.value, original.value))),
       headers: fields.headers.value.split('\n').filter((line) => line.trim()).map(parseHeader),
       partition: fields.partition.value ? Number(fields.partition.value) : undefined,
     };
@@ -70,13 +83,18 @@ export const publish = (page, topic, original = {}) => {
     field('Key, or empty for none', { name: 'key', oninput: followKey, placeholder: original.key_base64 && 'the stored bytes, unless you type a key' }),
     field('Value, sent as it stands here', { name: 'value', oninput: update }, 'textarea'),
     hint,
+    choice,
     h('label', { class: 'tick' }, h('input', { type: 'checkbox', name: 'isNull', checked: original.value === null, onchange: update }), 'Null instead of a value'),
     field('Headers, name: value on each line', { name: 'headers', class: 'short' }, 'textarea'),
     field('Partition, or empty to choose by the key', { name: 'partition', type: 'number', min: 0, oninput: () => (isPartitionChosen = true) })).querySelector('form').elements;
-  const texts = { key: original.key, value: original.value, headers: original.headers?.map(headerLine).join('\n'), partition: home };
+  const texts = { key: decoded(original, 'key') ?? original.key, value: decoded(original, 'value') ?? original.value, headers: original.headers?.map(headerLine).join('\n'), partition: home };
   for (const name in texts) {
     fields[name].value = texts[name] ?? '';
     before[name] = fields[name].value;
   }
   update();
+  page.get(['topics', topic, 'schemas']).then(({ versions }) => {
+    for (const { subject } of versions) subjects.add(subject);
+    if (subjects.size) choice.append(h('input', { type: 'checkbox', name: 'isEncoded', checked: true }), `Encode by ${[...subjects].join(' and ')}`);
+  }, () => {});
 };

@@ -2,7 +2,7 @@
 
 import { send } from './api.js';
 import { button, h, href, link, quiet } from './dom.js';
-import { json } from './json.js';
+import { decoded, json } from './json.js';
 import { publish } from './publish.js';
 import { stateText } from './states.js';
 import { bytes, count, sentence, utc } from './text.js';
@@ -15,8 +15,8 @@ const hex = (base64) => atob(base64.slice(0, 8192)).replace(/[^]/g, (byte) => by
 
 // Shows a key or value on one line. Null is not an empty text.
 export const part = (holder, name, length) => {
-  const text = holder[name], base64 = holder[`${name}_base64`];
-  if (base64 !== undefined) return [quiet('bytes '), hex(base64).slice(0, length)];
+  const json = decoded(holder, name), text = json ?? holder[name], base64 = holder[`${name}_base64`];
+  if (json === undefined && base64 !== undefined) return [quiet('bytes '), hex(base64).slice(0, length)];
   return text ? text.slice(0, length) + (text.length > length ? ' …' : '') : quiet(text === null ? 'null' : 'empty');
 };
 
@@ -30,7 +30,7 @@ const guess = (raw) => {
 };
 
 export const value = (record) => {
-  const text = record.value;
+  const text = decoded(record, 'value') ?? record.value;
   const raw = text ? String.fromCharCode(...new TextEncoder().encode(text.slice(0, 6200))) : atob(record.value_base64?.slice(0, 8196) ?? '');
   if (raw.length >= 5 && raw[0] === '\0') {
     const meaning = guess(raw);
@@ -73,6 +73,7 @@ export const detail = (page, topic, partition, offset) => {
     if (!record) return h('p', { class: 'quiet' }, 'Reading the record.');
     const headers = record.headers.slice(0, MAX_HEADERS).map((header) => ['Header', [part(header, 'key', 300), ': ', part(header, 'value', 4096)]]);
     const lines = [['Place', `partition ${partition}, offset ${count(record.offset)}`], ['Timestamp', utc(record.timestamp)], ['Key', part(record, 'key', 4096)], ...headers];
+    if (record.value_schema_id) lines.push(['Schema', h('a', { href: href(['topics', topic, 'schemas'], { id: record.value_schema_id }) }, `Schema ${record.value_schema_id}`)]);
     return [
       h('dl', { class: 'mono' }, lines.map(([name, text]) => [h('dt', {}, name), h('dd', {}, text)])),
       h('pre', { tabindex: 0, role: 'region', 'aria-label': 'Value' }, value(record)),
@@ -83,7 +84,7 @@ export const detail = (page, topic, partition, offset) => {
       queues?.total > queues?.queues.length && `${count(queues.total - queues.queues.length)} more queues were not asked.`),
       h('div', { class: 'bar' },
         button('Copy link', copy(location.href.split('#')[0] + href(place))),
-        record.value && button('Copy value', copy(record.value)),
+        (decoded(record, 'value') ?? record.value) && button('Copy value', copy(decoded(record, 'value') ?? record.value)),
         button('Copy command', copy(`tidelog consume --partition ${partition} --from ${offset} -n 1 -- ${topic}`)),
         record.value !== null && button('Download', () => download().catch((failure) => page.say(sentence(failure.message)))),
         page.may('write', 'topic') && button('Publish again', () => publish(page, topic, record)),

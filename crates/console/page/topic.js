@@ -8,11 +8,12 @@ import { button, h, href, link, quiet } from './dom.js';
 import { addPartitions } from './partitions.js';
 import { single } from './record.js';
 import { records } from './records.js';
+import { loadSchemas, schemas } from './schemas.js';
 import { lag, longTable } from './table.js';
 import { bytes, clock, count, counted, duration, rate } from './text.js';
 import { restore } from './topics.js';
 
-const TABS = [['', 'Records'], ['partitions', 'Partitions'], ['groups', 'Groups'], ['configs', 'Configs']];
+const TABS = [['', 'Records'], ['partitions', 'Partitions'], ['groups', 'Groups'], ['schemas', 'Schemas'], ['configs', 'Configs']];
 
 const facts = (data) => {
   const config = (name) => data.configs.find((one) => one.name === name)?.value;
@@ -71,12 +72,12 @@ const configs = (page, name) => {
 };
 
 export const topic = (page, name, tab = '', offset) => {
-  const other = new Map(Object.entries({ partitions, groups, configs })).get(tab);
+  const other = new Map(Object.entries({ partitions, groups, schemas, configs })).get(tab);
   const draw = offset ? single(page, name, tab, offset) : (other ?? records)(page, name);
   return {
     async load() {
       const [data, history] = await Promise.all([page.get(['topics', name]), tab === 'partitions' && page.get(['history', 'topics', name], span(page))]);
-      return { ...data, history };
+      return { ...data, history, schemas: tab === 'schemas' && await loadSchemas(page, name) };
     },
     draw: (data) => [
       h('h1', {}, name),

@@ -105,9 +105,10 @@ impl From<Error> for ApiError {
             _ if error.maybe_written() => StatusCode::GATEWAY_TIMEOUT,
             Code::SaslAuthenticationFailed => StatusCode::UNAUTHORIZED,
             _ if error.is_denied() => StatusCode::FORBIDDEN,
-            Code::UnknownTopicOrPartition | Code::UnknownTopicId | Code::GroupIdNotFound => {
-                StatusCode::NOT_FOUND
-            }
+            Code::UnknownTopicOrPartition
+            | Code::UnknownTopicId
+            | Code::GroupIdNotFound
+            | Code::UnknownSchema => StatusCode::NOT_FOUND,
             Code::TopicAlreadyExists
             | Code::NonEmptyGroup
             | Code::UnknownMemberId

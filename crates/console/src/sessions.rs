@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, QueueSummary, TopicDescription};
 use tidelog_toolkit::moves::Survey;
+use tidelog_toolkit::schemas::Decoder;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -37,6 +38,9 @@ const MAX_AGE: Duration = Duration::from_hours(1);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// A key or value whose JSON would be larger is shown only as bytes.
+const MAX_JSON_BYTES: usize = 4 * 1024 * 1024;
+
 /// A request's extension that completes when its login ends. The embedding broker adds it.
 pub(crate) type LoginEnd = Shared<BoxFuture<'static, ()>>;
 
@@ -56,6 +60,7 @@ struct Entry {
 #[derive(Clone)]
 pub(crate) struct Session {
     pub(crate) client: Client,
+    pub(crate) decoder: Decoder,
     pub(crate) snapshots: Arc<Cache<Snapshot>>,
     queues: Arc<Cache<Vec<QueueSummary>>>,
     moves: Arc<Cache<Moves>>,
@@ -83,8 +88,11 @@ impl Sessions {
         };
         let state = self.entry(authorization, head.extensions.get());
         let connect = || async {
+            let client = builder.connect_timeout(READ_TIMEOUT).connect().await?;
+            let admin = client.admin().timeout(READ_TIMEOUT);
             Ok::<_, ApiError>(Session {
-                client: builder.connect_timeout(READ_TIMEOUT).connect().await?,
+                decoder: Decoder::new(admin, Arc::clone(&limits.schemas), MAX_JSON_BYTES),
+                client,
                 snapshots: Arc::default(),
                 queues: Arc::default(),
                 moves: Arc::default(),

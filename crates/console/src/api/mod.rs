@@ -12,6 +12,7 @@ mod queues;
 mod quotas;
 mod record;
 mod records;
+mod schemas;
 mod topics;
 mod transactions;
 mod users;
@@ -80,6 +81,8 @@ fn calls() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
             "/topics/{topic}",
             get(topics::describe).patch(topics::alter).delete(topics::delete),
         ),
+        ("/topics/{topic}/schemas", get(schemas::of_topic)),
+        ("/schemas/{id}", get(schemas::describe)),
         ("/deleted-topics", get(topics::deleted)),
         ("/topics/{topic}/restore", post(topics::restore)),
         (

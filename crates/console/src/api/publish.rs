@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use futures::future::Either;
 use serde::Serialize;
 use tidelog_client::{DeliveryFuture, ErrorKind, OnceFuture, Producer, Record};
+use tidelog_toolkit::schemas::Encoder;
 use tokio::time::{Instant, timeout_at};
 
 use self::lines::Lines;
@@ -64,7 +65,7 @@ pub(super) async fn publish(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    query.allow(&["expected_offset"])?;
+    query.allow(&["expected_offset", "message"])?;
     let expected: Option<u64> = query.get("expected_offset")?;
     let began = Instant::now();
     // A caller who may not even see the topic gets no room.
@@ -74,6 +75,17 @@ pub(super) async fn publish(
         .map_err(|_| ApiError::unavailable("reading the request body timed out; nothing was published"))??;
     let highest = upload.lines.highest_partition;
     check(&session, &topic, highest).await?;
+    if upload.lines.has_json {
+        let (message, lines): (Option<String>, _) = (query.get("message")?, Arc::clone(&upload.lines));
+        let encoder = Encoder::of_topic(
+            &session.admin(),
+            &session.limits.schemas,
+            &topic,
+            message.as_deref(),
+        )
+        .await?;
+        session.limits.parser.run(move |_| lines.encode(&encoder)).await?;
+    }
     let (producer, has_room) = (
         session
             .publisher

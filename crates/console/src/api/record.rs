@@ -25,7 +25,10 @@ pub(super) async fn describe(
     query: Query,
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
-    let body = read(&session, place).await?.json(whole, Default::default()).await;
+    let body = read(&session, place)
+        .await?
+        .json(&session, whole, Default::default())
+        .await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 

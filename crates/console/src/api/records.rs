@@ -142,6 +142,7 @@ impl Round {
             filter,
             limit: wish.limit,
             render: wish.render,
+            decoder: Some(session.decoder.clone()),
         });
         let page = merge(&source, &mut scan.lanes, &wanted, BUDGET).await?;
         Ok(Self {
@@ -160,7 +161,7 @@ impl Round {
         if let Some(place) = self.page.single {
             drop(self.claim);
             return Ok(match SingleRecord::read(session, &self.topic, place).await? {
-                Some(single) => single.json(wish.render, [head, tail]).await,
+                Some(single) => single.json(session, wish.render, [head, tail]).await?,
                 None => [head, tail].concat().into(),
             });
         }

@@ -42,6 +42,7 @@ pub(crate) struct Limits {
     pub(crate) unpackers: Workers,
     /// The thread that parses large bodies.
     pub(crate) parser: Workers,
+    pub(crate) schemas: std::sync::Arc<tidelog_toolkit::schemas::Models>,
 }
 
 impl Limits {
@@ -57,6 +58,7 @@ impl Limits {
             pace: Pace::new(),
             unpackers: Workers::new(LARGE_BATCHES),
             parser: Workers::new(1),
+            schemas: std::sync::Arc::default(),
         }
     }
 }

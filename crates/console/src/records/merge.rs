@@ -143,12 +143,13 @@ fn next_lane(lanes: &mut [Lane], order: Order) -> Option<&mut Lane> {
 async fn read_again(
     source: &impl Source,
     place: (u32, u64),
-    wanted: &Selection,
+    wanted: &Arc<Selection>,
     max_bytes: usize,
 ) -> Result<Option<Vec<u8>>> {
-    let render = wanted.render;
+    let wanted = Arc::clone(wanted);
     let read = first_from(source, place, move |record, _| {
-        (record.offset == place.1).then(|| rendered(render, &record, max_bytes))?
+        let json = (record.offset == place.1).then(|| wanted.decode(&record).ok())??;
+        rendered(wanted.render, (&record, &json), max_bytes)
     });
     match read.await {
         Err(ReadError::Withheld) => Ok(None),

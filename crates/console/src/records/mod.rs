@@ -17,6 +17,7 @@ use std::ops::{ControlFlow, Range};
 
 use tidelog_client::{ConsumedRecord, Error};
 use tidelog_toolkit::filter::Filter;
+use tidelog_toolkit::schemas::{Decoder, JsonParts};
 use tokio_util::sync::CancellationToken;
 
 /// The order in which records are returned.
@@ -81,7 +82,7 @@ pub(crate) struct Batch<R> {
 }
 
 /// Writes a record as JSON.
-pub(crate) type Render = fn(&ConsumedRecord, &mut dyn Write) -> io::Result<()>;
+pub(crate) type Render = fn(&ConsumedRecord, &JsonParts, &mut dyn Write) -> io::Result<()>;
 
 /// The records that a request wants, and their form.
 pub(crate) struct Selection {
@@ -90,4 +91,16 @@ pub(crate) struct Selection {
     /// Maximum number of records.
     pub(crate) limit: usize,
     pub(crate) render: Render,
+    pub(crate) decoder: Option<Decoder>,
+}
+
+impl Selection {
+    /// Blocks while a schema is looked up.
+    fn decode(&self, record: &ConsumedRecord) -> Result<JsonParts> {
+        let decoded = self
+            .decoder
+            .as_ref()
+            .map(|decoder| decoder.decode_blocking(record));
+        Ok(decoded.transpose()?.unwrap_or_default())
+    }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tidelog_client::{ConsumedRecord, Error};
+use tidelog_toolkit::schemas::JsonParts;
 use tokio_util::sync::CancellationToken;
 
 use super::{Batch, Order, ReadError, Render, Result, Selection, Source, Visitor};
@@ -39,7 +40,7 @@ pub(super) struct Sweep {
     /// The memory that the matches may take, and that they do take.
     room_bytes: usize,
     held_bytes: usize,
-    /// The time that the filter has taken.
+    /// The time that decoding and the filter have taken.
     spent: Duration,
     /// The offsets that have been looked at.
     pub(super) seen: Range<u64>,
@@ -84,16 +85,22 @@ impl Sweep {
         }
         let began = Instant::now();
         let is_stopped = || stop.is_cancelled() || began.elapsed() > MAX_RECORD_TIME;
-        let verdict = self.wanted.filter.matches_unless(record, &is_stopped);
+        let verdict = self
+            .wanted
+            .filter
+            .matches_unless(record, &self.wanted.decode(record)?, &is_stopped);
         self.spent += began.elapsed();
         verdict.ok_or_else(|| interrupted(record))
     }
 
     /// Adds a match after the others. Returns false if no further one fits.
-    fn push(&mut self, record: &ConsumedRecord) -> bool {
+    fn push(&mut self, record: &ConsumedRecord) -> Result<bool> {
+        let began = Instant::now();
+        let parts = self.wanted.decode(record)?;
+        self.spent += began.elapsed();
         let json = rendered(
             self.wanted.render,
-            record,
+            (record, &parts),
             self.room_bytes.saturating_sub(self.held_bytes),
         );
         let has_fitted = json.is_some();
@@ -104,17 +111,19 @@ impl Sweep {
         };
         self.held_bytes += one.bytes();
         self.found.push_back(one);
-        has_fitted && self.found.len() < self.wanted.limit
+        Ok(has_fitted && self.found.len() < self.wanted.limit)
     }
 
     /// Puts the matches of a batch, the newest first, before those of the earlier batches.
-    fn push_newer(&mut self, mut records: VecDeque<ConsumedRecord>) {
+    fn push_newer(&mut self, mut records: VecDeque<ConsumedRecord>) -> Result<()> {
         let mut older = std::mem::take(&mut self.found);
         let older_bytes = std::mem::take(&mut self.held_bytes);
-        while records.pop_back().is_some_and(|record| self.push(&record)) {}
+        while let Some(record) = records.pop_back()
+            && self.push(&record)?
+        {}
         if !records.is_empty() {
             self.has_dropped = true;
-            return;
+            return Ok(());
         }
         while let Some(newer) = self.found.pop_back() {
             older.push_front(newer);
@@ -126,6 +135,7 @@ impl Sweep {
             self.held_bytes -= self.found.pop_back().map_or(0, |oldest| oldest.bytes());
             self.has_dropped = true;
         }
+        Ok(())
     }
 }
 
@@ -156,13 +166,13 @@ impl Visitor for Sweep {
             if self.wanted.order == Order::NewestFirst {
                 self.has_dropped |= newest.len() == self.wanted.limit && newest.pop_front().is_some();
                 newest.push_back(record);
-            } else if !self.push(&record) {
+            } else if !self.push(&record)? {
                 self.seen.end = record.offset + 1;
                 return Ok(ControlFlow::Break(()));
             }
         }
         if !newest.is_empty() {
-            self.push_newer(newest);
+            self.push_newer(newest)?;
         }
         self.seen.end = batch.offsets.end.clamp(self.seen.end, self.range.end);
         Ok(if self.is_over() {
@@ -234,14 +244,18 @@ const fn interrupted(record: &ConsumedRecord) -> ReadError {
 }
 
 /// Returns a record's JSON, unless that exceeds `max_bytes`.
-pub(crate) fn rendered(render: Render, record: &ConsumedRecord, max_bytes: usize) -> Option<Vec<u8>> {
+pub(crate) fn rendered(
+    render: Render,
+    (record, json): (&ConsumedRecord, &JsonParts),
+    max_bytes: usize,
+) -> Option<Vec<u8>> {
     let parts = [&record.key, &record.value].into_iter().flatten();
     if parts.map(bytes::Bytes::len).sum::<usize>() > max_bytes {
         // Only a preview can fit. Finding that out takes no memory.
-        render(record, &mut BoundedWriter(io::sink(), max_bytes)).ok()?;
+        render(record, json, &mut BoundedWriter(io::sink(), max_bytes)).ok()?;
     }
     let mut out = BoundedWriter(Vec::new(), max_bytes);
-    render(record, &mut out).ok()?;
+    render(record, json, &mut out).ok()?;
     out.0.shrink_to_fit();
     Some(out.0)
 }

@@ -35,7 +35,8 @@ fn selection(order: Order, word: &str, limit: usize) -> Arc<Selection> {
             ..Filter::default()
         },
         limit,
-        render: |record, out| {
+        decoder: None,
+        render: |record, _, out| {
             let is_large = record.value.as_deref() == Some(b"large");
             out.write_all(&record.timestamp_ms.to_be_bytes())?;
             out.write_all(&vec![0; 3_000_000 * usize::from(is_large)])

@@ -3,14 +3,21 @@
 use std::ops::Range;
 
 use axum::http::StatusCode;
+use bytes::Bytes;
 use serde::de::IgnoredAny;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use tidelog_client::Record;
 use tidelog_toolkit::record_input::JsonRecord;
+use tidelog_toolkit::schemas::Encoder;
 
 use crate::error::ApiError;
 
 /// Maximum number of records in a body.
 pub(super) const MAX_RECORDS: usize = 10_000;
+
+/// The size by which encoding may exceed the body, in bytes. A schema's defaults add to a record.
+const MAX_GROWTH_BYTES: usize = 256 * 1024;
 
 /// A checked body. It keeps the records as text, because parsed headers take twenty times as much.
 pub(super) struct Lines {
@@ -20,6 +27,10 @@ pub(super) struct Lines {
     pub(super) highest_partition: u32,
     /// True if a record has a message id.
     pub(super) has_ids: bool,
+    /// True if a key or value is given as JSON, so that [`Self::encode`] must be called.
+    pub(super) has_json: bool,
+    /// The keys and values of such records, by the start of their text.
+    encoded: OnceLock<BTreeMap<usize, [Option<Bytes>; 2]>>,
 }
 
 impl Lines {
@@ -33,6 +44,7 @@ impl Lines {
         let is_array = text.starts_with(b"[");
         let mut rest = text[usize::from(is_array)..].trim_ascii_start();
         let (mut records, mut highest_partition, mut has_ids) = (Vec::new(), 0, false);
+        let mut has_json = false;
         let end: &[u8] = if is_array { b"]" } else { b"" };
         while rest.trim_ascii_end() != end {
             let number = records.len() + 1;
@@ -50,6 +62,7 @@ impl Lines {
             }
             let (length, record) = first_record(rest).map_err(|why| invalid(&why))?;
             highest_partition = highest_partition.max(record.partition.unwrap_or(0));
+            has_json |= record.needs_encoding();
             has_ids |= record.to("").id().is_some();
             let start = body.len() - rest.len();
             records.push(start..start + length);
@@ -66,7 +79,40 @@ impl Lines {
             is_array,
             highest_partition,
             has_ids,
+            has_json,
+            encoded: OnceLock::new(),
         })
+    }
+
+    /// Encodes all records before any is sent. The result may take little more room than the body.
+    pub(super) fn encode(&self, encoder: &Encoder) -> Result<(), ApiError> {
+        let (mut all, mut room) = (BTreeMap::new(), self.body.len() + MAX_GROWTH_BYTES);
+        for (index, text) in self.records.iter().enumerate() {
+            let invalid =
+                |why: &str| ApiError::invalid(format!("record {}: {why}; nothing was published", index + 1));
+            let mut record = self.parse(text);
+            if record.needs_encoding() {
+                record.encode(encoder).map_err(|why| invalid(&why))?;
+                let parts = [record.key, record.value];
+                room = room
+                    .checked_sub(parts.iter().flatten().map(Bytes::len).sum())
+                    .ok_or_else(|| {
+                        invalid("the encoded records are far larger than the body, so send fewer at a time")
+                    })?;
+                all.insert(text.start, parts);
+            }
+        }
+        self.encoded.get_or_init(|| all);
+        Ok(())
+    }
+
+    fn parse(&self, text: &Range<usize>) -> JsonRecord {
+        let mut record =
+            JsonRecord::parse(&self.body[text.clone()]).expect("the record was already validated");
+        if let Some(parts) = self.encoded.get().and_then(|all| all.get(&text.start)) {
+            [record.key, record.value] = parts.clone();
+        }
+        record
     }
 
     pub(super) const fn count(&self) -> usize {
@@ -81,10 +127,7 @@ impl Lines {
     pub(super) fn records(&self, from: usize, max_bytes: usize, topic: &str) -> Vec<Record> {
         let end = self.records[from].start + max_bytes;
         let texts = self.records[from..].iter().take_while(|text| text.start < end);
-        let records = texts.map(|text| JsonRecord::parse(&self.body[text.clone()]));
-        records
-            .map(|record| record.expect("the record was already validated").to(topic))
-            .collect()
+        texts.map(|text| self.parse(text).to(topic)).collect()
     }
 }
 
@@ -106,7 +149,7 @@ fn first_record(text: &[u8]) -> Result<(usize, JsonRecord), String> {
 mod tests {
     use super::*;
 
-    fn values(body: &str) -> Option<Vec<Option<bytes::Bytes>>> {
+    fn values(body: &str) -> Option<Vec<Option<Bytes>>> {
         let lines = Lines::check(body.into()).ok()?;
         Some(
             lines

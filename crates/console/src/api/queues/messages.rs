@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::response::decode;
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
@@ -63,15 +64,19 @@ pub(in crate::api) async fn list(
         }
         token = page.next_token;
     };
-    let bytes = page.dead_letters.iter().map(content_bytes).sum();
+    let bytes: usize = page.dead_letters.iter().map(content_bytes).sum();
+    let (letters, json_bytes) = decode(&session, page.dead_letters).await;
     let write = move |out: &mut dyn Write| {
         let shown = DeadPage {
-            messages: page.dead_letters.iter().map(Into::into).collect(),
+            messages: letters
+                .iter()
+                .map(|(status, json)| ShownStatus::new(status, json))
+                .collect(),
             next: page.next_token.as_deref(),
         };
         Ok(serde_json::to_writer(out, &shown)?)
     };
-    Ok(with_records(bytes, async { claim }, write).await)
+    Ok(with_records(bytes + json_bytes, async { claim }, write).await)
 }
 
 pub(in crate::api) async fn inspect(
@@ -89,8 +94,14 @@ pub(in crate::api) async fn inspect(
     let status = session.admin().inspect_record(&name, &position).await;
     let status = for_queue(&session, &name, status).await?;
     let bytes = content_bytes(&status);
-    let write = move |out: &mut dyn Write| Ok(serde_json::to_writer(out, &ShownStatus::from(&status))?);
-    Ok(with_records(bytes, async { claim }, write).await)
+    let (one, json_bytes) = decode(&session, vec![status]).await;
+    let write = move |out: &mut dyn Write| {
+        Ok(serde_json::to_writer(
+            out,
+            &ShownStatus::new(&one[0].0, &one[0].1),
+        )?)
+    };
+    Ok(with_records(bytes + json_bytes, async { claim }, write).await)
 }
 
 /// Returns a record's state in each queue of its topic.

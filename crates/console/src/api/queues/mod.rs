@@ -8,5 +8,5 @@
 pub(super) mod findings;
 pub(super) mod manage;
 pub(super) mod messages;
-mod response;
+pub(super) mod response;
 pub(super) mod work;

@@ -2,10 +2,13 @@
 
 use std::io::{self, Write};
 
+use crate::limits::work;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use tidelog_client::EncodedRecord;
 use tidelog_client::{Error, ErrorCode, Header, QueueRecord};
+use tidelog_toolkit::schemas::JsonParts;
 
 use crate::error::ApiError;
 use crate::limits::room::Claim;
@@ -47,9 +50,45 @@ pub(super) fn bytes_of(record: &QueueRecord) -> usize {
         + headers.sum::<usize>()
 }
 
+/// Decodes the records of a response, and returns the size of their JSON too. A record stays bytes
+/// after a failed lookup, or once the others take `MAX_JSON_BYTES`.
+pub(super) async fn decode<R: EncodedRecord + Send + 'static>(
+    session: &Session,
+    records: Vec<R>,
+) -> (Vec<(R, JsonParts)>, usize) {
+    const MAX_JSON_BYTES: usize = 4 * 1024 * 1024;
+    let parts = [tidelog_client::RecordPart::Key, tidelog_client::RecordPart::Value];
+    if records
+        .iter()
+        .all(|record| parts.iter().all(|part| record.frame(*part).is_none()))
+    {
+        return (
+            records
+                .into_iter()
+                .map(|record| (record, JsonParts::default()))
+                .collect(),
+            0,
+        );
+    }
+    let decoder = session.decoder.clone();
+    work(move |_| {
+        let (mut bytes, mut has_failed) = (0, false);
+        let decoded = records.into_iter().map(|record| {
+            let json = (!has_failed && bytes < MAX_JSON_BYTES).then(|| decoder.decode_blocking(&record));
+            let json = json
+                .and_then(|json| json.inspect_err(|_| has_failed = true).ok())
+                .unwrap_or_default();
+            bytes += json.size_bytes();
+            (record, json)
+        });
+        (decoded.collect(), bytes)
+    })
+    .await
+}
+
 /// Sends JSON with records that take `bytes` of memory. Escapes can make the JSON six times as
 /// large, so a thread writes a large one while it is sent. `room` is awaited only for that thread.
-pub(super) async fn with_records(
+pub(in crate::api) async fn with_records(
     bytes: usize,
     room: impl Future<Output = Claim>,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,

@@ -4,6 +4,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use super::response::decode;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -90,10 +91,14 @@ pub(in crate::api) async fn receive(
     let received = for_queue(&session, &name, admin.receive(&name, &options).await).await?;
     let received_ms = now_ms();
     let bytes: usize = received.messages.iter().map(|one| bytes_of(&one.record)).sum();
+    let (messages, json_bytes) = decode(&session, received.messages).await;
+    let bytes = bytes + json_bytes;
     let write = move |out: &mut dyn Write| {
-        let messages = received.messages.iter();
         let result = PollResult {
-            messages: messages.map(|one| ShownMessage::new(one, received_ms)).collect(),
+            messages: messages
+                .iter()
+                .map(|(one, json)| ShownMessage::new(one, json, received_ms))
+                .collect(),
             hindrance: received.hindrance.as_ref().map(Into::into),
         };
         Ok(serde_json::to_writer(out, &result)?)

@@ -65,21 +65,30 @@ impl SingleRecord {
     }
 
     /// Returns a body with the record's JSON between two texts.
-    pub(in crate::api) async fn json(self, render: Render, [head, tail]: [Bytes; 2]) -> Body {
-        let (mut single, json) = work(move |_| {
-            let json = rendered(render, &self.record, MAX_RENDERED_BYTES);
-            (self, json)
+    pub(in crate::api) async fn json(
+        self,
+        session: &Session,
+        render: Render,
+        [head, tail]: [Bytes; 2],
+    ) -> Result<Body, ApiError> {
+        let decoder = session.decoder.clone();
+        let (mut single, parts, json) = work(move |_| {
+            let parts = decoder.decode_blocking(&self.record)?;
+            let json = rendered(render, (&self.record, &parts), MAX_RENDERED_BYTES);
+            Ok::<_, ApiError>((self, parts, json))
         })
-        .await;
+        .await?;
         if let Some(json) = json {
             single.claim.keep(json.len());
-            return transfer::of_parts(single.claim, vec![head, json.into(), tail]);
+            return Ok(transfer::of_parts(single.claim, vec![head, json.into(), tail]));
         }
-        single.claim.keep(single.batch_bytes.max(transfer::THREAD_BYTES));
-        transfer::of_writer(single.claim, move |out| {
+        single
+            .claim
+            .keep((single.batch_bytes + parts.size_bytes()).max(transfer::THREAD_BYTES));
+        Ok(transfer::of_writer(single.claim, move |out| {
             out.write_all(&head)?;
-            render(&single.record, out)?;
+            render(&single.record, &parts, out)?;
             out.write_all(&tail)
-        })
+        }))
     }
 }
