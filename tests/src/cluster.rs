@@ -251,6 +251,16 @@ impl Broker {
         format!("127.0.0.1:{}", self.peer.get())
     }
 
+    /// Returns the address of a started broker's optional listener: `sqs` or `registry`.
+    pub fn bound(&self, listener: &str) -> Result<String> {
+        let addresses: Value =
+            serde_json::from_slice(&std::fs::read(self.data_dir().join("addresses.json"))?)?;
+        let address = addresses[listener].as_str();
+        Ok(address
+            .with_context(|| format!("the broker has no {listener} listener"))?
+            .to_owned())
+    }
+
     /// The broker's data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir

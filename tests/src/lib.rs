@@ -11,6 +11,7 @@
 //! - [`ledger`]: tracks acknowledged, stored and read rows
 //! - [`group`]: group members as processes, and their event logs
 //! - [`kafka`]: a raw Kafka protocol client, and members that use Kafka's own libraries
+//! - [`schemas`]: programs that use the registry through other makers' serializers
 //! - [`floods`]: handshakes and wrong passwords at a steady rate
 //! - [`http2`]: frames that no client library sends
 //! - [`links`]: proxies between brokers, which can cut each direction separately
@@ -45,6 +46,7 @@ pub mod program;
 pub mod python;
 pub mod replicas;
 pub mod scenario;
+pub mod schemas;
 pub mod secure;
 pub mod small_disk;
 pub mod sqs;

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
-use serde_json::Value;
+use anyhow::Result;
 
 use crate::cluster::Broker;
 use crate::python;
@@ -22,11 +21,7 @@ pub fn programs() -> PathBuf {
 
 /// Returns the address of a started broker's SQS listener.
 pub fn address(broker: &Broker) -> Result<String> {
-    let addresses: Value = serde_json::from_slice(&std::fs::read(broker.data_dir().join("addresses.json"))?)?;
-    let address = addresses["sqs"]
-        .as_str()
-        .context("the broker has no SQS listener")?;
-    Ok(address.to_owned())
+    broker.bound("sqs")
 }
 
 /// Returns the [isolated](isolate) command that runs one of the Python [`programs`].

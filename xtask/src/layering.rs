@@ -26,7 +26,13 @@ const PURE: &[&str] = &[
 ];
 
 /// Crates without protocol rules that do no I/O either.
-const PURE_BELOW: &[&str] = &["tidelog-kafka", "tidelog-record", "tidelog-sqs", "tidelog-types"];
+const PURE_BELOW: &[&str] = &[
+    "tidelog-kafka",
+    "tidelog-record",
+    "tidelog-schema",
+    "tidelog-sqs",
+    "tidelog-types",
+];
 
 /// Clippy's settings for [`PURE`] and [`PURE_BELOW`]. Each of those crates links its `clippy.toml`
 /// to this file.
@@ -54,7 +60,12 @@ const NOT_FOR_CLIENTS: &[&str] = &[
 ];
 
 /// The crates that serve a protocol. Outside their tests they may use only the core's services.
-const FRONT_ENDS: &[&str] = &["crates/broker-grpc", "crates/broker-kafka", "crates/broker-sqs"];
+const FRONT_ENDS: &[&str] = &[
+    "crates/broker-grpc",
+    "crates/broker-kafka",
+    "crates/broker-registry",
+    "crates/broker-sqs",
+];
 
 /// The workspace crates that each workspace crate may depend on.
 const MAY_NAME: &[(&str, &[&str])] = &[
@@ -62,6 +73,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-record", &["types"]),
     ("tidelog-kafka", &["types"]),
     ("tidelog-sqs", &[]),
+    ("tidelog-schema", &["types", "record"]),
+    ("tidelog-registry", &["types", "record", "cluster", "schema"]),
     ("tidelog-cluster", &["types"]),
     ("tidelog-coordinator", &["types"]),
     ("tidelog-group", &["types", "coordinator"]),
@@ -112,6 +125,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "transaction",
             "log",
             "replica",
+            "registry",
             "storage",
             "proto",
             "metadata",
@@ -132,6 +146,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "group",
             "share",
             "transaction",
+            "registry",
             "proto",
             "metadata",
             "broker",
@@ -157,6 +172,10 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         &["types", "cluster", "share", "sqs", "broker", "broker-net"],
     ),
     (
+        "tidelog-broker-registry",
+        &["types", "cluster", "registry", "broker", "broker-net"],
+    ),
+    (
         "tidelog-broker-server",
         &[
             "types",
@@ -173,14 +192,16 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "broker-net",
             "broker-grpc",
             "broker-kafka",
+            "broker-registry",
             "broker-sqs",
+            "registry",
         ],
     ),
     (
         "tidelog-client",
         &["types", "producer", "record", "proto", "tls", "ports"],
     ),
-    ("tidelog-toolkit", &["types", "client"]),
+    ("tidelog-toolkit", &["types", "client", "schema"]),
     ("tidelog-console", &["types", "client", "toolkit"]),
     (
         "tidelog",
@@ -189,6 +210,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "console",
             "types",
             "record",
+            "schema",
             "group",
             "cluster",
             "log",

@@ -21,6 +21,7 @@ fn numbers() -> impl Iterator<Item = String> {
         ('K', 37..=39),
         ('P', 40..=41),
         ('Q', 1..=13),
+        ('S', 1..=7),
     ];
     let invariants = kinds
         .into_iter()

@@ -152,10 +152,14 @@ fn built_apart(runner: Runner) -> Result<()> {
             ("tidelog-replica", "tidelog-replica/mutants"),
             ("tidelog-transaction", "tidelog-transaction/mutants"),
             ("tidelog-cluster", "tidelog-cluster/mutants"),
+            ("tidelog-registry", "tidelog-registry/mutants"),
             ("tidelog-broker", "tidelog-broker/mutants"),
             ("tidelog-broker-server", "tidelog-broker-server/mutants"),
             // These features match the earlier build, so dependencies are not recompiled.
-            (PROGRAM, "tokio/test-util,rustix/param,rustix/pty"),
+            (
+                PROGRAM,
+                "tokio/test-util,rustix/param,rustix/pty,tidelog-client/avro",
+            ),
         ] {
             tests.args(["--package", package, "--features", features]);
         }

@@ -84,6 +84,10 @@ fn print(report: &Report, took: Duration) {
             counts.stored, counts.repeated_sends, counts.deliveries
         );
     }
+    println!(
+        "{} schemas kept their ids, and their topic stored no bad record",
+        report.schemas
+    );
     for counts in &report.copies {
         let name = format!("copied by {}", counts.library);
         println!(

@@ -16,6 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 #[derive(Debug, Clone)]
 pub struct Api {
     address: String,
+    /// The beginning of all paths.
+    root: &'static str,
     source: Ipv4Addr,
     /// Header lines, each with its CR LF.
     headers: String,
@@ -35,9 +37,24 @@ impl Api {
     pub fn of(broker: &Broker) -> Self {
         Self {
             address: broker.http_address(),
+            root: "/api/v1/",
             source: Ipv4Addr::LOCALHOST,
             headers: String::new(),
         }
+    }
+
+    /// Calls a broker's schema registry without a login.
+    pub fn of_registry(broker: &Broker) -> Result<Self> {
+        Self::of_listener(broker, "registry")
+    }
+
+    /// Calls one of a broker's [optional listeners](Broker::bound) without a login.
+    pub fn of_listener(broker: &Broker, listener: &str) -> Result<Self> {
+        Ok(Self {
+            address: broker.bound(listener)?,
+            root: "/",
+            ..Self::of(broker)
+        })
     }
 
     /// Returns a caller that also sends this header.
@@ -68,6 +85,7 @@ impl Api {
     pub fn begin(&self, method: &str, path: &str, body_bytes: usize) -> Result<TcpStream> {
         let Self {
             address,
+            root,
             source,
             headers,
         } = self;
@@ -80,7 +98,7 @@ impl Api {
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
         let head = format!(
-            "{method} /api/v1/{path} HTTP/1.0\r\nHost: {address}\r\n{headers}{kind}Content-Length: {body_bytes}\r\n\r\n"
+            "{method} {root}{path} HTTP/1.0\r\nHost: {address}\r\n{headers}{kind}Content-Length: {body_bytes}\r\n\r\n"
         );
         stream.write_all(head.as_bytes())?;
         Ok(stream)

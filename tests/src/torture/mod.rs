@@ -9,7 +9,7 @@
 //!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
 //!    trimmed, extended, deleted, restored and recreated. A queue's [`workers`] work off the first.
 //!    Two [`ordered`] queues have message ids, and one of them is used through SQS.
-//!    [`copiers`] in Rust, librdkafka and Java use transactions.
+//!    [`copiers`] in Rust, librdkafka and Java use transactions. The [`registrar`] adds schemas.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
 //!    unreadable, flips bits in them, and rolls back the metadata leader's disk. It also kills
@@ -35,6 +35,7 @@ pub mod nemesis;
 pub mod ordered;
 pub mod readers;
 pub mod recorder;
+pub mod registrar;
 mod reshape;
 mod rollback;
 pub mod security;
@@ -168,6 +169,8 @@ pub struct Report {
     pub ordered: Vec<(&'static str, OrderedCounts)>,
     /// The results of the programs with transactions.
     pub copies: Vec<CopyCounts>,
+    /// Number of schemas that were registered.
+    pub schemas: usize,
     /// Acknowledged records of the compacted topic.
     pub keyed: u64,
     /// Number of changes to the constantly changing topic, by kind.
@@ -208,6 +211,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
     let mut ordered = OrderedQueues::start(&cluster, &client, (sqs, plan.security), &stop).await?;
     let mut copiers = Copiers::start(&client, clients.libraries(plan.security)?, &stop).await?;
+    let mut registrar = registrar::Registrar::start(&client, &stop).await?;
     let senders = Senders::start(&clients, &topic, &recorder, &stop);
     let keys = Keys::start(&client, &stop).await?;
     let mut changes = Changes::start(&client, plan.seed, &stop).await?;
@@ -229,6 +233,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 churn.failed().boxed_local(),
                 ordered.failed().boxed_local(),
                 copiers.failed().boxed_local(),
+                registrar.failed().boxed_local(),
             ]) => {
                 let folder = nemesis.keep();
                 return Err(error.context(format!("the brokers' data and logs are in {}", folder.display())));
@@ -255,6 +260,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         workers,
         ordered,
         copiers,
+        registrar,
         stop,
     })
     .await?;

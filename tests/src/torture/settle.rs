@@ -57,6 +57,7 @@ pub struct ActiveRun {
     pub workers: Workers,
     pub ordered: OrderedQueues,
     pub copiers: Copiers,
+    pub registrar: super::registrar::Registrar,
     /// Stops the producers and readers.
     pub stop: CancellationToken,
 }
@@ -112,6 +113,7 @@ impl ActiveRun {
         let queue = self.workers.settle().await?;
         let ordered = self.ordered.settle().await?;
         let copies = self.copiers.settle().await?;
+        let schemas = self.registrar.settle().await?;
         self.members.leave().await?;
         record_committed_offsets(&self.client, &self.topic, &self.recorder).await;
         self.recorder.note(EventKind::GroupSettled {
@@ -133,6 +135,7 @@ impl ActiveRun {
             queue,
             ordered,
             copies,
+            schemas,
             keyed,
             changes,
             security_changes,

@@ -71,6 +71,11 @@ async fn records_are_listed_searched_followed_and_shown_as_text() -> Result<()> 
 }
 
 #[tokio::test]
+async fn records_with_a_schema_are_shown_found_and_published_as_json() -> Result<()> {
+    run("schemas", Cluster::start(1).await?).await
+}
+
+#[tokio::test]
 async fn overview_names_a_dead_broker_and_a_slow_member() -> Result<()> {
     run("overview", Cluster::start(3).await?).await
 }

@@ -30,6 +30,7 @@ const DOCUMENTS: &[&str] = &[
     "docs/topics.md",
     "docs/consumer-groups.md",
     "docs/transactions.md",
+    "docs/schemas.md",
     "docs/operations.md",
     "docs/moving-partitions.md",
     "docs/backup.md",
@@ -76,9 +77,9 @@ const ELSEWHERE: &[(&str, &str)] = &[
 /// Timeout for the commands of one document, in seconds.
 const TIMEOUT_S: &str = "300";
 /// The ports on which the documents' brokers listen.
-const PORTS: [u16; 18] = [
+const PORTS: [u16; 21] = [
     7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 7471, 7472, 7473, 9092, 9192, 9292, 9324, 9424,
-    9524,
+    9524, 8081, 8181, 8281,
 ];
 
 #[test]

@@ -32,6 +32,7 @@ mod releases;
 mod retention;
 mod revoked;
 mod rights;
+mod schemas;
 mod secure_clients;
 mod securing;
 mod services;

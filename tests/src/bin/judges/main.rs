@@ -20,6 +20,7 @@ mod mirror_maker;
 mod moto;
 mod node;
 mod security;
+mod serializers;
 mod sqs_clients;
 
 use std::path::Path;
@@ -77,6 +78,8 @@ enum Judge {
     ExactlyOnce,
     /// Logins of Java, franz-go, sarama and kafkajs; users, ACLs and quotas by Kafka's tools
     Security,
+    /// Confluent's serializers for Python and JavaScript, and franz-go's registry client
+    Serializers,
     /// boto3, awscli, Celery, sqs-consumer, Go's SDK and Spring Cloud AWS, while brokers are killed
     SqsClients,
     /// The SQS tests of moto, a mock of AWS
@@ -135,6 +138,7 @@ impl Judge {
             Self::MirrorMaker => mirror_maker::judge(folder).await,
             Self::ExactlyOnce => exactly_once::judge(only).await,
             Self::Security => security::judge(folder, only).await,
+            Self::Serializers => serializers::judge(folder, only).await,
             Self::SqsClients => sqs_clients::judge(folder, only).await,
             Self::Moto => moto::judge(folder, only).await,
         }

@@ -15,6 +15,7 @@ mod payload;
 mod plot;
 mod process;
 mod queue;
+mod schemas;
 mod security;
 mod space;
 mod table;
@@ -89,6 +90,15 @@ enum Measurement {
     Kafka(kafka::Options),
     /// Small transactions a second, compared with Apache Kafka
     Transactions(kafka::transactions::Options),
+    /// A flood of Avro records, with and without the topic's check
+    Schemas {
+        /// Duration of each flood
+        #[arg(long, default_value_t = 5)]
+        seconds: u64,
+        /// How many times each topic is measured
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+        rounds: u32,
+    },
     /// Throughput of librdkafka compared with Tidelog's own client, at the same batch size
     Librdkafka {
         /// Number of 1 KiB records that each client sends and reads in a round
@@ -222,6 +232,7 @@ async fn run() -> Result<()> {
             versions::measure(against.as_deref(), (seconds, rounds), &partitions, &record_sizes).await
         }
         Measurement::Kafka(options) => kafka::measure(&options).await,
+        Measurement::Schemas { seconds, rounds } => schemas::measure(seconds, rounds).await,
         Measurement::Transactions(options) => kafka::transactions::measure(&options).await,
         Measurement::Throughput {
             seconds,

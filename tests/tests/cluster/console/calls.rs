@@ -73,6 +73,11 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
     for words in ["user create u", "token create u", "acl add u read topic:t"] {
         Program::of(&cluster).ok(&words.split(' ').collect::<Vec<_>>())?;
     }
+    let schema = tidelog_tests::schemas::examples()
+        .join("order.avsc")
+        .display()
+        .to_string();
+    Program::of(&cluster).ok(&["schema", "register", "t-value", &schema])?;
     let mut unchecked = BTreeSet::new();
     for (path, item) in file["paths"].as_object().context("paths")? {
         let methods = item.as_object().context("a path")?.keys();
@@ -90,6 +95,10 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
             json!({"name": "q", "topics": ["t"], "attempts": 3}),
         ),
         ("post /topics/{topic}/records".to_owned(), record),
+        (
+            "post /topics/{topic}/records".to_owned(),
+            json!({"value_json": {"id": 1, "customer": "ada"}}),
+        ),
         ("post /queues/{queue}/receive".to_owned(), json!({"wait": "25s"})),
         (
             "post /queues/{queue}/ack".to_owned(),
@@ -135,6 +144,7 @@ async fn every_response_matches_the_openapi_file() -> Result<()> {
             ("{user}", "u"),
             ("{partition}", "0"),
             ("{offset}", "0"),
+            ("{id}", "1"),
         ];
         let path = parts
             .iter()

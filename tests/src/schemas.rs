@@ -1,0 +1,115 @@
+//! The schema registry, and programs that use it through other makers' serializers.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::program::{Program, stderr};
+use crate::python;
+
+/// The flags that give a broker the registry's listener on any free port.
+pub const LISTEN: [&str; 2] = ["--registry-listen", "127.0.0.1:0"];
+
+/// The endings of the topics that the programs use. `line` holds a nested Protobuf message.
+const KINDS: [&str; 4] = ["avro", "protobuf", "json", "line"];
+
+/// Returns the folder with `order.avsc`, `order.proto` and `order.json`.
+pub fn examples() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/schemas")
+}
+
+/// Returns the folder of the programs. Each takes `URLS SCHEMAS PREFIX [RECORDS]`. Without records
+/// it prints the base64 of one for each kind of topic. It decodes records that are given in hex.
+pub fn programs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/schemas")
+}
+
+/// Returns the registry's URLs, with commas between them. Each begins with `start`.
+pub fn urls(cluster: &Cluster, start: &str) -> Result<String> {
+    let urls = cluster
+        .brokers()
+        .iter()
+        .map(|broker| Ok(format!("{start}{}", broker.bound("registry")?)));
+    Ok(urls.collect::<Result<Vec<_>>>()?.join(","))
+}
+
+/// Returns the command of the program that uses Confluent's serializers for Python.
+pub fn python_program(scratch: &Path) -> Result<impl Fn() -> Command + use<>> {
+    let environment = python::environment(scratch, &programs().join("requirements.txt"))?;
+    Ok(move || {
+        let mut command = Command::new(environment.join("bin/python"));
+        command.arg("-B").arg(programs().join("serializers.py"));
+        command
+    })
+}
+
+/// Has a program write a record of each kind, which `tidelog consume` must show. Then the program
+/// must read what `tidelog produce` wrote. The topics' names begin with `prefix`.
+pub fn exchange(tidelog: &Program, program: &dyn Fn() -> Command, urls: &str, prefix: &str) -> Result<()> {
+    let run = |records: Option<String>| -> Result<Value> {
+        let output = program()
+            .arg(urls)
+            .arg(examples())
+            .arg(prefix)
+            .args(records)
+            .output()?;
+        ensure!(output.status.success(), "{}", stderr(&output));
+        Ok(serde_json::from_slice(&output.stdout)?)
+    };
+    let sample = |kind, name| {
+        if kind == "line" {
+            json!({"sku": name})
+        } else {
+            json!({"id": 7, "customer": name})
+        }
+    };
+    let (written, mut ours) = (run(None)?, json!({}));
+    for kind in KINDS {
+        let topic = &format!("{prefix}-{kind}");
+        let produce = |flags: &[&str], input: Value| {
+            let output =
+                tidelog.run_with_input(&[&["produce", topic], flags].concat(), &input.to_string())?;
+            ensure!(output.status.success(), "{topic}: {}", stderr(&output));
+            Ok(())
+        };
+        tidelog.ok(&[
+            "topic",
+            "create",
+            topic,
+            "-p",
+            "1",
+            "-c",
+            "value.schema.validation=record",
+        ])?;
+        produce(&["-i", "json"], json!({"value_base64": written[kind]}))?;
+        produce(
+            if kind == "line" {
+                &["--message", "Order.Line"]
+            } else {
+                &[]
+            },
+            sample(kind, "ours"),
+        )?;
+        let reading = ["consume", topic, "--from", "beginning", "-n", "2"];
+        let shown = tidelog.json_lines(&reading)?;
+        ensure!(
+            shown == [sample(kind, "theirs"), sample(kind, "ours")],
+            "{topic}: {shown:?}"
+        );
+        ours[kind] = hex::encode(
+            tidelog
+                .run(&["consume", topic, "--from", "1", "-n", "1", "-o", "raw"])?
+                .stdout,
+        )
+        .into();
+    }
+    let read = run(Some(ours.to_string()))?;
+    ensure!(
+        KINDS.iter().all(|kind| read[kind] == sample(kind, "ours")),
+        "{read}"
+    );
+    Ok(())
+}
