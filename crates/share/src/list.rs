@@ -157,8 +157,8 @@ impl List {
     }
 
     /// True if delivering these records to their holder would break their key's order, because
-    /// another of the key has gone to another worker (Q7). Their own lock proves nothing: one that
-    /// had ended may run again after a failover (S6).
+    /// an older one of the key has gone to another worker (Q7). Their own lock proves nothing, nor
+    /// does that of a newer record: one that had ended may run again after a failover (S6).
     pub(crate) fn is_overtaken(&self, span: Span, state: &State) -> bool {
         let Some(key) = self.index.key(span.last, state) else {
             return false;
@@ -168,7 +168,8 @@ impl List {
         let is_running = state.is_acquired(self.index.now);
         let mut open = self.index.of_key(key).map(grant_of);
         let oldest = open.find(|grant| grant.is_some() || !is_running);
-        let mut others = self.index.locks_of_key(key).map(grant_of).chain(oldest);
+        let older = self.index.locks_of_key(key).filter(|last| *last < span.last);
+        let mut others = older.map(grant_of).chain(oldest);
         others.any(|grant| grant != state.grant)
     }
 

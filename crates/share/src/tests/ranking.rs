@@ -139,6 +139,20 @@ fn repeated_request_keeps_its_record_after_a_redrive_of_its_key() {
 }
 
 #[test]
+fn repeated_request_keeps_its_record_if_a_failover_revives_a_newer_lock() {
+    let mut rig = with_keys(&[(ORDER, "key")], &["a", "a"]);
+    let earlier = together(&mut rig, 2);
+    assert_eq!(offsets(&rig.receive_by(earlier)), [0, 1]);
+    rig.pass(LOCK);
+    let mut request = together(&mut rig, 1);
+    request.max_records = 1;
+    assert_eq!(offsets(&rig.receive_by(request.clone())), [0]);
+    rig.fail_over(0);
+    assert_eq!(rig.phase(1), Phase::Acquired);
+    assert_eq!(offsets(&rig.receive_by(request)), [0]);
+}
+
+#[test]
 fn scan_goes_past_a_hot_key_and_its_backlog_is_no_hindrance() {
     let limits = Limits {
         lookahead_records: 8,
