@@ -17,8 +17,8 @@
 mod step;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -68,6 +68,8 @@ struct Logs {
 /// Compaction state of one log.
 #[derive(Default)]
 struct Log {
+    /// A move can replace a replica with an empty one between two checks (P40).
+    replica: Weak<Partition>,
     cleaned: CleanerState,
     /// Set if the last pass did not complete. Holds the topic's policy at that time and the
     /// earliest time for the next pass. If the policy changes, the next pass does not wait.
@@ -113,6 +115,13 @@ impl ReplicaManager {
         let damage = self.context.store.damage();
         for (partition, policy) in compacted {
             let log = logs.by_id.entry(partition.id()).or_default();
+            let replica = Arc::downgrade(&partition);
+            if !log.replica.ptr_eq(&replica) {
+                *log = Log {
+                    replica,
+                    ..Log::default()
+                };
+            }
             let moment = self.clock().expiry_ms().map(|now_ms| Moment {
                 now_ms,
                 since_ms: *logs.since_ms.get_or_insert(now_ms),
@@ -465,6 +474,19 @@ mod tests {
         append(&rig, id, &["a", "d", "e"]).await;
         rig.manager.compaction_round(&mut logs).await;
         assert_eq!(left(&rig, id).await, [4, 6, 7, 8, 9]);
+    }
+
+    #[tokio::test]
+    async fn p40_new_replica_is_not_taken_for_compacted_like_the_former() {
+        let (former, former_id) = compacted(&[&["a"], &["b"], &["c"]]).await;
+        let mut logs = Logs::default();
+        former.manager.compaction_round(&mut logs).await;
+        let (new, id) = compacted(&[&["a"], &["a"], &["a"]]).await;
+        // Each rig makes up its own ids.
+        let state = logs.by_id.remove(&former_id).unwrap();
+        logs.by_id.insert(id, state);
+        new.manager.compaction_round(&mut logs).await;
+        assert_eq!(left(&new, id).await, [2]);
     }
 
     #[tokio::test]

@@ -32,6 +32,8 @@ pub(super) struct Compaction {
     logs: BTreeMap<TopicIdPartition, CleanerState>,
     check_at: Duration,
     is_running: bool,
+    /// The replicas that were deleted while the pass runs.
+    deleted: Vec<TopicIdPartition>,
     /// Time of the first check. It stands for append times that are unknown.
     since_ms: Option<i64>,
     /// A finished compaction pass whose writes may not be durable yet, with the sequence number of
@@ -48,6 +50,15 @@ pub(crate) struct Pass {
     left: RetainedStats,
     /// Replacements for the batches that lose records.
     batches: Vec<Batch>,
+}
+
+impl Compaction {
+    /// Drops all that belongs to a deleted replica, because a move may bring a new one (P40).
+    pub(super) fn forget(&mut self, id: TopicIdPartition) {
+        self.logs.remove(&id);
+        self.written.take_if(|(_, pass)| pass.partition == id);
+        self.deleted.extend(self.is_running.then_some(id));
+    }
 }
 
 impl Process {
@@ -161,7 +172,8 @@ impl Process {
     pub(super) fn compact(&mut self, mut pass: Pass, context: &mut Context) {
         self.compaction.is_running = false;
         let id = pass.partition;
-        let Some(partition) = self.replicas.get(&id) else {
+        let was_deleted = std::mem::take(&mut self.compaction.deleted).contains(&id);
+        let Some(partition) = self.replicas.get(&id).filter(|_| !was_deleted) else {
             return;
         };
         let now = partition.replica.cleanable_range();

@@ -235,6 +235,7 @@ impl Process {
             }
             self.notify_coordinators(CoordinatorEvent::Resigned(id), context);
             self.retention_schedule.forget(id);
+            self.compaction.forget(id);
             self.disk.delete(id);
         }
     }
