@@ -11,6 +11,16 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
         ErrorCode::DiskFull => ErrorCode::StorageError,
         // No Kafka request names an expected offset.
         ErrorCode::OffsetMismatch => ErrorCode::InvalidRequest,
+        // No Kafka request is about the registry.
+        ErrorCode::UnknownSubject
+        | ErrorCode::UnknownSchemaVersion
+        | ErrorCode::UnknownSchema
+        | ErrorCode::InvalidSchema
+        | ErrorCode::IncompatibleSchema
+        | ErrorCode::SchemaReferenced
+        | ErrorCode::SchemaChangeForbidden
+        | ErrorCode::SchemaDeleted
+        | ErrorCode::SchemaNotDeleted => ErrorCode::InvalidRequest,
         // These errors are used only between brokers.
         ErrorCode::StaleBrokerEpoch | ErrorCode::InvalidUpdateVersion | ErrorCode::IneligibleReplica => {
             ErrorCode::UnknownServerError
