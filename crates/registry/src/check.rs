@@ -179,7 +179,7 @@ impl<'a> Pass<'a> {
         };
         let others = match culprits.len() - 1 {
             0 => String::new(),
-            more => format!(" ({} of the batch are refused too)", plural(more, "other record")),
+            more => format!(" (refused too: {} of the batch)", plural(more, "other record")),
         };
         let refusal = Refusal::new(
             ErrorCode::InvalidRecord,

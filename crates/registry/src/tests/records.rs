@@ -115,7 +115,7 @@ async fn id_must_be_a_live_version_of_the_topics_subject() {
         .unwrap_err();
     assert_eq!(refusal.records, [1, 2]);
     assert!(
-        refusal.message.contains("no live version of orders-value"),
+        refusal.message.contains("not a live version of orders-value"),
         "{refusal}"
     );
     let keys = produce_as(&one, rules("key", "id").unwrap(), Compression::None, &[GOOD]).await;
