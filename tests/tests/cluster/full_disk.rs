@@ -101,7 +101,12 @@ impl FullDiskCluster {
     /// Sends to both topics as fast as possible, until a record is refused or `enough` have been
     /// sent. Waits for every outcome, and returns the first refusal.
     async fn fill(&mut self, partitions: &[u32], enough: usize) -> Result<Option<String>> {
-        let producer = self.producer().await?;
+        let producer = if enough == usize::MAX {
+            self.producer().await?
+        } else {
+            // No refusal is awaited, so a busy machine may take its time.
+            self.client.producer().delivery_timeout(TIMEOUT).build().await?
+        };
         let mut in_flight = FuturesUnordered::new();
         let (mut refused, mut sent) = (None, 0);
         loop {
