@@ -101,12 +101,16 @@ impl FullDiskCluster {
     /// Sends to both topics as fast as possible, until a record is refused or `enough` have been
     /// sent. Waits for every outcome, and returns the first refusal.
     async fn fill(&mut self, partitions: &[u32], enough: usize) -> Result<Option<String>> {
-        let producer = if enough == usize::MAX {
-            self.producer().await?
-        } else {
-            // No refusal is awaited, so a busy machine may take its time.
-            self.client.producer().delivery_timeout(TIMEOUT).build().await?
-        };
+        let producer = self.producer().await?;
+        self.fill_by(&producer, partitions, enough).await
+    }
+
+    async fn fill_by(
+        &mut self,
+        producer: &Producer,
+        partitions: &[u32],
+        enough: usize,
+    ) -> Result<Option<String>> {
         let mut in_flight = FuturesUnordered::new();
         let (mut refused, mut sent) = (None, 0);
         loop {
@@ -445,7 +449,10 @@ async fn follower_with_full_disk_leaves_and_rejoins_isr() -> Result<()> {
     ensure!(!led_elsewhere.is_empty(), "{topic:?} {other:?}");
 
     // 240 MB: more than the small disk can hold, but less than the others can.
-    let refused = fixture.fill(&led_elsewhere, 15_000).await?;
+    let patient = fixture.client.producer().delivery_timeout(TIMEOUT);
+    let refused = fixture
+        .fill_by(&patient.build().await?, &led_elsewhere, 15_000)
+        .await?;
     ensure!(refused.is_none(), "the others have room: {refused:?}");
     eprintln!("bytes free: {:?}", fixture.free());
     fixture.ensure_all_running()?;
