@@ -46,6 +46,22 @@ pub fn python_program(scratch: &Path) -> Result<impl Fn() -> Command + use<>> {
     })
 }
 
+/// Creates the topics of an [`exchange`], which check their records.
+pub fn create_topics(tidelog: &Program, prefix: &str) -> Result<()> {
+    for topic in KINDS.map(|kind| format!("{prefix}-{kind}")) {
+        tidelog.ok(&[
+            "topic",
+            "create",
+            &topic,
+            "-p",
+            "1",
+            "-c",
+            "value.schema.validation=record",
+        ])?;
+    }
+    Ok(())
+}
+
 /// Has a program write a record of each kind, which `tidelog consume` must show. Then the program
 /// must read what `tidelog produce` wrote. The topics' names begin with `prefix`.
 pub fn exchange(tidelog: &Program, program: &dyn Fn() -> Command, urls: &str, prefix: &str) -> Result<()> {
@@ -75,15 +91,6 @@ pub fn exchange(tidelog: &Program, program: &dyn Fn() -> Command, urls: &str, pr
             ensure!(output.status.success(), "{topic}: {}", stderr(&output));
             Ok(())
         };
-        tidelog.ok(&[
-            "topic",
-            "create",
-            topic,
-            "-p",
-            "1",
-            "-c",
-            "value.schema.validation=record",
-        ])?;
         produce(&["-i", "json"], json!({"value_base64": written[kind]}))?;
         produce(
             if kind == "line" {

@@ -53,10 +53,12 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
             command
         };
         let urls = schemas::urls(&closed, &format!("https://service:{password}@"))?;
+        schemas::create_topics(&secure::admin(&closed), name)?;
         schemas::exchange(&secure::admin(&closed), &trusting, &urls, name)
             .with_context(|| format!("{name}, secure"))?;
         for id in 1..=3 {
             let (urls, prefix) = (schemas::urls(&open, "http://")?, format!("{name}{id}"));
+            schemas::create_topics(&Program::of(&open), &prefix)?;
             open.broker(id).kill()?;
             schemas::exchange(&Program::of(&open), &program, &urls, &prefix)
                 .with_context(|| format!("{name}, without broker {id}"))?;

@@ -228,6 +228,7 @@ async fn python_and_rust_and_the_command_line_read_each_other() -> Result<()> {
     let python = schemas::python_program(Path::new(env!("CARGO_TARGET_TMPDIR")))?;
     let cluster = start(1, &[]).await?;
     let tidelog = &Program::of(&cluster);
+    schemas::create_topics(tidelog, "orders")?;
     schemas::exchange(tidelog, &python, &schemas::urls(&cluster, "http://")?, "orders")?;
     let example = |name: &str| -> Result<String> {
         let output = Command::new(examples()?.join(name))
