@@ -90,10 +90,10 @@ impl Writer {
         subject: String,
         message: Option<&str>,
     ) -> Result<Option<Self>> {
-        let resolved = match admin.known_schema(&SchemaName::Latest(subject.clone())).await {
-            Ok(KnownSchema::Found(resolved)) => *resolved,
-            Err(error) if !error.is_denied() => return Err(error),
-            _ => return Ok(None),
+        // A producer may describe its topic, so a denial is about a reference, and a schema exists.
+        let KnownSchema::Found(resolved) = admin.known_schema(&SchemaName::Latest(subject.clone())).await?
+        else {
+            return Ok(None);
         };
         Ok(Some(Self {
             name: format!(
@@ -103,7 +103,7 @@ impl Writer {
             id: resolved.schema.id,
             message: message.map(str::to_owned),
             is_bare: resolved.validation == SchemaValidation::Json,
-            model: models.load(resolved).await,
+            model: models.load(*resolved).await,
         }))
     }
 

@@ -99,5 +99,19 @@ async fn subjects_take_the_rights_of_their_topics() -> Result<()> {
     let shown = |token: &str| Api::of(broker).with_token(token).get("topics/orders/records/0/0");
     assert_eq!(shown(&token("auditor")?)?["value_json"], json!({"id": 1}));
     assert!(shown(&token_of_reader)?.get("value_json").is_none());
+
+    // A schema with a hidden reference must not pass for no schema.
+    let references = json!([{"name": "o.json", "subject": "secret-value", "version": 1}]);
+    let version = json!({"subject": "orders-value", "version": 2, "id": 9, "schemaType": "JSON", "schema": r#"{"$ref":"o.json"}"#, "references": references});
+    assert!(
+        admin
+            .run_with_input(&["schema", "import"], &json!([version]).to_string())?
+            .status
+            .success()
+    );
+    let publisher = Api::of(broker).with_token(&token("writer")?);
+    publisher
+        .call("POST", "topics/orders/records", r#"{"value_json":{}}"#)?
+        .is_refusal(403, "topic:secret")?;
     Ok(())
 }
