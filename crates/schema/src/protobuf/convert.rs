@@ -5,6 +5,7 @@ use std::io;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{DynamicMessage, MessageDescriptor};
+use serde_path_to_error::{Path, Segment, Track};
 use tidelog_types::Printable;
 
 use super::model::{MessageId, Model};
@@ -48,8 +49,10 @@ pub(crate) fn encode(
         return Err(Mismatch::too_large());
     }
     let mut parser = serde_json::Deserializer::from_str(json);
-    let message =
-        DynamicMessage::deserialize(model.messages[id].descriptor.clone(), &mut parser).map_err(cause)?;
+    let mut track = Track::new();
+    let tracked = serde_path_to_error::Deserializer::new(&mut parser, &mut track);
+    let message = DynamicMessage::deserialize(model.messages[id].descriptor.clone(), tracked)
+        .map_err(|error| placed(cause(error), &track.path()))?;
     let mut payload = message.encode_to_vec();
     check(model, id, &payload, &mut Steps::for_record(payload.len()))?;
     sort_maps(&model.messages[id].descriptor, &mut payload);
@@ -106,9 +109,17 @@ fn any_depth(json: &Json<'_>) -> u64 {
     u64::from(json.get("@type").is_some()) + inner.map(any_depth).max().unwrap_or(0)
 }
 
+fn placed(error: Mismatch, path: &Path) -> Mismatch {
+    path.iter().rev().fold(error, |error, segment| match segment {
+        Segment::Seq { index } => error.in_item(*index),
+        Segment::Map { key } => error.in_field(key),
+        Segment::Enum { .. } | Segment::Unknown => error,
+    })
+}
+
 fn cause(error: impl ToString) -> Mismatch {
     let text: String = error.to_string().chars().take(300).collect();
-    Mismatch::new(format!("does not fit its message: {}", Printable(&text)))
+    Mismatch::new(format!("does not fit the schema: {}", Printable(&text)))
 }
 
 /// A buffer, and its maximum size.
