@@ -124,6 +124,7 @@ impl FrontEnd {
             calls: self.services.schemas.calls(&caller),
             query: Query(head.uri.query().unwrap_or_default()),
             body: &body,
+            client: text_of(head, &header::HeaderName::from_static("confluent-client-version")),
         };
         Box::pin(self.dispatch(&caller, &call, route)).await
     }

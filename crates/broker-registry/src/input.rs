@@ -103,7 +103,7 @@ impl SchemaBody {
         )
     }
 
-    pub(crate) fn into_draft(self, query: &Query<'_>) -> Result<Draft, Error> {
+    pub(crate) fn into_draft(self, normalize: bool) -> Result<Draft, Error> {
         let rules = self
             .rule_set
             .into_iter()
@@ -137,7 +137,7 @@ impl SchemaBody {
                 .ok_or_else(|| invalid("the request has no \"schema\"".to_owned()))?,
             references: references.collect::<Result<_, Error>>()?,
             metadata: self.metadata.unwrap_or_default(),
-            normalize: query.flag("normalize"),
+            normalize,
         })
     }
 }

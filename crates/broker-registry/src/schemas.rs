@@ -15,11 +15,19 @@ pub(crate) struct Call<'a> {
     pub(crate) calls: Calls,
     pub(crate) query: Query<'a>,
     pub(crate) body: &'a [u8],
+    /// The header `Confluent-Client-Version`, such as `python/2.16.0`.
+    pub(crate) client: &'a str,
 }
 
 impl Call<'_> {
     fn with_deleted(&self) -> bool {
         self.query.flag("deleted")
+    }
+
+    /// Confluent's serializer for JavaScript sends map entries in their places, but does not count
+    /// them in message indexes. Those are right only once the entries are last.
+    fn normalizes(&self) -> bool {
+        self.query.flag("normalize") || self.client.starts_with("javascript/")
     }
 
     fn is_serialized(&self) -> bool {
@@ -125,7 +133,7 @@ impl Call<'_> {
 
     pub(crate) async fn register(&self, subject: &Subject) -> Result<Body, Error> {
         let body: SchemaBody = input::json(self.body)?;
-        let (place, draft) = (body.place(), body.into_draft(&self.query)?);
+        let (place, draft) = (body.place(), body.into_draft(self.normalizes())?);
         let version = match place {
             (None, None) => self.calls.register(subject, &draft).await?.version,
             (Some(id), version) => {
@@ -148,13 +156,13 @@ impl Call<'_> {
     }
 
     pub(crate) async fn look_up(&self, subject: &Subject) -> Result<Body, Error> {
-        let draft = input::json::<SchemaBody>(self.body)?.into_draft(&self.query)?;
+        let draft = input::json::<SchemaBody>(self.body)?.into_draft(self.normalizes())?;
         let version = self.calls.look_up(subject, &draft, self.with_deleted()).await?;
         Ok(output::json(&ShownSchema::of(&version, self.is_serialized())))
     }
 
     pub(crate) async fn check(&self, subject: &Subject, against: Option<Which>) -> Result<Body, Error> {
-        let draft = input::json::<SchemaBody>(self.body)?.into_draft(&self.query)?;
+        let draft = input::json::<SchemaBody>(self.body)?.into_draft(self.normalizes())?;
         let is_verbose = self.query.flag("verbose");
         let reasons = match self.calls.check(subject, &draft, against).await {
             Err(invalid) if is_verbose && invalid.code == ErrorCode::InvalidSchema => vec![invalid.message],

@@ -10,7 +10,13 @@ const client = new sr.SchemaRegistryClient({ baseURLs: urls.split(',') });
 const { VALUE } = sr.SerdeType;
 
 // The descriptor of order.proto, as protoc makes it.
-const field = (name, number, type) => ({ name, number, type: `TYPE_${type}`, label: 'LABEL_OPTIONAL' });
+const field = (name, number, type) => ({
+  name,
+  jsonName: name,
+  number,
+  type: `TYPE_${type}`,
+  label: 'LABEL_OPTIONAL',
+});
 const list = (name, number, message) => ({
   ...field(name, number, 'MESSAGE'),
   label: 'LABEL_REPEATED',

@@ -34,6 +34,7 @@ pub(super) struct Message {
     pub(super) nested: Vec<MessageId>,
     pub(super) has_required: bool,
     pub(super) is_any: bool,
+    is_map_entry: bool,
 }
 
 #[derive(Debug)]
@@ -109,7 +110,10 @@ impl Model {
             let Some(id) = found else { break };
             siblings = &self.messages[id].nested;
         }
-        found.ok_or_else(|| Mismatch::new("has message indexes that name no message of the schema"))
+        // A serializer that does not count map entries would have its records taken for one.
+        found
+            .filter(|id| !self.messages[*id].is_map_entry)
+            .ok_or_else(|| Mismatch::new("has message indexes that name no message of the schema"))
     }
 
     pub(crate) fn indexes_of(&self, name: Option<&str>) -> Result<Vec<u32>, Mismatch> {
@@ -124,11 +128,14 @@ impl Model {
             let Message {
                 descriptor, nested, ..
             } = &self.messages[id];
+            if descriptor.is_map_entry() {
+                continue;
+            }
             let names = [descriptor.full_name(), self.local_name(id), descriptor.name()];
             if name.is_none_or(|name| names.contains(&name)) {
                 return Ok(indexes);
             }
-            known.extend((known.len() < 10 && !descriptor.is_map_entry()).then_some(names[1]));
+            known.extend((known.len() < 10).then_some(names[1]));
             open.extend(
                 nested
                     .iter()
@@ -199,6 +206,7 @@ impl Message {
             fields,
             nested: descriptor.child_messages().filter_map(&id_of).collect(),
             is_any: descriptor.full_name() == "google.protobuf.Any",
+            is_map_entry: descriptor.is_map_entry(),
             descriptor,
         }
     }

@@ -94,6 +94,9 @@ fn indexes_count_the_messages_of_the_stored_text() {
             .unwrap(),
         [0, 1]
     );
+    assert!(load(&in_place).message_indexes(Some("TagsEntry")).is_err());
+    assert!(check(&load(&in_place), b"\x04\0\0").is_err(), "this is the entry");
+    assert_eq!(check(&load(&in_place), b"\x04\0\x02"), Ok(()));
     assert_ne!(digest(Protobuf, &in_place), digest(Protobuf, &text));
     let normalized = prepare(Protobuf, &in_place, &[], true).unwrap();
     assert_eq!(
@@ -177,6 +180,13 @@ fn check_refuses_what_the_message_does_not_declare() {
     assert!(encode(&order, r#"{"colour":1}"#).unwrap_err().contains("colour"));
     assert!(check(&order, b"\x08\x07").is_err(), "kafkajs writes no indexes");
     assert_eq!(show(&order, b"\x08\x07").unwrap(), r#"{"id":"7"}"#);
+}
+
+#[test]
+fn json_that_does_not_fit_is_refused_with_its_field() {
+    let schema = load(&proto3("message M { repeated M parts = 1; int32 qty = 2; }"));
+    let error = encode(&schema, r#"{"parts":[{},{"qty":true}]}"#).unwrap_err();
+    assert!(error.starts_with("parts[1].qty does not fit"), "{error}");
 }
 
 #[test]

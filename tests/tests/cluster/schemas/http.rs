@@ -7,7 +7,7 @@ use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::Program;
 use tidelog_tests::{schemas, secure};
 
-use super::{produce, register, words};
+use super::{produce, register, start, words};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_publishes_shows_and_searches_json() -> Result<()> {
@@ -45,6 +45,24 @@ async fn api_publishes_shows_and_searches_json() -> Result<()> {
     assert_eq!(api.get("schemas/2")?["format"], "JSON");
     api.call("GET", "schemas/3", "")?
         .is_refusal(404, "UNKNOWN_SCHEMA")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schema_from_javascript_has_its_map_entries_last() -> Result<()> {
+    let cluster = start(1, &[]).await?;
+    let api = Api::of_registry(&cluster.brokers()[0])?;
+    let register = |client: &str, fields: &str| {
+        let text = format!(r#"syntax = "proto3"; message M {{ {fields} message Line {{}} }}"#);
+        let body = json!({"schemaType": "PROTOBUF", "schema": text});
+        let api = api.with("Confluent-Client-Version", client);
+        anyhow::Ok(api.post("subjects/s/versions", &body)?["id"].clone())
+    };
+    let entry_first = "repeated AEntry a = 1;
+        message AEntry { option map_entry = true; string key = 1; string value = 2; }";
+    assert_eq!(register("java/8.0.0", "map<string, string> a = 1;")?, 1);
+    assert_eq!(register("python/2.16.0", entry_first)?, 2);
+    assert_eq!(register("javascript/1.10.1", entry_first)?, 1);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
