@@ -53,9 +53,16 @@ pub(super) fn run(flags: &Flags) -> Result<()> {
         let received = received.ok_or_else(|| interrupt::ended("no message was received"))??;
         let (decoder, mut parts) = (crate::commands::decoder(admin), Vec::new());
         for message in &received.messages {
-            // The messages are locked by now, so they are shown in any case.
-            parts.push(decoder.decode(message).await.unwrap_or_default());
+            match decoder.decode(message).await {
+                Ok(decoded) => parts.push(decoded),
+                Err(error) => {
+                    crate::report!("tidelog: warning: messages are shown as bytes, without schemas: {error}");
+                    break;
+                }
+            }
         }
+        // The messages are locked by now, so they are shown in any case.
+        parts.resize_with(received.messages.len(), Default::default);
         show(flags, received, &parts)
     })
 }
