@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use tidelog_client::{Client, Compression, ErrorCode, Record};
 use tidelog_tests::cluster::api::Api;
@@ -91,35 +91,48 @@ async fn only_matching_records_are_stored_by_either_log_protocol_and_http() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sqs_and_dead_letters_are_checked_too() -> Result<()> {
-    let cluster = start(1, &sqs::LISTEN).await?;
-    let (tidelog, api) = (
-        &Program::of(&cluster),
-        Api::of_listener(&cluster.brokers()[0], "sqs")?,
-    );
-    let api = api.with("Content-Type", "application/x-www-form-urlencoded");
-    for topic in ["jobs", "dead"] {
-        tidelog.ok(&[
-            "topic",
-            "create",
-            topic,
-            "-p",
-            "1",
-            "-c",
-            "value.schema.validation=json",
-        ])?;
+    let cluster = start(3, &sqs::LISTEN).await?;
+    let tidelog = &Program::of(&cluster);
+    // Returns the new topic's leader.
+    let create = |topic: &str| {
+        tidelog.ok(&words(&format!(
+            "topic create {topic} -p 1 -c value.schema.validation=json"
+        )))?;
         register(tidelog, &format!("{topic}-value"), "order.json")?;
-    }
-    tidelog.ok(&words("queue create jobs --topic jobs --dead-letters dead"))?;
-    let send = |body: &str| {
-        api.call(
-            "POST",
-            "000000000000/jobs",
-            format!("Action=SendMessage&MessageBody={body}"),
-        )
+        let shown = tidelog.json(&["topic", "describe", topic, "-o", "json"])?;
+        shown["partitions"][0]["leader"].as_u64().context("no leader")
     };
-    send("%7B%22id%22:1%7D")?.is_refusal(400, "customer")?;
+    // The dead letters shall go to another broker.
+    let (leader, mut dead) = (create("jobs")?, "dead".to_owned());
+    while create(&dead)? == leader {
+        dead.push('0');
+        ensure!(dead.len() < 40, "all topics have one leader");
+    }
+    tidelog.ok(&words(&format!(
+        "queue create jobs --topic jobs --dead-letters {dead}"
+    )))?;
+    let send = |broker: usize, body: &str| {
+        let api = Api::of_listener(&cluster.brokers()[broker], "sqs")?;
+        api.with("Content-Type", "application/x-www-form-urlencoded")
+            .call(
+                "POST",
+                "000000000000/jobs",
+                format!("Action=SendMessage&MessageBody={body}"),
+            )
+    };
+    // Two of the brokers forward the message to the leader.
+    for broker in 0..3 {
+        wait::until("a refusal", READY, async || {
+            send(broker, "%7B%22id%22:1%7D")?.is_refusal(400, "customer")
+        })
+        .await?;
+    }
     tidelog.ok(&words("topic alter jobs -c value.schema.validation=none"))?;
-    assert_eq!(send("text")?.status, 200);
+    wait::until("an unchecked message", READY, async || {
+        ensure!(send(0, "text")?.status == 200);
+        Ok(())
+    })
+    .await?;
     let valid = r#"{"id":1,"customer":"ada"}"#;
     produce(tidelog, "jobs --raw", valid)?;
 
@@ -143,6 +156,6 @@ async fn sqs_and_dead_letters_are_checked_too() -> Result<()> {
         Ok(())
     })
     .await?;
-    assert_eq!(consume(tidelog, "dead")?, format!("{valid}\n"));
+    assert_eq!(consume(tidelog, &dead)?, format!("{valid}\n"));
     Ok(())
 }

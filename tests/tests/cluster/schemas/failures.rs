@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use serde_json::json;
+use tidelog_client::Client;
 use tidelog_tests::cluster::READY;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::Program;
-use tidelog_tests::wait;
+use tidelog_tests::{stored, wait};
 
-use super::{register, start, words};
+use super::{produce, register, start, words};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -121,6 +122,7 @@ async fn recovery_from_an_old_backup_reuses_no_id() -> Result<()> {
     register(tidelog, "kept", "order.avsc")?;
     tidelog.ok(&words(&format!("backup {} {}", data.display(), backup.display())))?;
     register(tidelog, "lost", "order.json")?;
+    let export = tidelog.ok(&words("schema export"))?;
     cluster.kill_all()?;
     std::fs::remove_dir_all(&data)?;
     let mut copy = std::process::Command::new("cp");
@@ -138,5 +140,36 @@ async fn recovery_from_an_old_backup_reuses_no_id() -> Result<()> {
     let id = |subject| anyhow::Ok(tidelog.json(&["schema", "show", subject, "-o", "json"])?["id"].as_u64());
     assert_eq!(id("kept")?, Some(1));
     assert!(id("new")? > Some(2));
+    ensure!(
+        tidelog
+            .run_with_input(&words("schema import"), &export)?
+            .status
+            .success()
+    );
+    assert_eq!(id("lost")?, Some(2));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_at_feature_level_3_refuses_schemas_in_words() -> Result<()> {
+    let (mut cluster, _) = stored::unpack("6babdd0")?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let tidelog = &Program::of(&cluster);
+    let checking = "topic alter orders -c value.schema.validation=id";
+    for refused in [
+        register(tidelog, "orders-value", "order.avsc"),
+        tidelog.ok(&words(checking)).map(drop),
+    ] {
+        let error = format!("{:#}", refused.unwrap_err());
+        assert!(error.contains("feature level 4"), "{error}");
+    }
+    produce(tidelog, "orders", "\0\0\0\0\x01plain")?;
+
+    let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
+    wait::until("a registration", READY, async || {
+        admin.update_features().await?;
+        register(tidelog, "orders-value", "order.avsc")
+    })
+    .await
 }
