@@ -207,6 +207,13 @@ impl<'a> Pass<'a> {
             return Ok(None);
         };
         let frame = if validation == SchemaValidation::Json {
+            if bytes.first() == Some(&0) {
+                return Ok(Some(format!(
+                    "has a schema id in its {0}, but the topic takes plain JSON; send that, or set \
+                     {0}.schema.validation=record",
+                    part.name()
+                )));
+            }
             None
         } else if let Some(frame) = SchemaFrame::read(
             part,
@@ -215,10 +222,15 @@ impl<'a> Pass<'a> {
         ) {
             Some(frame)
         } else {
-            return Ok(Some(format!(
-                "has no schema id in its {}; write it with a serializer for {subject}",
-                part.name()
-            )));
+            let part = part.name();
+            return Ok(Some(if self.image.subject(subject).is_some() {
+                format!(
+                    "has no schema id in its {part}; write it with a serializer for {subject}, or as \
+                     {part}_json in the HTTP API and with `produce -i json`"
+                )
+            } else {
+                format!("has no schema id in its {part}; register a schema as {subject}, and write by it")
+            }));
         };
         let key = frame.map(|frame| frame.schema);
         if self.last[part as usize]

@@ -48,10 +48,19 @@ impl Registry {
                     ..draft.content(&unparsed, references)?
                 })
             }
-            Err(flaw) => Err(invalid(format!(
-                "the {} schema does not parse: {flaw}",
-                draft.format
-            ))),
+            Err(flaw) => {
+                let (format, text) = (draft.format, &draft.text);
+                // A request without `schemaType` means Avro.
+                let is_other = text.contains("\"properties\"") || text.trim_start().starts_with("syntax");
+                let hint = if format == SchemaFormat::Avro && is_other {
+                    ". For another format, set schemaType to JSON or PROTOBUF"
+                } else {
+                    ""
+                };
+                Err(invalid(format!(
+                    "the {format} schema does not parse: {flaw}{hint}"
+                )))
+            }
         }
     }
 

@@ -238,7 +238,7 @@ impl Registry<'_> {
         );
         let is_live = chosen.values().any(|entry| !entry.is_deleted);
         if permanent && is_live {
-            let text = format!("{named} is live; delete it softly before you delete it permanently");
+            let text = format!("{named} is live; first delete it without `permanent`");
             return Err(Refusal::new(ErrorCode::SchemaNotDeleted, text));
         } else if !permanent && !is_live {
             let text = format!("{named} is soft-deleted already; delete it permanently to remove it");
@@ -286,7 +286,8 @@ impl Registry<'_> {
         match referrers.find(|id| self.image.uses(*id).any(remains)) {
             Some(id) => {
                 let text = format!(
-                    "the schema with the id {id} refers to {subject}; delete that schema's versions first"
+                    "the schema with the id {id} refers to {subject}; list all versions to find those with that id, and \
+                     delete them first"
                 );
                 Err(Refusal::new(ErrorCode::SchemaReferenced, text))
             }

@@ -167,6 +167,8 @@ async fn bare_json_is_checked_by_the_latest_version() {
             .records,
         [1, 2]
     );
+    let framed = produce(&one, "json", &[Some(b"\0\0\0\0\x011")]).await;
+    assert!(framed.unwrap_err().message.contains("validation=record"));
     one.register("orders-value", &schema(r#"{"type":"number"}"#))
         .await
         .unwrap();
