@@ -1,6 +1,7 @@
 //! `tidelog schema`
 
 mod files;
+mod naming;
 mod register;
 mod settings;
 mod transfer;

@@ -12,6 +12,7 @@ use tidelog_client::{
 
 use super::CommonFlags;
 use super::files::{Finder, LATEST, SchemaFile, format_of};
+use super::naming::warn_if_mistyped;
 use crate::exit::Failure;
 use crate::{output, report};
 
@@ -143,7 +144,12 @@ async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration
     }
     let schemas: Vec<NewSchema> = files.iter().map(|file| file.schema.clone()).collect();
     let mut error = match admin.check_schemas(&schemas).await {
-        Ok(checked) => return Ok((admin, files, checked)),
+        Ok(checked) => {
+            if checked.is_new && checked.version.version == SchemaVersion(1) {
+                warn_if_mistyped(&admin, &flags.subject).await;
+            }
+            return Ok((admin, files, checked));
+        }
         Err(error) => error,
     };
     // The refusal does not name its schema, so look for the first that fails.
@@ -160,6 +166,11 @@ async fn rehearse(flags: &Flags) -> Result<(Admin, Vec<SchemaFile>, Registration
             report!(
                 "tidelog: no file or subject was found for {name}; if it is an import, use -I or --reference"
             );
+        }
+        let schema = &files[culprit].schema;
+        if flags.format.is_none() && schema.format == SchemaFormat::Json && schema.text.contains("\"fields\"")
+        {
+            report!("tidelog: a .json file is read as JSON Schema; for Avro, add --format avro");
         }
         return Err(error).with_context(|| files[culprit].path.display().to_string());
     }

@@ -6,6 +6,7 @@ use serde_json::json;
 use tidelog_client::{Compatibility, CompatibilityPolicy, SchemaMode, SchemaSettings};
 
 use super::CommonFlags;
+use super::naming::warn_if_mistyped;
 use crate::commands::Effect;
 use crate::output::{self, Columns};
 
@@ -54,6 +55,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let found = admin
         .set_schema_settings(subject, flags.settings(), flags.reset)
         .await?;
+    if let Some(subject) = subject {
+        warn_if_mistyped(&admin, subject).await;
+    }
     let effective = found.effective;
     let values = [
         effective.compatibility.unwrap_or_default().name(),

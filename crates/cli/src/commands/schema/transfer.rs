@@ -144,6 +144,11 @@ impl Entries {
             .collect::<Result<_, _>>()?;
         for (index, entry) in pages.into_iter().flatten().enumerate() {
             let place = || format!("entry {}", index + 1);
+            anyhow::ensure!(
+                entry.is_object(),
+                "{} is not an object; import a registry's /schemas?deleted=true, or an export",
+                place()
+            );
             if entry.get("id").is_none() {
                 self.settings
                     .push(serde_json::from_value(entry).with_context(place)?);

@@ -114,9 +114,14 @@ pub(super) async fn delete(flags: &DeleteFlags) -> Result<()> {
     } else {
         plural(versions.len(), "version")
     };
+    let how = if flags.permanent {
+        " permanently"
+    } else {
+        "; old records still decode"
+    };
     output::done(
         flags.common.output.output,
         &shown,
-        &format!("deleted {count} of {subject}"),
+        &format!("deleted {count} of {subject}{how}"),
     )
 }
