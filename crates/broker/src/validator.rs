@@ -12,6 +12,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tidelog_cluster::TopicImage;
@@ -61,8 +63,7 @@ impl BatchValidator {
         since: Instant,
     ) -> Result<Batch, Refusal> {
         match TopicRules::of(topic) {
-            // Boxed, so that the future of every other produce stays small.
-            Some(rules) => Box::pin(self.check_schemas((topic, rules), batch, since)).await,
+            Some(rules) => self.check_schemas((topic, rules), batch, since).await,
             None => walk(&self.large, batch, topic.is_compacted()).await,
         }
     }
@@ -80,20 +81,21 @@ impl BatchValidator {
         Ok(batch)
     }
 
-    async fn check_schemas(
-        &self,
-        (topic, rules): (&TopicImage, TopicRules),
+    /// The future is boxed, so that other produces stay small, and no front end compiles it again.
+    fn check_schemas<'a>(
+        &'a self,
+        (topic, rules): (&'a TopicImage, TopicRules),
         batch: Batch,
         since: Instant,
-    ) -> Result<Batch, Refusal> {
-        let checked = self.registry.check(rules, batch, &self.large, since).await;
-        checked.inspect_err(|refusal| {
+    ) -> BoxFuture<'a, Result<Batch, Refusal>> {
+        let checking = self.registry.check(rules, batch, &self.large, since);
+        Box::pin(checking.inspect_err(move |refusal| {
             self.refused_records.inc_by(refusal.records.len() as u64);
             // librdkafka drops the broker's message, so its users need the log.
             if !refusal.records.is_empty() && self.is_time_to_log(topic.id) {
                 tracing::warn!(topic = %topic.name, "topic {} refused a batch: {}", topic.name, refusal.message);
             }
-        })
+        }))
     }
 
     fn is_time_to_log(&self, topic: TopicId) -> bool {
