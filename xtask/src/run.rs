@@ -128,13 +128,13 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
         // These measurements run Kafka's clients.
         prerequisites::for_tests()?;
     }
-    if ["kafka", "librdkafka", "kills"].contains(&args.what.as_str()) {
+    if ["kafka", "librdkafka", "kills", "peers"].contains(&args.what.as_str()) {
         prerequisites::for_judges()?;
     }
     if args.what == "transactions" {
         prerequisites::for_java()?;
     }
-    if args.what == "queue" {
+    if args.what == "queue" || args.what == "peers" {
         prerequisites::for_java()?;
         prerequisites::for_go()?;
     }

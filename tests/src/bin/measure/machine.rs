@@ -2,20 +2,43 @@
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use crate::pace;
 use crate::payload::payload;
 
 const MIB: usize = 1024 * 1024;
 const DISK_MIB: usize = 256;
+const BLOCK_BYTES: usize = 4096;
+const SMALL_SYNCS: u64 = 500;
+const STALL: Duration = Duration::from_millis(50);
+const CALM: Duration = Duration::from_millis(500);
 
 /// Waits until all written data is on disk.
 pub(crate) fn write_back() {
     rustix::fs::sync();
+}
+
+/// Writes back, and waits until the disk has syncs without stalls, for at most half a minute. A
+/// disk that discards freed blocks stalls for seconds after a large deletion.
+pub(crate) fn settle() -> Result<()> {
+    write_back();
+    let (file, block) = (tempfile::tempfile()?, payload(BLOCK_BYTES));
+    let (began, mut calm_since) = (Instant::now(), Instant::now());
+    while calm_since.elapsed() < CALM && began.elapsed() < Duration::from_secs(30) {
+        let writing = Instant::now();
+        file.write_all_at(&block, 0)?;
+        file.sync_data()?;
+        if writing.elapsed() > STALL {
+            calm_since = Instant::now();
+        }
+    }
+    Ok(())
 }
 
 /// Fills all free memory with page cache, as on a server that has run for a while. In a virtual
@@ -56,6 +79,27 @@ pub(crate) fn synced_mb_per_second() -> Result<f64> {
         file.sync_data()?;
     }
     Ok((DISK_MIB * MIB) as f64 / 1e6 / began.elapsed().as_secs_f64())
+}
+
+/// Returns the median time to overwrite and sync 4 KiB, in milliseconds. No durable write is
+/// faster.
+pub(crate) fn small_sync_ms() -> Result<f64> {
+    let (file, block) = (tempfile::tempfile()?, payload(BLOCK_BYTES));
+    let offsets = (0..SMALL_SYNCS).map(|number| number * BLOCK_BYTES as u64);
+    offsets
+        .clone()
+        .try_for_each(|offset| file.write_all_at(&block, offset))?;
+    file.sync_all()?;
+    let time = |offset| {
+        let began = Instant::now();
+        file.write_all_at(&block, offset)?;
+        file.sync_data()?;
+        Ok(1000.0 * began.elapsed().as_secs_f64())
+    };
+    Ok(pace::percentile(
+        &offsets.map(time).collect::<Result<Vec<_>>>()?,
+        50,
+    ))
 }
 
 /// Writes and syncs 1 MiB at a time at this rate, which is the least that a durable copy must do.

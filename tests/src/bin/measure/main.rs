@@ -9,9 +9,11 @@ mod kafka;
 mod kills;
 mod librdkafka;
 mod machine;
+mod others;
 mod pace;
 mod partitions;
 mod payload;
+mod peers;
 mod plot;
 mod process;
 mod queue;
@@ -85,6 +87,11 @@ enum Measurement {
         #[arg(long, default_value_t = 3, requires = "compared")]
         rounds: u32,
     },
+    /// Tidelog compared with NATS, RabbitMQ's streams and Apache Kafka: many small senders, a lone
+    /// record, and a flood
+    Peers(peers::Options),
+    #[command(hide = true)]
+    OwnClient(peers::own_client::Options),
     /// Tidelog compared with Apache Kafka: throughput by client, latency, CPU, memory, bytes
     /// written
     Kafka(kafka::Options),
@@ -231,6 +238,8 @@ async fn run() -> Result<()> {
         } if tls || against.is_some() => {
             versions::measure(against.as_deref(), (seconds, rounds), &partitions, &record_sizes).await
         }
+        Measurement::Peers(options) => peers::measure(&options).await,
+        Measurement::OwnClient(options) => peers::own_client::run(&options).await,
         Measurement::Kafka(options) => kafka::measure(&options).await,
         Measurement::Schemas { seconds, rounds } => schemas::measure(seconds, rounds).await,
         Measurement::Transactions(options) => kafka::transactions::measure(&options).await,

@@ -12,3 +12,19 @@ pub(crate) fn print(title: &str, (x, until): (&str, u64), y: &str, rows: &[Vec<f
     }
     println!("```");
 }
+
+/// Prints a chart with one bar for each name. Prints nothing without bars.
+pub(crate) fn print_bars(title: &str, y: &str, bars: &[(&str, f64)]) {
+    let Some(max) = bars.iter().map(|(_, value)| *value).reduce(f64::max) else {
+        return;
+    };
+    let (names, values): (Vec<_>, Vec<_>) = bars
+        .iter()
+        .map(|(name, value)| (*name, value.round() as u64))
+        .unzip();
+    println!("```mermaid\nxychart-beta\n    title \"{title}\"\n    x-axis {names:?}");
+    println!(
+        "    y-axis \"{y}\" 0 --> {:.0}\n    bar {values:?}\n```",
+        (max * 1.1).ceil()
+    );
+}

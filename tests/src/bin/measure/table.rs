@@ -29,6 +29,23 @@ impl Table {
         figures.push(figure);
         figures.sort_by(f64::total_cmp);
     }
+
+    /// Returns the contenders that have figures in a line, each with its median.
+    pub(crate) fn medians(&self, line: &str) -> Vec<(&'static str, f64)> {
+        let columns = self
+            .lines
+            .iter()
+            .filter(|(known, _)| known == line)
+            .flat_map(|(_, columns)| columns);
+        let named = self.contenders.iter().zip(columns);
+        named
+            .filter_map(|(name, figures)| Some((*name, median(figures)?)))
+            .collect()
+    }
+}
+
+fn median(sorted: &[f64]) -> Option<f64> {
+    sorted.get(sorted.len() / 2).copied()
 }
 
 impl fmt::Display for Table {
@@ -50,7 +67,6 @@ impl fmt::Display for Table {
             heads.join(" | "),
             " --- |".repeat(heads.len())
         )?;
-        let median = |figures: &[f64]| figures.get(figures.len() / 2).copied();
         for (line, columns) in &self.lines {
             write!(f, "| {line} |")?;
             for figures in columns {

@@ -21,6 +21,7 @@ use crate::throughput::bench;
 use crate::{machine, pace};
 
 const RECORD_BYTES: u32 = 1024;
+const RECORDS: u32 = 300_000;
 const PARTITIONS: [u32; 2] = [1, 8];
 /// librdkafka's floods have this many times more records, because its clock starts half a second
 /// before it requests a producer id, regardless of the broker.
@@ -31,11 +32,20 @@ const PROBING: Duration = Duration::from_secs(5);
 #[derive(Args)]
 pub(crate) struct Options {
     /// How many records of 1 KiB each flood has; librdkafka sends three times as many
-    #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(100..1_000_000_000))]
+    #[arg(long, default_value_t = RECORDS, value_parser = clap::value_parser!(u32).range(100..1_000_000_000))]
     records: u32,
     /// How many times each system is measured
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
+}
+
+impl Options {
+    pub(crate) const fn with_rounds(rounds: u32) -> Self {
+        Self {
+            records: RECORDS,
+            rounds,
+        }
+    }
 }
 
 /// One measurement run of one system.
@@ -58,7 +68,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             let system = if is_kafka {
                 System::kafka(&jars, &[]).await?
             } else {
-                System::tidelog().await?
+                System::tidelog(None).await?
             };
             eprintln!("round {round} of {}: {}", options.rounds, system.name());
             let mut system_run = SystemRun {

@@ -1,5 +1,7 @@
 //! A three-broker cluster of either system, and the Kafka requests that are sent to both.
 
+use std::path::Path;
+
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
@@ -28,8 +30,10 @@ pub(crate) enum System {
 }
 
 impl System {
-    pub(super) async fn tidelog() -> Result<Self> {
+    /// Starts the brokers of another `tidelog` program, or by default of this build.
+    pub(crate) async fn tidelog(program: Option<&Path>) -> Result<Self> {
         let mut cluster = Cluster::prepare(REPLICAS, false, &[])?;
+        (1..=REPLICAS).for_each(|id| cluster.broker(id).run_program(program));
         (1..=REPLICAS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
         cluster.start_all()?;
         cluster.wait_ready(READY).await?;
@@ -55,7 +59,7 @@ impl System {
     }
 
     /// Returns the Tidelog cluster, or `None` for Kafka.
-    pub(super) fn cluster(&self) -> Option<&Cluster> {
+    pub(crate) fn cluster(&self) -> Option<&Cluster> {
         match self {
             Self::Tidelog(cluster) => Some(cluster),
             Self::Kafka(_) => None,

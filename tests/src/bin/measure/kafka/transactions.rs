@@ -35,7 +35,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             let system = if is_kafka {
                 System::kafka(&jars, &["transaction.state.log.min.isr=2"]).await?
             } else {
-                System::tidelog().await?
+                System::tidelog(None).await?
             };
             eprintln!("round {round} of {}: {}", options.rounds, system.name());
             for producers in PRODUCERS {

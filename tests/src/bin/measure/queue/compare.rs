@@ -11,7 +11,7 @@ use tidelog_tests::wait;
 use super::load::{PREFETCH, Tally, Workers};
 use super::peer::{Brokers, Peer};
 use super::tidelog::Tidelog;
-use super::{nats, programs, rabbitmq};
+use crate::others::{nats, programs, rabbitmq};
 use crate::process::{self, Usage};
 use crate::table::Table;
 use crate::{machine, pace};
@@ -161,12 +161,12 @@ impl System {
         let brokers = match self {
             Self::Tidelog => return Ok(Cluster::Tidelog(Tidelog::start(RECORD_BYTES).await?)),
             Self::Kafka => Brokers::kafka().await?,
-            Self::Rabbitmq => Brokers::RabbitMq(rabbitmq::start().await?),
+            Self::Rabbitmq => Brokers::RabbitMq(rabbitmq::start(rabbitmq::Protocol::Amqp).await?),
             Self::Nats => Brokers::Nats(nats::start().await?),
         };
         Ok(Cluster::Peer(Peer::new(
             brokers,
-            programs::load().await?,
+            programs::queues_load().await?,
             RECORD_BYTES,
         )))
     }

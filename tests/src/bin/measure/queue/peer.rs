@@ -13,8 +13,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::load::{BACKLOG, LONE_PAUSE, LONE_RECORDS, PARTITIONS, PREFETCH, Pass, TIMEOUT, Tally};
-use super::servers::Servers;
 use crate::kafka::system::System;
+use crate::others::servers::Servers;
 use crate::process::Usage;
 
 const KAFKA_PROPERTIES: &[&str] = &[

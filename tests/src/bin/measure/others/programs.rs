@@ -1,4 +1,4 @@
-//! Installs RabbitMQ, NATS and the load program in the scratch folder.
+//! Installs RabbitMQ, NATS and the load programs in the scratch folder.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ const NATS_VERSION: &str = "2.14.9";
 
 /// Returns the prefix of conda-forge's RabbitMQ and Erlang. Debian's package is older, and starts a
 /// service.
-pub(super) async fn rabbitmq() -> Result<PathBuf> {
+pub(crate) async fn rabbitmq() -> Result<PathBuf> {
     let line = format!(
         "micromamba create --yes --quiet --override-channels --channel conda-forge \
          --prefix \"$PWD/conda\" rabbitmq-server=={RABBITMQ_VERSION}"
@@ -23,23 +23,29 @@ pub(super) async fn rabbitmq() -> Result<PathBuf> {
 }
 
 /// Returns `nats-server`, built from its makers' Go module.
-pub(super) async fn nats() -> Result<PathBuf> {
+pub(crate) async fn nats() -> Result<PathBuf> {
     let line = format!("GOBIN=\"$PWD\" go install github.com/nats-io/nats-server/v2@v{NATS_VERSION}");
     let folder = install(&format!("nats-{NATS_VERSION}"), &line).await;
     let advice = "NATS could not be built with Go; --systems can leave it out";
     Ok(folder.context(advice)?.join("nats-server"))
 }
 
-/// Returns the load program, which is built once in each run.
-pub(super) async fn load() -> Result<&'static Path> {
+/// Returns the load program for queues, which is built once in each run.
+pub(crate) async fn queues_load() -> Result<&'static Path> {
     static PROGRAM: OnceCell<PathBuf> = OnceCell::const_new();
-    Ok(PROGRAM.get_or_try_init(build_load).await?)
+    Ok(PROGRAM.get_or_try_init(|| build_load("queues")).await?)
+}
+
+/// Like [`queues_load`], for logs.
+pub(crate) async fn peers_load() -> Result<&'static Path> {
+    static PROGRAM: OnceCell<PathBuf> = OnceCell::const_new();
+    Ok(PROGRAM.get_or_try_init(|| build_load("peers")).await?)
 }
 
 /// Builds in a copy of the module, because Go adds the indirect dependencies to the module's files.
-async fn build_load() -> Result<PathBuf> {
-    let folder = empty_folder("queue-load")?;
-    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/queues"))? {
+async fn build_load(module: &str) -> Result<PathBuf> {
+    let folder = empty_folder(&format!("{module}-load"))?;
+    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(module))? {
         let file = file?;
         std::fs::copy(file.path(), folder.join(file.file_name()))?;
     }

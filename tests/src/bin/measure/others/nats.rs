@@ -4,11 +4,11 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::load::BROKERS;
+use super::BROKERS;
 use super::programs;
 use super::servers::Servers;
 
-pub(super) async fn start() -> Result<Servers> {
+pub(crate) async fn start() -> Result<Servers> {
     let program = programs::nats().await?;
     let mut servers = Servers::new("nats")?;
     let (clients, routes) = (servers.reserve(BROKERS)?, servers.reserve(BROKERS)?);

@@ -7,14 +7,21 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::load::BROKERS;
+use super::BROKERS;
 use super::programs;
 use super::servers::Servers;
 
 /// Flags of every Erlang machine, including the short-lived ones that a node starts.
 const ERLANG_FLAGS: &str = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}";
 
-pub(super) async fn start() -> Result<Servers> {
+/// The protocol that the nodes serve to clients.
+#[derive(Clone, Copy)]
+pub(crate) enum Protocol {
+    Amqp,
+    Streams,
+}
+
+pub(crate) async fn start(protocol: Protocol) -> Result<Servers> {
     let prefix = programs::rabbitmq().await?;
     let mut servers = Servers::new("rabbitmq")?;
     let folder = servers.folder().to_owned();
@@ -32,7 +39,11 @@ pub(super) async fn start() -> Result<Servers> {
     for (id, (port, peer_port)) in (1..).zip(clients.into_iter().zip(peers)) {
         let name = format!("rabbit{id}");
         let config = folder.join(format!("{name}.conf"));
-        std::fs::write(&config, configuration(port)?)?;
+        std::fs::write(&config, configuration(protocol, port)?)?;
+        let plugins = folder.join(format!("{name}.plugins"));
+        if matches!(protocol, Protocol::Streams) {
+            std::fs::write(&plugins, "[rabbitmq_stream].")?;
+        }
         let mut node = Command::new(prefix.join("lib/rabbitmq/sbin/rabbitmq-server"));
         // If input is allowed, the script becomes the node, so its process id is the node's. `+Bd`
         // lets Ctrl-C end the node.
@@ -46,10 +57,7 @@ pub(super) async fn start() -> Result<Servers> {
             .env("RABBITMQ_NODENAME", format!("{name}@localhost"))
             .env("RABBITMQ_DIST_PORT", peer_port.to_string())
             .env("RABBITMQ_CONFIG_FILE", config)
-            .env(
-                "RABBITMQ_ENABLED_PLUGINS_FILE",
-                folder.join(format!("{name}.plugins")),
-            )
+            .env("RABBITMQ_ENABLED_PLUGINS_FILE", plugins)
             .env("RABBITMQ_MNESIA_BASE", folder.join(&name))
             .env("RABBITMQ_LOG_BASE", &folder)
             .env("RABBITMQ_LOGS", "-")
@@ -61,9 +69,19 @@ pub(super) async fn start() -> Result<Servers> {
     Ok(servers)
 }
 
-fn configuration(port: u16) -> Result<String> {
+fn configuration(protocol: Protocol, port: u16) -> Result<String> {
+    let listeners = match protocol {
+        Protocol::Amqp => format!("listeners.tcp.1 = 127.0.0.1:{port}"),
+        // Like the other systems, the nodes share the streams' leaderships.
+        Protocol::Streams => format!(
+            "listeners.tcp = none\n\
+             stream.listeners.tcp.1 = 127.0.0.1:{port}\n\
+             stream.advertised_host = 127.0.0.1\n\
+             queue_leader_locator = balanced"
+        ),
+    };
     let mut text = format!(
-        "listeners.tcp.1 = 127.0.0.1:{port}\n\
+        "{listeners}\n\
          distribution.listener.interface = 127.0.0.1\n\
          cluster_formation.peer_discovery_backend = classic_config\n"
     );

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"errors"
+	"log"
+	"time"
+
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+)
+
+// The address of any node's stream listener.
+type rabbitStreams string
+
+func (server rabbitStreams) environment() (*stream.Environment, error) {
+	options := stream.NewEnvironmentOptions().SetUri("rabbitmq-stream://guest:guest@" + string(server))
+	return stream.NewEnvironment(options.SetNoDelay(true))
+}
+
+// The attempts fail until the nodes have formed their cluster.
+func (server rabbitStreams) sender(name string, _ bool, acknowledged func()) (func([]byte), error) {
+	var producer *stream.Producer
+	err := retry(func() error {
+		environment, err := server.environment()
+		if err != nil {
+			return err
+		}
+		producer, err = replicatedProducer(environment, name)
+		if err != nil {
+			environment.Close()
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	batches := producer.NotifyPublishConfirmation()
+	go func() {
+		for batch := range batches {
+			for _, status := range batch {
+				if !status.IsConfirmed() {
+					log.Fatalf("a record of %s was not confirmed: %v", name, status.GetError())
+				}
+				acknowledged()
+			}
+		}
+	}()
+	return func(value []byte) { check(producer.Send(amqp.NewMessage(value))) }, nil
+}
+
+// A stream gets a replica on each node that has joined by then.
+func replicatedProducer(environment *stream.Environment, name string) (*stream.Producer, error) {
+	if err := environment.DeclareStream(name, nil); err != nil {
+		return nil, err
+	}
+	members, err := environment.StreamMetaData(name)
+	if err != nil {
+		return nil, err
+	}
+	if len(members.Replicas) != 2 {
+		return nil, errors.Join(errors.New("the stream has too few replicas"), environment.DeleteStream(name))
+	}
+	return environment.NewProducer(name, stream.NewProducerOptions().SetConfirmationTimeOut(time.Minute))
+}
+
+func (server rabbitStreams) consume(name string, delivered func()) error {
+	environment, err := server.environment()
+	if err != nil {
+		return err
+	}
+	fromFirst := stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First())
+	_, err = environment.NewConsumer(name, func(stream.ConsumerContext, *amqp.Message) { delivered() }, fromFirst)
+	return err
+}
