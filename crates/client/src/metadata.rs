@@ -32,8 +32,8 @@ pub(crate) use snapshot::{
 
 /// Maximum age of metadata before it is refreshed.
 pub(crate) const MAX_AGE: Duration = Duration::from_mins(1);
-/// Minimum interval between two metadata requests. Without it, a failing partition would trigger
-/// refreshes continuously.
+/// Minimum interval between two metadata requests for the same topics. Without it, a failing
+/// partition would trigger refreshes continuously.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(50);
 /// Time to wait for one broker before the request is also sent to another.
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
@@ -62,6 +62,8 @@ pub(crate) struct Metadata {
     snapshot: watch::Sender<Arc<Snapshot>>,
     wanted: Mutex<RefreshState>,
     refresh_requested: Notify,
+    /// Ends the pause after a response, because no request has named the topic yet.
+    topic_added: Notify,
     version: AtomicU64,
 }
 
@@ -93,6 +95,7 @@ impl Metadata {
             snapshot: watch::Sender::default(),
             wanted: Mutex::default(),
             refresh_requested: Notify::new(),
+            topic_added: Notify::new(),
             version: AtomicU64::new(0),
         }
     }
@@ -115,6 +118,7 @@ impl Metadata {
         let mut wanted = self.wanted.lock();
         if !wanted.topics.contains(topic) {
             wanted.topics.insert(topic.clone());
+            self.topic_added.notify_one();
             self.refresh_requested.notify_one();
         }
     }
@@ -219,7 +223,11 @@ impl Metadata {
     ) -> Result<()> {
         let next = {
             let mut wanted = self.wanted.lock();
-            wanted.topics.extend(names);
+            for name in names {
+                if wanted.topics.insert(name) {
+                    self.topic_added.notify_one();
+                }
+            }
             wanted.request_count + 1
         };
         let mut changes = self.subscribe();
@@ -467,7 +475,7 @@ impl Metadata {
         loop {
             if self.refresh_once(&fetch).await {
                 pauses = crate::backoff::delays();
-                tokio::time::sleep(MIN_INTERVAL).await;
+                let _ = tokio::time::timeout(MIN_INTERVAL, self.topic_added.notified()).await;
                 let _ = tokio::time::timeout(MAX_AGE, self.refresh_requested.notified()).await;
             } else {
                 let pause = pauses.next().unwrap_or(crate::backoff::LONGEST);

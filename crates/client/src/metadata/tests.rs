@@ -440,6 +440,22 @@ impl MetadataSource for GatedSource {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_new_topic_is_looked_up_without_a_pause() {
+    let (metadata, began) = (Arc::new(metadata(&["one:1"])), Instant::now());
+    let task = tokio::spawn(Arc::clone(&metadata).run(GatedSource {
+        topic: Arc::new(AtomicUsize::new(1)),
+        release: Arc::new(tokio::sync::Semaphore::new(10)),
+    }));
+    let deadline = began + Duration::from_secs(5);
+    metadata.ready(deadline).await.unwrap();
+    for waited in [Duration::ZERO, MIN_INTERVAL] {
+        metadata.refresh_topics([name()], deadline).await.unwrap();
+        assert_eq!(began.elapsed(), waited);
+    }
+    task.abort();
+}
+
+#[tokio::test(start_paused = true)]
 async fn refresh_ignores_response_to_earlier_request() {
     let metadata = Arc::new(metadata(&["one:1"]));
     let topic = Arc::new(AtomicUsize::new(1));
