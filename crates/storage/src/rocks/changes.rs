@@ -208,21 +208,6 @@ impl Changes {
         Some(changes)
     }
 
-    /// Adds the changes to a RocksDB write batch.
-    fn add_to(&self, db: &Db, write: &mut WriteBatch) {
-        let families = Family::ALL.map(|family| db.family(family));
-        for Change { family, key, action } in &self.list {
-            let family = &families[*family as usize];
-            match action {
-                Action::Put(value) | Action::Append { batch: value, .. } | Action::Copy(value, _) => {
-                    write.put_cf(family, key, value);
-                }
-                Action::Delete => write.delete_cf(family, key),
-                Action::DeleteRange(until) => write.delete_range_cf(family, &key[..], &until[..]),
-            }
-        }
-    }
-
     fn push(&mut self, family: Family, key: &[u8], action: Action) {
         let key = key.to_vec();
         self.list.push(Change { family, key, action });
@@ -231,9 +216,7 @@ impl Changes {
 
 /// Writes to RocksDB's WAL and memtables.
 pub(crate) fn write_logged(db: &Db, changes: &Changes) -> Result<(), rocksdb::Error> {
-    let mut write = WriteBatch::default();
-    changes.add_to(db, &mut write);
-    db.inner.write(write)
+    db.inner.write(write_batch(db, [changes]))
 }
 
 /// Writes all changes atomically to the memtables, bypassing the WAL.
@@ -241,11 +224,41 @@ pub(crate) fn write_unlogged<'a>(
     db: &Db,
     all: impl IntoIterator<Item = &'a Changes>,
 ) -> Result<(), rocksdb::Error> {
-    let mut write = WriteBatch::default();
-    for changes in all {
-        changes.add_to(db, &mut write);
+    db.inner.write_without_wal(write_batch(db, all))
+}
+
+fn write_batch<'a>(db: &Db, all: impl IntoIterator<Item = &'a Changes>) -> WriteBatch {
+    let (families, mut write) = (Family::ALL.map(|family| db.family(family)), WriteBatch::default());
+    for Change { family, key, action } in condensed(all) {
+        let family = &families[*family as usize];
+        match action {
+            Action::Put(value) | Action::Append { batch: value, .. } | Action::Copy(value, _) => {
+                write.put_cf(family, key, value);
+            }
+            Action::Delete => write.delete_cf(family, key),
+            Action::DeleteRange(until) => write.delete_range_cf(family, &key[..], &until[..]),
+        }
     }
-    db.inner.write_without_wal(write)
+    write
+}
+
+/// Returns changes with the same effect that RocksDB inserts faster. Between two deletions of
+/// ranges, they are sorted by key, and only each key's last change is left.
+fn condensed<'a>(all: impl IntoIterator<Item = &'a Changes>) -> Vec<&'a Change> {
+    let is_range = |change: &Change| matches!(change.action, Action::DeleteRange(_));
+    let place = |change: &'a Change| (change.family as u8, &change.key[..]);
+    let mut list: Vec<_> = all.into_iter().flat_map(|changes| &changes.list).collect();
+    for part in list.split_mut(|change| is_range(change)) {
+        part.sort_by_key(|change| place(change));
+    }
+    list.dedup_by(|later, earlier| {
+        let replaces = place(later) == place(earlier) && !is_range(later) && !is_range(earlier);
+        if replaces {
+            *earlier = later;
+        }
+        replaces
+    });
+    list
 }
 
 /// An appended batch, with a mutable reference to its action. `Changes::place` replaces the action
@@ -296,6 +309,26 @@ mod tests {
             ..BatchSpec::at(Offset(base))
         };
         spec.build()
+    }
+
+    #[test]
+    fn only_changes_between_range_deletions_are_sorted_and_merged() {
+        let (mut first, mut second, mut expected) = <(Changes, Changes, Changes)>::default();
+        first.put(Family::State, b"b", b"old");
+        first.put(Family::State, b"a", b"old");
+        first.put(Family::Times, b"c", b"other family");
+        second.delete(Family::State, b"a");
+        second.put(Family::State, b"b", b"new");
+        expected.delete(Family::State, b"a");
+        expected.put(Family::State, b"b", b"new");
+        expected.put(Family::Times, b"c", b"other family");
+        expected.list.sort_by_key(|change| change.family as u8);
+        for changes in [&mut second, &mut expected] {
+            changes.delete_range(Family::State, b"b", b"z");
+            changes.delete_range(Family::State, b"b", b"c");
+            changes.put(Family::State, b"b", b"last");
+        }
+        assert_eq!(condensed([&first, &second]), Vec::from_iter(&expected.list));
     }
 
     #[test]

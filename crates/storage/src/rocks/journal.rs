@@ -39,6 +39,11 @@ use super::waits::DiskWaits;
 /// quiet partitions.
 const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 
+/// The writer applies frames once they have this size or number. Together they cost RocksDB a
+/// fraction, because their keys are inserted in order, and repeated ones once.
+const APPLY_BYTES: u64 = 256 * 1024;
+const APPLY_FRAMES: usize = 256;
+
 pub(crate) struct Journal {
     tail: Mutex<Tail>,
     pub(crate) syncer: Arc<Syncer>,
@@ -122,10 +127,14 @@ impl Journal {
         self.syncer.sync().map_err(|error| io_failed("a sync", &error))
     }
 
-    /// Applies the durable frames to the index, unless another thread is writing to the index.
-    /// Blocks only if the pending frames exceed `MAX_PENDING_BYTES`.
+    /// Applies the durable frames to the index, unless they are few, or another thread is writing
+    /// to the index. Blocks only if the pending frames exceed `MAX_PENDING_BYTES`.
     pub(crate) fn keep_up(&self, db: &Db) -> Result<(), StoreError> {
-        if let Some(applying) = self.applying.try_lock() {
+        let is_due = {
+            let pending = self.pending.lock();
+            pending.bytes >= APPLY_BYTES || pending.frames.len() >= APPLY_FRAMES
+        };
+        if is_due && let Some(applying) = self.applying.try_lock() {
             self.apply_durable(db, &applying)?;
         }
         loop {
