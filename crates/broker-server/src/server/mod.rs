@@ -250,6 +250,7 @@ impl Server {
             }
         };
 
+        metrics.register_stages(replicas.stages());
         let links = Links::start(&replicas, metadata.peers().clone(), stop.child_token());
 
         let (hanging_now, hanging) = watch::channel(None);

@@ -27,6 +27,8 @@ pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};
 pub use queues::{QueueStat, QueueStats};
 
+use crate::partition::ProduceStages;
+
 const NEVER: &str = "writing to a String cannot fail";
 
 /// Level of detail of a scrape.
@@ -204,6 +206,11 @@ impl Metrics {
         let info = Family::<[(&str, String); 1], Gauge>::default();
         info.get_or_create(&[("version", version.to_owned())]).set(1);
         self.register("build_info", "The version of this broker, as a label", info);
+    }
+
+    /// Adds the histograms of a produce's stages.
+    pub fn register_stages(&self, stages: &ProduceStages) {
+        stages.register(&mut self.registry.lock());
     }
 
     /// Records the latency of an acknowledged batch.

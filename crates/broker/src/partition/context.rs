@@ -37,6 +37,7 @@ use super::id_budget::IdBudget;
 use super::readers::Readers;
 use super::repair_state::Repairs;
 use super::retention_schedule::Retention;
+use super::stage_times::ProduceStages;
 use super::traffic::TopicTraffic;
 use crate::clock::WallClock;
 
@@ -210,6 +211,7 @@ pub(crate) struct Context {
     pub(crate) copies: CopyPace,
     pub(crate) repairs: Repairs,
     pub(crate) traffic: TopicTraffic,
+    pub(crate) stages: Arc<ProduceStages>,
     /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,
     /// Number of logs whose last compaction found corruption.

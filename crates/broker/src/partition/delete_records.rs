@@ -43,7 +43,7 @@ impl Partition {
         };
         if let Some(done) = self.delete_below(leader_epoch, log_start)? {
             match timeout_at(deadline, done).await {
-                Ok(Ok(outcome)) => outcome?,
+                Ok(Ok(outcome)) => outcome.map(drop)?,
                 Ok(Err(_)) => return Err(outcome_unknown("the broker is stopping")),
                 Err(_) => {
                     let text = format!("not all in-sync replicas confirmed the deletion within {timeout:?}");

@@ -12,6 +12,7 @@ use tidelog_types::{BrokerId, LocalPartition, Offset, ProducerState};
 use super::context::{Role, RoleChange};
 use super::event_log::PartitionEvent;
 use super::partition::Partition;
+use super::stage_times::ProduceStage;
 use super::state::{State, indeterminate};
 
 /// Size of one read when producer state is rebuilt from the log, in bytes.
@@ -45,15 +46,23 @@ impl Partition {
             }
             Effect::WentOffline => self.role_changed(state, Role::Offline),
             Effect::Written(end) => {
+                self.passed(state, ProduceStage::Write, end);
                 if state.written(end) {
                     self.notify_leader(state, LinkWork::Fetch);
                 }
             }
             Effect::Durable(end) => {
+                self.passed(state, ProduceStage::Sync, end);
                 state.durable(end);
-                self.notify_leader(state, LinkWork::Durable);
+                let work = if state.release_fetch() {
+                    LinkWork::FetchAndDurable
+                } else {
+                    LinkWork::Durable
+                };
+                self.notify_leader(state, work);
             }
             Effect::HighWatermark(end) => {
+                self.passed(state, ProduceStage::Replicate, end);
                 if state.committed(end) {
                     self.context.to_checkpoint.lock().push(self.id());
                 }
@@ -118,7 +127,15 @@ impl Partition {
         }
     }
 
+    fn passed(&self, state: &mut State, stage: ProduceStage, end: Offset) {
+        let context = &self.context;
+        state
+            .timed()
+            .passed((stage, end), || context.now(), &context.stages);
+    }
+
     fn role_changed(&self, state: &mut State, role: Role) {
+        state.timed().forget();
         tracing::debug!(partition = %self.name(), ?role, "replica role changed");
         let leads = matches!(role, Role::Leader { .. });
         {

@@ -25,6 +25,7 @@ use super::purged_index::PurgedIndex;
 use super::readers::Readers;
 use super::repair_state::Repairs;
 use super::retention_schedule::Retention;
+use super::stage_times::ProduceStages;
 use super::store_events::StoreEvents;
 use super::traffic::TopicTraffic;
 
@@ -75,6 +76,7 @@ impl ReplicaManager {
             ids: IdBudget::default(),
             copies: CopyPace::new(),
             traffic: TopicTraffic::default(),
+            stages: Arc::default(),
             compacted_bytes: AtomicU64::new(0),
             repairs: Repairs::default(),
             uncleanable_partitions: AtomicU64::new(0),
@@ -175,6 +177,11 @@ impl ReplicaManager {
             self.local()
         );
         Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
+    }
+
+    /// Returns the histograms of the stages of this broker's produces.
+    pub fn stages(&self) -> &Arc<ProduceStages> {
+        &self.context.stages
     }
 
     /// Returns this broker's id.

@@ -32,6 +32,7 @@
 //! - `ids`, `id_recall`, `id_budget`: leave out records whose message id is already stored
 //! - `key_hasher`: hashes keys and message ids
 //! - `damage`, `scrub`, `repair`, `repair_state`: report, find and replace damaged batches
+//! - `stages`, `stage_times`: time the stages of a produce, for the metrics
 //! - `throttle`: paces background work
 //! - `context`: state shared by all partitions
 //! - `event_log`: summarizes an event on many partitions in one log line
@@ -75,6 +76,8 @@ mod repair_state;
 mod retention;
 mod retention_schedule;
 mod scrub;
+mod stage_times;
+mod stages;
 mod state;
 mod store_events;
 #[cfg(test)]
@@ -101,6 +104,7 @@ pub use purged_index::PurgedIndex;
 pub use repair::RepairCounts;
 pub use retention_schedule::DeletedBytes;
 pub use scrub::ScrubPace;
+pub use stage_times::{ProduceStage, ProduceStages};
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
 pub use tidelog_types::RecordOffset;

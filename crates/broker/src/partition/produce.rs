@@ -80,11 +80,23 @@ impl ProduceCompletion {
     /// Waits for the acknowledgement until `timeout` after the append. Every error but
     /// OFFSET_MISMATCH is indeterminate: the batch may or may not remain in the log.
     pub async fn wait(self, timeout: Duration) -> Result<AppendInfo, Refusal> {
+        self.wait_noting(timeout, drop).await
+    }
+
+    /// Like [`Self::wait`]. If there was a wait, `note` gets the time of the acknowledgement.
+    pub(crate) async fn wait_noting(
+        self,
+        timeout: Duration,
+        note: impl FnOnce(Instant),
+    ) -> Result<AppendInfo, Refusal> {
         let Some(done) = self.done else {
             return self.produced;
         };
         match timeout_at(self.since + timeout, done).await {
-            Ok(Ok(Ok(()))) => self.produced,
+            Ok(Ok(Ok(at))) => {
+                note(at);
+                self.produced
+            }
             Ok(Ok(Err(error))) => Err(error),
             Ok(Err(_)) => Err(indeterminate("the broker is stopping")),
             Err(_) => {
@@ -149,7 +161,8 @@ impl Partition {
             );
             return Err(Refusal::new(ErrorCode::DiskFull, message));
         }
-        let appended = state.replica_mut().append(&request, self.context.now())?;
+        let now = self.context.now();
+        let appended = state.replica_mut().append(&request, now)?;
         let log_start = state.replica().log().log_start();
         let (produced, end) = match appended {
             AppendOutcome::New {
@@ -163,6 +176,7 @@ impl Partition {
                     .produced(size_bytes, info.end_offset().0 - info.base_offset.0);
                 let batch = produce.batch.assign(info.base_offset, info.leader_epoch);
                 state.enqueued(info.end_offset(), produce.permit.0);
+                state.timed().appended(info.end_offset(), now);
                 self.context.store.append(Append {
                     partition: self.local,
                     batches: vec![BatchToAppend {

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::context::DiskUse;
+use super::stages::TimedBatches;
 use consumers::Consumers;
 use followers::Followers;
 use produces::Produces;
@@ -60,6 +61,8 @@ pub(crate) struct State {
     copies_as: DiskUse,
     /// On a follower, true if fetching is paused until a write completes or the disk has space.
     is_fetch_deferred: bool,
+    /// On a follower, true if the next fetch is sent with the next report of the durable end.
+    is_fetch_held: bool,
     /// Disk space that the paused follower waits for, in bytes.
     awaited_bytes: usize,
     /// On a follower, true once the leader has answered a fetch in the current epoch and on the
@@ -72,6 +75,7 @@ pub(crate) struct State {
     /// knows it only after its high watermark has reached the start of its epoch (R4).
     knows_latest: bool,
     id_recall: Option<IdRecall>,
+    timed: TimedBatches,
 }
 
 impl State {
@@ -86,12 +90,14 @@ impl State {
             awaits_checkpoint: false,
             copies_as: DiskUse::Replication,
             is_fetch_deferred: false,
+            is_fetch_held: false,
             awaited_bytes: 0,
             is_subscribed: false,
             removal: None,
             leads: false,
             knows_latest: false,
             id_recall: None,
+            timed: TimedBatches::default(),
         }
     }
 
@@ -103,6 +109,10 @@ impl State {
     /// ([`Partition::perform`](super::Partition::perform)) before releasing the lock.
     pub(crate) fn replica_mut(&mut self) -> &mut Replica {
         &mut self.replica
+    }
+
+    pub(super) fn timed(&mut self) -> &mut TimedBatches {
+        &mut self.timed
     }
 
     /// True if the replica was deleted. It is then out of service.
@@ -218,7 +228,7 @@ impl State {
     /// before.
     pub(crate) fn role_changed(&mut self, leads: bool) -> bool {
         self.knows_latest = false;
-        (self.is_fetch_deferred, self.is_subscribed) = (false, false);
+        (self.is_fetch_deferred, self.is_fetch_held, self.is_subscribed) = (false, false, false);
         self.wake_readers();
         std::mem::replace(&mut self.leads, leads)
     }
@@ -258,6 +268,16 @@ impl State {
     /// called.
     pub(crate) fn defer_fetching(&mut self) {
         (self.is_fetch_deferred, self.awaited_bytes) = (true, 0);
+    }
+
+    /// On a follower, holds the next fetch back until the log's durable end moves.
+    pub(crate) fn hold_fetch(&mut self) {
+        self.is_fetch_held = true;
+    }
+
+    /// Returns true if a fetch was held back. The caller must send it.
+    pub(crate) fn release_fetch(&mut self) -> bool {
+        std::mem::take(&mut self.is_fetch_held)
     }
 
     /// On a follower, pauses fetching until the disk has space for `bytes`.

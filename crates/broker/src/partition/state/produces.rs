@@ -103,13 +103,13 @@ mod tests {
         let mut duplicate = produces.wait(Acks::All, Offset(4));
         let mut stored = produces.wait(Acks::Leader, Offset(9));
         produces.committed(Offset(4));
-        assert_eq!(duplicate.try_recv(), Ok(Ok(())));
+        assert!(duplicate.try_recv().unwrap().is_ok());
         assert_eq!(last.try_recv(), Err(TryRecvError::Empty));
         produces.durable(Offset(9));
-        assert_eq!(stored.try_recv(), Ok(Ok(())));
+        assert!(stored.try_recv().unwrap().is_ok());
         assert_eq!(last.try_recv(), Err(TryRecvError::Empty));
         produces.committed(Offset(10));
-        assert_eq!(last.try_recv(), Ok(Ok(())));
+        assert!(last.try_recv().unwrap().is_ok());
     }
 
     #[test]

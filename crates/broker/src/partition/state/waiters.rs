@@ -4,9 +4,11 @@ use std::collections::VecDeque;
 
 use tidelog_types::{Offset, Refusal};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-/// Resolves when a request is acknowledged or refused, and is closed when the broker stops.
-pub(crate) type Acknowledgement = oneshot::Receiver<Result<(), Refusal>>;
+/// Resolves when a request is refused, or with the time at which it was acknowledged. It is closed
+/// when the broker stops.
+pub(crate) type Acknowledgement = oneshot::Receiver<Result<Instant, Refusal>>;
 
 /// Waiting requests, sorted by offset.
 #[derive(Default)]
@@ -16,7 +18,7 @@ pub(super) struct Waiters {
 
 struct Waiter {
     offset: Offset,
-    done: oneshot::Sender<Result<(), Refusal>>,
+    done: oneshot::Sender<Result<Instant, Refusal>>,
 }
 
 impl Waiters {
@@ -33,7 +35,7 @@ impl Waiters {
     pub(super) fn reached(&mut self, offset: Offset) {
         while let Some(waiter) = self.queue.pop_front_if(|waiter| waiter.offset <= offset) {
             // The caller may have timed out and dropped its receiver.
-            let _ = waiter.done.send(Ok(()));
+            let _ = waiter.done.send(Ok(Instant::now()));
         }
     }
 

@@ -20,7 +20,10 @@ use super::plain::PlainRecords;
 use super::{LogService, Target, plain};
 use crate::clock::machine_ms;
 use crate::metrics::Metrics;
-use crate::partition::{Acks, AppendInfo, DiskUse, Produce, ProduceCompletion, ProduceOnce, id_window};
+use crate::partition::{
+    Acks, AppendInfo, DiskUse, Produce, ProduceCompletion, ProduceOnce, ProduceStage, ProduceStages,
+    id_window,
+};
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
 use crate::service::{Caller, DecodeResult, TopicRef};
@@ -101,6 +104,7 @@ pub struct PendingProduce {
     timeout: Duration,
     began: Instant,
     metrics: Arc<Metrics>,
+    stages: Arc<ProduceStages>,
     partitions: Vec<PendingPartition>,
 }
 
@@ -150,6 +154,7 @@ impl LogService {
             timeout,
             began,
             metrics: Arc::clone(&self.shared.metrics),
+            stages: Arc::clone(self.shared.replicas.stages()),
             partitions,
         }
     }
@@ -303,9 +308,16 @@ impl LogService {
             };
             replicas.append(target.id, produce)
         };
+        let completion = appending.await;
+        if completion.is_ok() {
+            self.shared
+                .replicas
+                .stages()
+                .note(ProduceStage::Queue, began.elapsed());
+        }
         PendingPartition {
             size_bytes,
-            completion: appending.await,
+            completion,
         }
     }
 
@@ -391,11 +403,15 @@ impl PendingProduce {
             timeout,
             began,
             metrics,
+            stages,
             partitions,
         } = self;
         let waited = partitions.into_iter().map(async |partition| {
             let result = match partition.completion {
-                Ok(completion) => completion.wait(timeout).await,
+                Ok(completion) => {
+                    let note = |at: tokio::time::Instant| stages.note(ProduceStage::Respond, at.elapsed());
+                    completion.wait_noting(timeout, note).await
+                }
                 Err(refused) => Err(refused),
             };
             if result.is_ok() {
