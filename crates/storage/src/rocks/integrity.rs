@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirEntryExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tidelog_log::StoreError;
 use tidelog_types::DirectoryId;
@@ -45,22 +45,42 @@ pub(crate) fn flaw(db: &Db) -> Result<Option<String>, StoreError> {
 pub(crate) fn restore(db: &Db, spares: &Path, directory: DirectoryId) -> Result<(), StoreError> {
     let folder = db.files.folder();
     let (referenced, replayed_from) = (spans::files(db)?, journal::applied_position(db)?.file);
+    for (spare, file) in unlinked(folder, spares, directory) {
+        if file >= replayed_from || referenced.binary_search(&file).is_ok() {
+            put_back(&spare, folder, file, directory)
+                .map_err(|error| io_failed(&format!("restoring `batches/{}`", file_name(file)), &error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Durably removes the copies of a log file that the start is about to cut. A data directory has
+/// them if it was copied without its hard links. The next start would put the longer copy back.
+pub(crate) fn remove_copies(
+    folder: &Path,
+    spares: &Path,
+    directory: DirectoryId,
+    cut: u32,
+) -> io::Result<()> {
+    for (spare, _) in unlinked(folder, spares, directory).filter(|(_, file)| *file == cut) {
+        std::fs::remove_file(spare)?;
+        File::open(spares)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// Returns the log files in `spares` that have no link in `folder`, each with its number.
+fn unlinked(folder: &Path, spares: &Path, directory: DirectoryId) -> impl Iterator<Item = (PathBuf, u32)> {
     let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
     let in_place: HashSet<_> = entries(folder)
         .filter(|entry| entry.path().extension() == Some("log".as_ref()))
         .map(|entry| entry.ino())
         .collect();
-    for spare in entries(spares).filter(|spare| !in_place.contains(&spare.ino())) {
-        let is_file = spare.file_type().is_ok_and(|kind| kind.is_file());
-        let Some(file) = log_files::number_of(&spare.path(), directory).filter(|_| is_file) else {
-            continue;
-        };
-        if file >= replayed_from || referenced.binary_search(&file).is_ok() {
-            put_back(&spare.path(), folder, file, directory)
-                .map_err(|error| io_failed(&format!("restoring `batches/{}`", file_name(file)), &error))?;
-        }
-    }
-    Ok(())
+    entries(spares)
+        .filter(move |spare| {
+            !in_place.contains(&spare.ino()) && spare.file_type().is_ok_and(|kind| kind.is_file())
+        })
+        .filter_map(move |spare| Some((spare.path(), log_files::number_of(&spare.path(), directory)?)))
 }
 
 fn put_back(spare: &Path, folder: &Path, file: u32, directory: DirectoryId) -> io::Result<()> {

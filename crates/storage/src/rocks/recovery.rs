@@ -83,6 +83,8 @@ impl CheckResult {
             Self::Wal(found) => return Ok(found),
             Self::LogFiles(replay) => *replay,
         };
+        integrity::remove_copies(&layout.log_files(), &layout.deleted(), directory, scan.end().file)
+            .map_err(|error| layout.io("removing a copy of a log file from `deleted`", error))?;
         // Repair and sync the log files first, because the RocksDB index must never contain frames
         // that are not durable.
         let next = scan

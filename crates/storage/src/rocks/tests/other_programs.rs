@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 
 use super::super::changes::write_unlogged;
-use super::log_files::{LARGE, log_file, open_small};
+use super::log_files::{LARGE, killed, log_file, open_small};
 use super::*;
 
 /// Opens a store whose one partition has 60 batches in three or more log files.
@@ -108,6 +108,25 @@ fn start_puts_back_deleted_and_replaced_log_files() {
     drop(store);
     let (store, _) = open(dir.path());
     assert_eq!(read_bases(&store, local, 0).len(), 60);
+}
+
+#[test]
+fn copy_of_a_log_file_does_not_bring_its_cut_end_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 2, LARGE);
+    let copy = killed(&store, dir.path());
+    let path = log_file(copy.path(), 1);
+    std::fs::create_dir_all(copy.path().join("deleted")).unwrap();
+    let uncut_bytes = std::fs::copy(&path, copy.path().join("deleted/1.data")).unwrap();
+    for _ in 0..2 {
+        let (store, _) = open(copy.path());
+        assert!(path.metadata().unwrap().len() < uncut_bytes);
+        assert_eq!(read_bases(&store, local, 0), [0, 10]);
+        store.close().unwrap();
+    }
+    assert!(!path.with_extension("replaced").exists());
 }
 
 #[test]
