@@ -53,14 +53,20 @@ func replicatedProducer(environment *stream.Environment, name string) (*stream.P
 	if err := environment.DeclareStream(name, nil); err != nil {
 		return nil, err
 	}
-	members, err := environment.StreamMetaData(name)
-	if err != nil {
-		return nil, err
-	}
-	if len(members.Replicas) != 2 {
+	if !hasAllReplicas(environment, name) {
 		return nil, errors.Join(errors.New("the stream has too few replicas"), environment.DeleteStream(name))
 	}
 	return environment.NewProducer(name, stream.NewProducerOptions().SetConfirmationTimeOut(time.Minute))
+}
+
+// Replicas start a moment after their leader.
+func hasAllReplicas(environment *stream.Environment, name string) bool {
+	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		if members, err := environment.StreamMetaData(name); err == nil && len(members.Replicas) == 2 {
+			return true
+		}
+	}
+	return false
 }
 
 func (server rabbitStreams) consume(name string, delivered func()) error {
