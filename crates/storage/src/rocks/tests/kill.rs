@@ -30,6 +30,8 @@ const CLEAN_EVERY: u64 = 100;
 /// Maximum number of steps between two prefixes of the history that give the same state. The
 /// distance is small because one truncation undoes only a few appends.
 const SAME_WITHIN: usize = 20;
+/// More offsets than consecutive truncations ever remove from a log.
+const MAX_UNDONE: u64 = 1000;
 
 /// A deterministic sequence of steps. Every child runs a part of the same sequence.
 #[derive(Clone)]
@@ -294,7 +296,8 @@ fn surviving_prefix(store: &RocksStore) -> (usize, History) {
         if history.ends() == ends && history.state.logs.iter().all(is_same) {
             found = Some((steps, history.clone()));
         }
-        if found.as_ref().is_some_and(|(at, _)| steps > at + SAME_WITHIN) {
+        let is_past = |(local, end): (&_, &Offset)| history.state.logs[local].end > *end + MAX_UNDONE;
+        if found.as_ref().is_some_and(|(at, _)| steps > at + SAME_WITHIN) || ends.iter().any(is_past) {
             break;
         }
         history.advance();

@@ -56,28 +56,33 @@ pub(super) fn break_rule() {
     }
 }
 
-/// Makes this process abort at the n-th hit of the crash point named in its environment.
+/// Makes this process abort at the n-th hit of the crash point named in its environment. With a
+/// mutant, it goes on to the first hit at which the power loss has unsynced frames to destroy.
 pub(super) fn arm(store: Arc<RocksStore>) {
     let (Ok(point), Ok(passing)) = (std::env::var(POINT), std::env::var(PASSING)) else {
         return;
     };
     let passing: u64 = passing.parse().unwrap();
+    let has_mutant = std::env::var(MUTANT).is_ok_and(|name| !name.is_empty());
     let mut left = passing;
     tidelog_types::crash::arm(move |passed| {
-        left -= u64::from(passed == point);
-        if left > 0 {
+        left = left.saturating_sub(u64::from(passed == point));
+        if left > 0 || passed != point {
             return;
         }
         let engine = &store.shared.engine;
-        let _frozen = engine.journal().map(|journal| {
-            let frozen = journal.syncer.freeze();
-            if passing.is_multiple_of(2) {
-                engine.flush().unwrap();
-            }
-            let Position { file, offset, .. } = journal.syncer.durable_end();
-            println!("@synced {file} {offset}");
-            frozen
-        });
+        let Some(journal) = engine.journal() else {
+            std::process::abort();
+        };
+        let _frozen = journal.syncer.freeze();
+        let durable = journal.syncer.durable_end();
+        if has_mutant && durable.frame == journal.syncer.end().frame {
+            return;
+        }
+        if passing.is_multiple_of(2) {
+            engine.flush().unwrap();
+        }
+        println!("@synced {} {}", durable.file, durable.offset);
         std::process::abort();
     });
 }
@@ -168,7 +173,7 @@ fn format_2_survives_power_loss_at_own_points() {
 #[test]
 fn log_file_mutants_are_caught_at_crash_points() {
     use tidelog_types::Mutant;
-    // Thread timing decides which frames are unsynced at the kill, so try several times.
+    // The power loss destroys only some of the unsynced pages, so try several times.
     const ATTEMPTS: usize = 10;
     let cases: [(Mutant, &str, &[u64]); 4] = [
         (Mutant::ReportUnsyncedFrames, "sync/told", &[1, 3, 5, 7]),
