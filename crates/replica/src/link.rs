@@ -50,8 +50,6 @@ pub enum LinkWork {
     Fetch,
     /// The partition's durable end moved.
     Durable,
-    /// Both of these, for one message.
-    FetchAndDurable,
 }
 
 /// The next action for the driver.
@@ -226,7 +224,6 @@ impl Link {
         match work {
             LinkWork::Fetch => member.fetch = true,
             LinkWork::Durable => member.durable = true,
-            LinkWork::FetchAndDurable => (member.fetch, member.durable) = (true, true),
         }
         member.enqueue(partition, &mut self.queue);
     }

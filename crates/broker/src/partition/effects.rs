@@ -54,12 +54,7 @@ impl Partition {
             Effect::Durable(end) => {
                 self.passed(state, ProduceStage::Sync, end);
                 state.durable(end);
-                let work = if state.release_fetch() {
-                    LinkWork::FetchAndDurable
-                } else {
-                    LinkWork::Durable
-                };
-                self.notify_leader(state, work);
+                self.notify_leader(state, LinkWork::Durable);
             }
             Effect::HighWatermark(end) => {
                 self.passed(state, ProduceStage::Replicate, end);

@@ -25,8 +25,6 @@ const RESPONSE_BYTES: usize = 1024 * 1024;
 /// Free disk space that a paused follower needs beyond its threshold before it resumes fetching, in
 /// bytes. It is the size of two responses, so that the follower does not pause again immediately.
 pub(super) const RESUME_BYTES: usize = 2 * RESPONSE_BYTES;
-/// Maximum size of a response after which the next fetch may wait for the sync, in bytes.
-const SMALL_RESPONSE_BYTES: usize = 32 * 1024;
 
 /// Batches being copied from a leader's log to a follower's.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -163,10 +161,6 @@ impl Partition {
         // The link to a former leader must not use up a copy's turn.
         let is_own_link = state.replica().follows() == Some(leader);
         let may_fetch = query.fetch && is_own_link && self.may_fetch(&mut state);
-        if query.fetch && is_own_link {
-            // A new stream fetches at once. A second fetch would bring the same batches again.
-            state.release_fetch();
-        }
         let link_reply = state.replica().link_reply(query);
         LinkReply {
             fetch: link_reply.fetch.filter(|_| may_fetch),
@@ -272,13 +266,6 @@ impl Partition {
                 .fetched(self.id(), copied_bytes as u64, lag, now);
         }
         let batches = response.into_batches().unwrap_or_default();
-        // An idle store syncs these batches next, so the next fetch can share the report's message.
-        let may_fetch_on = outcome.may_fetch_on && has_room;
-        let holds_fetch =
-            may_fetch_on && (1..=SMALL_RESPONSE_BYTES).contains(&bytes) && self.context.store.is_idle();
-        if holds_fetch {
-            state.hold_fetch();
-        }
         if !batches.is_empty() {
             let (epochs, producers) = (outcome.epochs, outcome.producers);
             self.context.hooks.disk().consume(bytes);
@@ -295,7 +282,7 @@ impl Partition {
         if !has_room {
             self.pause_fetching(&mut state, bytes);
         }
-        Ok(may_fetch_on && !holds_fetch)
+        Ok(outcome.may_fetch_on && has_room)
     }
 }
 

@@ -256,7 +256,7 @@ struct RecordingLinks(Mutex<Vec<(BrokerId, TopicIdPartition)>>);
 
 impl FollowerLinks for RecordingLinks {
     fn queue(&self, leader: BrokerId, partition: TopicIdPartition, work: LinkWork) {
-        if work != LinkWork::Durable {
+        if work == LinkWork::Fetch {
             self.0.lock().push((leader, partition));
         }
     }
@@ -322,37 +322,6 @@ async fn follower_pauses_on_full_disk_and_resumes() {
     assert!(next_fetch(&partition).is_some());
     rig.manager.resume_fetching();
     assert_eq!(queued.0.lock().len(), 1, "nothing is paused any more");
-}
-
-#[tokio::test]
-async fn fetch_waits_for_the_sync_only_after_a_small_write_to_an_idle_store() {
-    let mut rig = Rig::new();
-    let queued = Arc::new(RecordingLinks::default());
-    rig.manager.connect(Arc::clone(&queued) as _);
-    let [one, other] = ["a", "b"].map(|name| rig.topic(name, 2, 2));
-    let store = rig.store.upgrade().unwrap();
-    let fetches_on = |id, bytes| {
-        let partition = rig.partition(id);
-        let position = next_fetch(&partition).unwrap();
-        let new = batch(bytes).assign(position.fetch_offset, position.leader_epoch);
-        fetched(&partition, vec![new.into_bytes()], 0)
-    };
-    let fetches_after_sync = || {
-        queued.0.lock().clear();
-        while store.step_write() {}
-        assert_eq!(*queued.0.lock(), []);
-        store.step_sync();
-        queued.0.lock().iter().map(|(_, id)| *id).collect::<Vec<_>>()
-    };
-    assert!(!fetches_on(one, 100));
-    assert!(fetches_on(other, 100), "the store is busy");
-    assert_eq!(fetches_after_sync(), [one]);
-    assert!(fetches_on(one, 100_000));
-    assert_eq!(fetches_after_sync(), []);
-
-    assert!(!fetches_on(one, 100));
-    assert!(fetch_on(&rig.partition(one), true).is_some());
-    assert_eq!(fetches_after_sync(), [], "a new stream has fetched already");
 }
 
 #[tokio::test]
@@ -464,7 +433,7 @@ async fn follower_rejects_corrupt_batches_and_respects_full_disk() {
         ..position
     };
     assert_eq!(next_fetch(&partition), Some(position));
-    append(second).unwrap();
+    assert!(append(second).unwrap());
     assert_eq!(next_fetch(&partition).unwrap().fetch_offset, Offset(2));
 }
 
@@ -524,7 +493,7 @@ struct BlockingLinks {
 
 impl FollowerLinks for BlockingLinks {
     fn queue(&self, _: BrokerId, _: TopicIdPartition, work: LinkWork) {
-        if work != LinkWork::Fetch {
+        if work == LinkWork::Durable {
             self.reached.send(()).unwrap();
             self.go_on.lock().recv_timeout(TIMEOUT).unwrap();
         }
@@ -560,7 +529,7 @@ async fn store_is_never_dropped_on_its_own_thread() {
             ..LeaderProgress::default()
         },
     };
-    partition.append_fetched(epoch, fetched).unwrap();
+    assert!(partition.append_fetched(epoch, fetched).unwrap());
     drop(partition);
     let store = rig.store.upgrade().unwrap();
     let reporting = thread::spawn(move || while store.step_write() || store.step_sync() {});

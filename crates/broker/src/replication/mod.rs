@@ -10,7 +10,7 @@
 //!    run in separate tasks, so they do not block the stream.
 //! 3. The follower enqueues the received batches and fetches again immediately, without waiting for
 //!    its own disk. It reports its durable offset in a separate message whenever that offset
-//!    advances. After a small write to an idle disk, the fetch waits for that message.
+//!    advances.
 //!
 //! - `link`: the follower's side of a stream
 //! - `links`: the set of all links

@@ -61,8 +61,6 @@ pub(crate) struct State {
     copies_as: DiskUse,
     /// On a follower, true if fetching is paused until a write completes or the disk has space.
     is_fetch_deferred: bool,
-    /// On a follower, true if the next fetch is sent with the next report of the durable end.
-    is_fetch_held: bool,
     /// Disk space that the paused follower waits for, in bytes.
     awaited_bytes: usize,
     /// On a follower, true once the leader has answered a fetch in the current epoch and on the
@@ -90,7 +88,6 @@ impl State {
             awaits_checkpoint: false,
             copies_as: DiskUse::Replication,
             is_fetch_deferred: false,
-            is_fetch_held: false,
             awaited_bytes: 0,
             is_subscribed: false,
             removal: None,
@@ -228,7 +225,7 @@ impl State {
     /// before.
     pub(crate) fn role_changed(&mut self, leads: bool) -> bool {
         self.knows_latest = false;
-        (self.is_fetch_deferred, self.is_fetch_held, self.is_subscribed) = (false, false, false);
+        (self.is_fetch_deferred, self.is_subscribed) = (false, false);
         self.wake_readers();
         std::mem::replace(&mut self.leads, leads)
     }
@@ -268,16 +265,6 @@ impl State {
     /// called.
     pub(crate) fn defer_fetching(&mut self) {
         (self.is_fetch_deferred, self.awaited_bytes) = (true, 0);
-    }
-
-    /// On a follower, holds the next fetch back until the log's durable end moves.
-    pub(crate) fn hold_fetch(&mut self) {
-        self.is_fetch_held = true;
-    }
-
-    /// Returns true if a fetch was held back. The caller must send it.
-    pub(crate) fn release_fetch(&mut self) -> bool {
-        std::mem::take(&mut self.is_fetch_held)
     }
 
     /// On a follower, pauses fetching until the disk has space for `bytes`.
