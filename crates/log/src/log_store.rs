@@ -92,9 +92,6 @@ pub trait LogStore: Send + Sync + 'static {
     /// store refuses to open it.
     fn checkpoint(&self, partition: LocalPartition, high_watermark: Offset);
 
-    /// True if nothing waits to be written or synced, so that the next append gets the next sync.
-    fn is_idle(&self) -> bool;
-
     /// Reads the whole batches that overlap the offset range `from..until`. Returns at most
     /// `max_bytes`, but always at least one batch if the range has any. Reads from memory only, and
     /// returns `None` if the disk would be needed.

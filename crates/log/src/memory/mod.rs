@@ -392,11 +392,6 @@ impl LogStore for MemoryStore {
         Ok(state.disk.intervals(partition, max))
     }
 
-    fn is_idle(&self) -> bool {
-        let disk = &self.state.lock().disk;
-        disk.queued_bytes() == 0 && disk.unsynced_writes() == 0
-    }
-
     fn queued_bytes(&self) -> usize {
         self.state.lock().disk.queued_bytes()
     }

@@ -739,10 +739,6 @@ impl LogStore for RocksStore {
         times::intervals(&self.shared.engine.db, partition, end, max)
     }
 
-    fn is_idle(&self) -> bool {
-        self.shared.queue.bytes() == 0 && self.shared.tickets.is_synced()
-    }
-
     fn queued_bytes(&self) -> usize {
         self.shared.queue.bytes()
     }

@@ -3,8 +3,8 @@
 //! 1. The thread takes as many commands from the queue as fit into one write.
 //! 2. Appends, trims and checkpoints are staged into one write. Any other command first commits the
 //!    staged write, and then runs alone.
-//! 3. After a write returns, its data becomes readable. The listener is notified, and the write is
-//!    synced (`sync_thread.rs`).
+//! 3. After a write returns, its data becomes readable. The write is then handed to the sync
+//!    thread, and finally the listener is notified.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -28,10 +28,6 @@ use super::shared::SharedState;
 use super::spans;
 use super::tails::Tail;
 use super::times::{self, TimeCursor};
-
-/// Maximum size of a write that the writer may sync by itself. After a larger one, it gains more by
-/// writing the next one meanwhile.
-const SMALL_WRITE_BYTES: usize = 128 * 1024;
 
 /// The writer's own view of a log, including all staged changes.
 #[derive(Debug, Clone, Copy)]
@@ -146,13 +142,9 @@ impl Writer {
                 }
             }
         }
-        let must_sync = self.write(stage, false, group.bytes <= SMALL_WRITE_BYTES)?;
-        let shared = &self.shared;
-        shared.queue.written(group.bytes);
-        shared.cleaning.written(group.bytes as u64);
-        if must_sync {
-            shared.tickets.sync_now(&shared.engine, &shared.health)?;
-        }
+        self.commit(stage, false)?;
+        self.shared.queue.written(group.bytes);
+        self.shared.cleaning.written(group.bytes as u64);
         // Update the RocksDB index only after reporting to the listener, so that no acknowledgement
         // waits for the update.
         let engine = &self.shared.engine;
@@ -269,12 +261,6 @@ impl Writer {
 
     /// Writes a stage, makes it readable and reports it.
     fn commit(&mut self, stage: Stage, sync: bool) -> Result<(), StoreError> {
-        self.write(stage, sync, false).map(drop)
-    }
-
-    /// Does the work of [`Self::commit`]. With `may_sync`, it may return true, and the caller must
-    /// then sync.
-    fn write(&mut self, stage: Stage, sync: bool, may_sync: bool) -> Result<bool, StoreError> {
         let shared = Arc::clone(&self.shared);
         if !stage.changes.is_empty() {
             point("crash:storage/write/begun");
@@ -285,18 +271,16 @@ impl Writer {
                 "crash:storage/write/written"
             });
         } else if stage.progress.is_empty() {
-            return Ok(false);
+            return Ok(());
         }
         for effect in stage.effects {
             self.apply(&shared, effect)?;
         }
-        let must_sync = shared
-            .tickets
-            .publish(&stage.progress, shared.engine.sequence(), may_sync);
+        shared.tickets.publish(&stage.progress, shared.engine.sequence());
         point("crash:storage/ticket/published");
         shared.health.written(&stage.progress);
         shared.tickets.announce();
-        Ok(must_sync)
+        Ok(())
     }
 
     fn apply(&mut self, shared: &SharedState, effect: Effect) -> Result<(), StoreError> {
