@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use bytes::{BufMut as _, Bytes};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::stream::{BoxStream, Stream, StreamExt as _};
 use hyper::body::Frame;
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ struct Substitute(Arc<Mutex<Option<Messages>>>);
 
 /// A message and whatever accounts for its memory.
 struct Reservation<G> {
-    bytes: Vec<u8>,
+    bytes: Bytes,
     _guard: G,
 }
 
@@ -43,14 +43,24 @@ impl<G> AsRef<[u8]> for Reservation<G> {
 
 /// Encodes a message of `length` bytes with its prefix. `guard` is dropped with the bytes.
 pub(super) fn message(message: &impl Message, length: usize, guard: impl Send + 'static) -> Bytes {
-    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
+    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
+    put_prefix(&mut bytes, length);
+    message.encode_raw(&mut bytes);
+    guarded(bytes.freeze(), guard)
+}
+
+/// Writes the prefix of an uncompressed message of `length` bytes.
+pub(super) fn put_prefix(bytes: &mut BytesMut, length: usize) {
     bytes.put_u8(0);
     bytes.put_u32(length as u32);
-    message.encode_raw(&mut bytes);
+}
+
+/// Returns bytes with which `guard` is dropped.
+pub(super) fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
     Bytes::from_owner(Reservation { bytes, _guard: guard })
 }
 
-/// Returns a response that consists of `messages`. `placeholder` is never sent.
+/// Returns a response that consists of `messages`, or pieces of them. `placeholder` is never sent.
 pub(super) fn response<T>(
     placeholder: T,
     messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,

@@ -3,12 +3,13 @@
 mod decode;
 mod encode;
 mod fetch;
+mod pieces;
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use futures::Stream;
-use futures::stream::{self, StreamExt as _};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tidelog_broker::service::Caller;
 use tidelog_broker::service::log::{LogService, init_producer};
 use tidelog_proto::v1;
@@ -124,10 +125,10 @@ impl Log for LogApi {
         if request.max_bytes == 0 {
             request.max_bytes = encode::unary_fetch_bytes(&request);
         }
-        let message = fetcher.read(request).await;
+        let pieces = fetcher.read(request).await;
         Ok(encoded::response(
             v1::FetchResponse::default(),
-            stream::iter([Ok(message)]),
+            stream::iter(pieces).map(Ok),
         ))
     }
 
@@ -149,7 +150,8 @@ impl Log for LogApi {
         let (requests, stop) = (request.into_inner(), self.stop.clone());
         tokio::spawn(serve(requests, responses, stop, MAX_FETCHES_IN_FLIGHT, begin));
         let messages = ReceiverStream::new(receiver).map(|read| read?.map_err(|_| stopping()));
-        Ok(encoded::response(stream::empty().boxed(), messages))
+        let pieces = messages.map_ok(|pieces| stream::iter(pieces).map(Ok));
+        Ok(encoded::response(stream::empty().boxed(), pieces.try_flatten()))
     }
 
     async fn list_offsets(

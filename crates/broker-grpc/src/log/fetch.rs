@@ -13,8 +13,7 @@ use tokio::sync::Semaphore;
 use tonic::Request;
 
 use super::encode::FetchKey;
-use super::{decode, encode};
-use crate::encoded;
+use super::{decode, encode, pieces};
 use crate::refusals::refusal;
 
 /// Memory of each connection for responses that find the shared budget used up, in bytes. It lets a
@@ -50,8 +49,9 @@ impl Fetcher {
         }
     }
 
-    /// Returns the encoded response. Its memory stays reserved until it is dropped.
-    pub(super) async fn read(self, request: v1::FetchRequest) -> Bytes {
+    /// Returns the pieces of the encoded response. Its memory stays reserved until they are
+    /// dropped.
+    pub(super) async fn read(self, request: v1::FetchRequest) -> Vec<Bytes> {
         let wants_records = request.plain_records;
         let (keys, request, correlation_id) = decode::fetch(request);
         let records_bytes = wants_records.then_some(request.max_bytes);
@@ -69,10 +69,10 @@ impl Fetcher {
                 .await;
             let length = response.encoded_len();
             if self.service.hold(&mut permit, length) {
-                return encoded::message(&response, length, permit);
+                return pieces::encode(response, length, permit);
             }
             if let Ok(spare) = Arc::clone(&self.spare.0).try_acquire_many_owned(length as u32) {
-                return encoded::message(&response, length, spare);
+                return pieces::encode(response, length, spare);
             }
             drop(response);
             if !may_wait {
@@ -90,7 +90,8 @@ impl Fetcher {
         let response = self
             .response(&keys, results.collect(), None, correlation_id)
             .await;
-        encoded::message(&response, response.encoded_len(), ())
+        let length = response.encoded_len();
+        pieces::encode(response, length, ())
     }
 
     /// Builds a response of batches, or with `records_bytes` of plain records up to that size.
