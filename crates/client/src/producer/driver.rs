@@ -69,7 +69,12 @@ impl Driver {
             tokio::select! {
                 biased;
                 () = shared.abort.cancelled() => break,
-                Some(event) = self.events.recv() => self.on_events(event),
+                Some(event) = self.events.recv() => {
+                    self.on_events(event);
+                    // Callers that waited for these acknowledgements may add records to the next
+                    // batch. It would otherwise leave without them, and they would wait for it.
+                    tokio::task::yield_now().await;
+                }
                 Some((request, result)) = self.context.identities.next(), if !self.context.identities.is_empty() => {
                     self.on_identity(request, result);
                 }

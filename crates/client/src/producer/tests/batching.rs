@@ -27,6 +27,25 @@ async fn load_makes_large_batches_without_delaying_single_record() {
 }
 
 #[tokio::test]
+async fn record_sent_upon_an_acknowledgement_joins_the_waiting_batch() {
+    let cluster = FakeCluster::start(1, 1).await;
+    cluster.answer_next_produces([Reply::Hold]);
+    let producer = cluster.producer().await;
+    let first = producer.enqueue(record(0)).await.unwrap();
+    cluster.produces(1).await;
+    let _waiting = producer.enqueue(record(1)).await.unwrap();
+    let caller = tokio::spawn(async move {
+        first.await.unwrap();
+        producer.send(record(2)).await.unwrap();
+    });
+    cluster.release();
+    caller.await.unwrap();
+    let batches = cluster.received().batches;
+    let counts: Vec<_> = batches.iter().map(|batch| batch.record_count).collect();
+    assert_eq!(counts, [1, 2]);
+}
+
+#[tokio::test]
 async fn five_batches_are_in_flight() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_produces(Reply::Hold);
