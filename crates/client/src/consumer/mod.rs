@@ -145,6 +145,31 @@ impl Consumer {
         })
     }
 
+    /// Waits for the next record like [`recv`](Self::recv), and adds those that have already been
+    /// fetched, up to `limit` records in all. That costs less for each record. Finish them within
+    /// `max_poll_interval`. A limit of 0 counts as 1. Cancel-safe.
+    ///
+    /// ```no_run
+    /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
+    /// for record in consumer.recv_many(500).await? {
+    ///     println!("{:?}", record.value);
+    ///     consumer.mark(&record);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn recv_many(&mut self, limit: usize) -> Result<Vec<ConsumedRecord>> {
+        let first = self.recv().await?;
+        Ok(self.shared.with_more(first, None, limit))
+    }
+
+    /// Like [`recv_many`](Self::recv_many), with the end offsets of
+    /// [`recv_until`](Self::recv_until). Returns no records once they are reached.
+    pub async fn recv_many_until(&mut self, ends: &Ends, limit: usize) -> Result<Vec<ConsumedRecord>> {
+        let first = self.recv_until(ends).await?;
+        Ok(first.map_or_else(Vec::new, |first| self.shared.with_more(first, Some(ends), limit)))
+    }
+
     /// Waits for the next record below the end offsets in `ends`. Returns `None` once every
     /// partition in `ends` has been read up to its end offset. It does not wait for partitions that
     /// are missing from `ends` or no longer assigned. Together with

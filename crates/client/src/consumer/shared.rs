@@ -214,6 +214,25 @@ impl Shared {
         polled
     }
 
+    /// Returns `first` and the records that follow without a wait, up to `limit` in all.
+    pub(super) fn with_more(
+        &self,
+        first: ConsumedRecord,
+        ends: Option<&Ends>,
+        limit: usize,
+    ) -> Vec<ConsumedRecord> {
+        let mut records = vec![first];
+        let mut state = self.state.lock();
+        if state.end.is_none()
+            && state
+                .slots
+                .hand_out_more(&mut records, limit, ends, Instant::now())
+        {
+            self.work.notify_one();
+        }
+        records
+    }
+
     /// Returns the time of the application's last poll, or `None` if it is waiting for a record
     /// now.
     pub(super) fn idle_since(&self) -> Option<Instant> {

@@ -369,6 +369,11 @@ impl Slot {
         !self.is_confirmed && self.position > end
     }
 
+    /// Returns true if fetched records wait to be delivered.
+    pub(super) fn has_records(&self) -> bool {
+        !self.buffer.is_empty()
+    }
+
     /// Returns true if a batch is partly read.
     pub(super) fn is_within_batch(&self) -> bool {
         self.buffer.is_within_batch()

@@ -3,7 +3,7 @@
 //! This module does no I/O. It takes in fetch responses and returns records. [`super::plan`]
 //! decides what to fetch, and [`super::shared`] adds locking and task wake-ups.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use tidelog_record::Batch;
 use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -46,7 +46,7 @@ pub(super) struct NextRecord {
 #[derive(Debug)]
 pub(super) struct Slots {
     pub(super) options: FetchOptions,
-    pub(super) by_id: HashMap<SlotId, Slot>,
+    pub(super) by_id: BTreeMap<SlotId, Slot>,
     by_name: HashMap<TopicPartition, SlotId>,
     next_id: u64,
     /// Round-robin queue of the partitions that have a record or an error to deliver. The first
@@ -71,7 +71,7 @@ impl Slots {
     pub(super) fn new(options: FetchOptions) -> Self {
         Self {
             options,
-            by_id: HashMap::new(),
+            by_id: BTreeMap::new(),
             by_name: HashMap::new(),
             next_id: 0,
             ready: VecDeque::new(),
@@ -186,6 +186,48 @@ impl Slots {
     /// then from the next partition. If `ends` is given, only records below those end offsets are
     /// returned.
     pub(super) fn hand_out(&mut self, ends: Option<&Ends>, now: Instant) -> NextRecord {
+        let mut next = NextRecord::default();
+        while next.record.is_none() {
+            match self.next_in_turn(ends, now) {
+                Ok(id) => next.should_fetch |= self.read(id, |slot| next.record = slot.next(now)),
+                Err(repeats_at) => return NextRecord { repeats_at, ..next },
+            }
+        }
+        next
+    }
+
+    /// Adds the records that [`Self::hand_out`] would return next, until there are `limit`, or a
+    /// partition's error is next. Returns true if that made room for another fetch.
+    pub(super) fn hand_out_more(
+        &mut self,
+        records: &mut Vec<ConsumedRecord>,
+        limit: usize,
+        ends: Option<&Ends>,
+        now: Instant,
+    ) -> bool {
+        let mut should_fetch = false;
+        while records.len() < limit
+            && let Ok(id) = self.next_in_turn(ends, now)
+            && self.by_id[&id].has_records()
+        {
+            should_fetch |= self.read(id, |slot| {
+                let end = ends.and_then(|ends| ends.get(&slot.partition));
+                // The slot keeps an error that it meets here, and repeats it.
+                while let Some(Ok(record)) = slot.next(now) {
+                    records.push(record);
+                    let has_ended = end.is_some_and(|end| has_reached(slot, *end));
+                    if records.len() == limit || has_ended || !slot.is_within_batch() || !slot.is_ready() {
+                        break;
+                    }
+                }
+            });
+        }
+        should_fetch
+    }
+
+    /// Moves a partition that has something to deliver to the front of the line. If there is none,
+    /// returns the time at which a throttled error is due again.
+    fn next_in_turn(&mut self, ends: Option<&Ends>, now: Instant) -> Result<SlotId, Option<Instant>> {
         let mut passed = 0;
         let mut repeats_at: Option<Instant> = None;
         while let Some(id) = self.ready.front().copied()
@@ -201,37 +243,36 @@ impl Slots {
                 continue;
             }
             let repeats = slot.repeats_at(now);
-            if repeats.is_some() || is_at_end(slot, ends) {
-                repeats_at = [repeats_at, repeats].into_iter().flatten().min();
-                passed += 1;
-                self.ready.rotate_left(1);
-                continue;
+            if repeats.is_none() && !is_at_end(slot, ends) {
+                return Ok(id);
             }
-            let before = slot.buffered_bytes();
-            let taken = slot.next(now);
-            let freed = before - slot.buffered_bytes();
-            self.buffered_bytes -= freed;
-            let cap = self.options.max_partition_bytes as usize;
-            let has_room = before >= cap && slot.buffered_bytes() < cap;
-            let should_fetch = freed > 0 && (has_room || self.starved || slot.wants_lookup().is_some());
-            if should_fetch {
-                self.todo.insert(id);
-            }
-            if !slot.is_within_batch() {
-                self.ready.rotate_left(1);
-            }
-            if taken.is_some() {
-                return NextRecord {
-                    record: taken,
-                    should_fetch,
-                    repeats_at: None,
-                };
-            }
+            repeats_at = [repeats_at, repeats].into_iter().flatten().min();
+            passed += 1;
+            self.ready.rotate_left(1);
         }
-        NextRecord {
-            repeats_at,
-            ..NextRecord::default()
+        Err(repeats_at)
+    }
+
+    /// Lets `read` take records from the partition at the front of the line. Returns true if that
+    /// made room for another fetch.
+    fn read(&mut self, id: SlotId, read: impl FnOnce(&mut Slot)) -> bool {
+        let Some(slot) = self.by_id.get_mut(&id) else {
+            return false;
+        };
+        let before = slot.buffered_bytes();
+        read(slot);
+        let freed = before - slot.buffered_bytes();
+        self.buffered_bytes -= freed;
+        let cap = self.options.max_partition_bytes as usize;
+        let has_room = before >= cap && slot.buffered_bytes() < cap;
+        let should_fetch = freed > 0 && (has_room || self.starved || slot.wants_lookup().is_some());
+        if should_fetch {
+            self.todo.insert(id);
         }
+        if !slot.is_within_batch() {
+            self.ready.rotate_left(1);
+        }
+        should_fetch
     }
 
     /// Returns true if every partition has reached its offset in `ends`.

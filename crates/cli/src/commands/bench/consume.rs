@@ -14,6 +14,9 @@ use super::figures::Figures;
 use super::progress::Progress;
 use crate::waiting;
 
+/// The default of `max.poll.records` in Kafka's Java client.
+const RECORDS_AT_ONCE: u64 = 500;
+
 /// Flags of `tidelog bench consume`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
@@ -32,15 +35,16 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     let began = Instant::now();
     let (mut records, mut bytes) = (0, 0);
     while records < wanted {
-        let record = tokio::select! {
-            biased;
-            record = consumer.recv_until(&ends) => record?,
-            () = signalled.cancelled() => None,
-        };
-        let Some(record) = record else { break };
-        records += 1;
+        let limit = (wanted - records).min(RECORDS_AT_ONCE) as usize;
+        let read = signalled.run_until_cancelled(consumer.recv_many_until(&ends, limit));
+        let read = read.await.transpose()?.unwrap_or_default();
+        if read.is_empty() {
+            break;
+        }
+        records += read.len() as u64;
         progress.set(records);
-        bytes += record.value.as_ref().map_or(0, Bytes::len) as u64;
+        let values = read.iter().filter_map(|record| record.value.as_ref());
+        bytes += values.map(Bytes::len).sum::<usize>() as u64;
     }
     let elapsed = began.elapsed();
     progress.end();

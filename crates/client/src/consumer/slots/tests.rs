@@ -46,6 +46,54 @@ fn partitions_take_turns_by_batch() {
     assert_eq!(slots.buffered_bytes(), 0);
 }
 
+/// Returns the partitions and offsets of up to `limit` records that are taken at once.
+fn hand_out_more(slots: &mut Slots, limit: usize, ends: Option<&Ends>) -> Vec<(u32, u64)> {
+    let mut records = Vec::new();
+    slots.hand_out_more(&mut records, limit, ends, Instant::now());
+    records
+        .iter()
+        .map(|record| (record.partition, record.offset))
+        .collect()
+}
+
+#[test]
+fn many_at_once_come_in_the_order_of_single_records() {
+    let filled = || {
+        let mut slots = slots(3);
+        respond(&mut slots, 0, vec![batch(0, 3), batch(3, 4)]);
+        respond(&mut slots, 1, vec![batch(0, 1), batch(1, 2)]);
+        respond(&mut slots, 2, vec![batch(0, 2)]);
+        slots.with(SlotId(2), |slot| slot.paused = true);
+        slots
+    };
+    let ends = Ends::from([(partition("t", 0), 5)]);
+    for ends in [None, Some(&ends)] {
+        let mut singly = filled();
+        let expected = hand_out_all(&mut singly, ends);
+        for limit in 1..12 {
+            let mut slots = filled();
+            for chunk in expected.chunks(limit) {
+                assert_eq!(hand_out_more(&mut slots, limit, ends), chunk);
+            }
+            assert_eq!(hand_out_more(&mut slots, limit, ends), []);
+            assert_eq!(slots.buffered_bytes(), singly.buffered_bytes());
+        }
+    }
+}
+
+#[test]
+fn many_at_once_stop_before_an_error() {
+    let mut slots = slots(2);
+    respond(&mut slots, 0, vec![batch(0, 2), batch(2, 1)]);
+    slots.with(SlotId(1), |slot| {
+        slot.fail(Error::new(ErrorKind::Corrupt, "because"))
+    });
+    assert_eq!(hand_out_more(&mut slots, 9, None), [(0, 0), (0, 1)]);
+    let error = slots.hand_out(None, Instant::now()).record.unwrap().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
+    assert_eq!(hand_out_more(&mut slots, 9, None), [(0, 2)]);
+}
+
 #[test]
 fn paused_partition_keeps_buffered_records() {
     let mut slots = slots(2);
