@@ -75,6 +75,8 @@ func (server rabbitStreams) consume(name string, delivered func()) error {
 		return err
 	}
 	fromFirst := stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First())
+	// A credit pays for one chunk, which holds a single record here. The default is 10.
+	fromFirst.SetInitialCredits(1000)
 	_, err = environment.NewConsumer(name, func(stream.ConsumerContext, *amqp.Message) { delivered() }, fromFirst)
 	return err
 }
