@@ -3,7 +3,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -16,7 +16,8 @@ use tidelog_broker::service::login::Logins;
 use tidelog_broker_net::header_login;
 use tidelog_broker_net::header_login::Session;
 use tidelog_broker_net::http::HttpConnection;
-use tokio_util::sync::WaitForCancellationFutureOwned;
+use tidelog_proto::framing::MessageScanner;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 
 /// The standard health service answers everybody.
@@ -74,28 +75,39 @@ enum Direction {
     Response,
 }
 
-/// A body that ends with UNAUTHENTICATED as soon as its session ends.
-struct SessionBody {
+/// A body that ends with UNAUTHENTICATED as soon as its session ends. A response first finishes its
+/// current message, because clients take a cut one for a fault of the server.
+struct SessionBody<S = Arc<Session>> {
     /// `None` once the session has ended.
     body: Option<Body>,
     direction: Direction,
     ended: Pin<Box<WaitForCancellationFutureOwned>>,
+    messages: MessageScanner,
+    is_within_message: bool,
     /// Keeps the session's watcher running.
-    _session: Arc<Session>,
+    _session: S,
 }
 
 impl SessionBody {
     fn wrap(body: Body, session: &Arc<Session>, direction: Direction) -> Body {
-        Body::new(Self {
-            body: Some(body),
-            direction,
-            ended: Box::pin(session.ended.clone().cancelled_owned()),
-            _session: Arc::clone(session),
-        })
+        Body::new(Self::new(body, &session.ended, Arc::clone(session), direction))
     }
 }
 
-impl hyper::body::Body for SessionBody {
+impl<S> SessionBody<S> {
+    fn new(body: Body, ended: &CancellationToken, session: S, direction: Direction) -> Self {
+        Self {
+            body: Some(body),
+            direction,
+            ended: Box::pin(ended.clone().cancelled_owned()),
+            messages: MessageScanner::default(),
+            is_within_message: false,
+            _session: session,
+        }
+    }
+}
+
+impl<S: Unpin> hyper::body::Body for SessionBody<S> {
     type Data = Bytes;
     type Error = axum::BoxError;
 
@@ -103,7 +115,7 @@ impl hyper::body::Body for SessionBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        if self.body.is_some() && self.ended.as_mut().poll(context).is_ready() {
+        if self.body.is_some() && !self.is_within_message && self.ended.as_mut().poll(context).is_ready() {
             self.body = None;
             let mut trailers = HeaderMap::new();
             return Poll::Ready(Some(match self.direction {
@@ -114,12 +126,16 @@ impl hyper::body::Body for SessionBody {
                     .map_err(Into::into),
             }));
         }
-        match &mut self.body {
-            Some(body) => Pin::new(body)
-                .poll_frame(context)
-                .map_err(axum::Error::into_inner),
-            None => Poll::Ready(None),
+        let Some(body) = &mut self.body else {
+            return Poll::Ready(None);
+        };
+        let frame = ready!(Pin::new(body).poll_frame(context));
+        if let (Direction::Response, Some(Ok(frame))) = (self.direction, &frame)
+            && let Some(data) = frame.data_ref()
+        {
+            self.is_within_message = self.messages.take(data) > 0;
         }
+        Poll::Ready(frame).map_err(axum::Error::into_inner)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -128,5 +144,50 @@ impl hyper::body::Body for SessionBody {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::task::Waker;
+
+    use hyper::body::Body as _;
+    use tonic::Code;
+
+    use super::*;
+
+    /// Returns the number of data frames that pass if the session ends after the first, and the
+    /// status at the end.
+    fn ended_within_a_message(direction: Direction) -> (usize, Code) {
+        let pieces: [&[u8]; 4] = [&[0, 0, 0, 0, 2], &[7], &[7], &[0, 0, 0, 0, 0]];
+        let frames = futures::stream::iter(pieces.map(Ok::<_, Infallible>));
+        let ended = CancellationToken::new();
+        let mut body = SessionBody::new(Body::from_stream(frames), &ended, (), direction);
+        let mut passed = 0;
+        let status = loop {
+            match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Some(Ok(frame))) => match frame.into_trailers() {
+                    Ok(trailers) => break Status::from_header_map(&trailers).unwrap(),
+                    Err(_) => passed += 1,
+                },
+                Poll::Ready(Some(Err(error))) => break Status::from_error(error),
+                _ => panic!("the body has no status"),
+            }
+            ended.cancel();
+        };
+        (passed, status.code())
+    }
+
+    #[test]
+    fn ended_session_lets_only_a_response_finish_its_message() {
+        assert_eq!(
+            ended_within_a_message(Direction::Response),
+            (3, Code::Unauthenticated)
+        );
+        assert_eq!(
+            ended_within_a_message(Direction::Request),
+            (1, Code::Unauthenticated)
+        );
     }
 }
