@@ -60,15 +60,40 @@ impl Partition {
             let aborted = self.aborts_in(from, &read).await?;
             // Otherwise compaction may have removed a note after its batches were read.
             if self.state.lock().replica().cleanable_range().delete_horizon == horizon {
-                for bytes in &mut read.batches {
-                    if let Ok(batch) = Batch::framed(bytes.clone())
-                        && aborted.covers(&batch.info())
-                    {
-                        *bytes = batch.emptied().into_bytes();
-                    }
-                }
+                empty_aborted(&mut read.batches, |batch| aborted.covers(&batch.info()));
                 return Ok(read);
             }
         }
+    }
+}
+
+/// Reduces aborted batches to their headers. The others are then copied: they may share one buffer
+/// with the aborted ones, which a response would keep without counting it.
+fn empty_aborted(batches: &mut [Bytes], is_aborted: impl Fn(&Batch) -> bool) {
+    let aborted = |bytes: &Bytes| Batch::framed(bytes.clone()).ok().filter(&is_aborted);
+    if batches.iter().any(|bytes| aborted(bytes).is_some()) {
+        for bytes in batches {
+            let emptied = aborted(bytes).map(|batch| batch.emptied().into_bytes());
+            *bytes = emptied.unwrap_or_else(|| Bytes::copy_from_slice(bytes));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::testing::batch;
+
+    #[test]
+    fn batches_beside_aborted_ones_release_the_shared_buffer() {
+        let [kept, large] = [100, 100_000].map(|bytes| batch(bytes).into_bytes());
+        let buffer = Bytes::from([&kept[..], &large].concat());
+        let mut batches = [buffer.slice(..kept.len()), buffer.slice(kept.len()..)];
+        empty_aborted(&mut batches, |_| false);
+        assert_eq!(batches[0].as_ptr(), buffer.as_ptr());
+        empty_aborted(&mut batches, |batch| batch.bytes().len() == large.len());
+        assert!(buffer.is_unique());
+        assert_eq!(batches[0], kept);
+        assert_eq!(BatchHeader::read(&batches[1]).unwrap().record_count, 0);
     }
 }
