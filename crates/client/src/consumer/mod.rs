@@ -146,8 +146,12 @@ impl Consumer {
     }
 
     /// Waits for the next record like [`recv`](Self::recv), and adds those that have already been
-    /// fetched, up to `limit` records in all. That costs less for each record. Finish them within
-    /// `max_poll_interval`. A limit of 0 counts as 1. Cancel-safe.
+    /// fetched, until there are `limit` records or 4 MiB. That costs less for each record. A limit
+    /// of 0 counts as 1. Cancel-safe.
+    ///
+    /// A rebalance waits 3 s for delivered records to be marked. Choose a limit that is finished
+    /// sooner, or wait in [`RebalanceListener::revoked`]. Otherwise the partition's next owner
+    /// processes the rest at the same time.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {

@@ -17,6 +17,10 @@ use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
 
+/// Size at which no further record is handed out in the same call. Prefetching counts compressed
+/// bytes, so it does not bound this.
+const MANY_BYTES: usize = 4 * 1024 * 1024;
+
 /// Identifies a slot. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct SlotId(pub(super) u64);
@@ -196,8 +200,9 @@ impl Slots {
         next
     }
 
-    /// Adds the records that [`Self::hand_out`] would return next, until there are `limit`, or a
-    /// partition's error is next. Returns true if that made room for another fetch.
+    /// Adds the records that [`Self::hand_out`] would return next, until there are `limit` or
+    /// [`MANY_BYTES`], or a partition's error is next. Returns true if that made room for another
+    /// fetch.
     pub(super) fn hand_out_more(
         &mut self,
         records: &mut Vec<ConsumedRecord>,
@@ -206,7 +211,9 @@ impl Slots {
         now: Instant,
     ) -> bool {
         let mut should_fetch = false;
-        while records.len() < limit
+        let mut bytes: usize = records.iter().map(decoded_bytes).sum();
+        let is_full = |count, bytes| count >= limit || bytes >= MANY_BYTES;
+        while !is_full(records.len(), bytes)
             && let Ok(id) = self.next_in_turn(ends, now)
             && self.by_id[&id].has_records()
         {
@@ -214,9 +221,14 @@ impl Slots {
                 let end = ends.and_then(|ends| ends.get(&slot.partition));
                 // The slot keeps an error that it meets here, and repeats it.
                 while let Some(Ok(record)) = slot.next(now) {
+                    bytes += decoded_bytes(&record);
                     records.push(record);
                     let has_ended = end.is_some_and(|end| has_reached(slot, *end));
-                    if records.len() == limit || has_ended || !slot.is_within_batch() || !slot.is_ready() {
+                    if is_full(records.len(), bytes)
+                        || has_ended
+                        || !slot.is_within_batch()
+                        || !slot.is_ready()
+                    {
                         break;
                     }
                 }
@@ -411,6 +423,15 @@ impl Slots {
 /// A position beyond `end` counts once a fetch has confirmed it. A paused partition is not fetched.
 fn has_reached(slot: &Slot, end: u64) -> bool {
     slot.start == Start::Known && slot.position.0 >= end && (slot.paused || !slot.may_be_beyond(Offset(end)))
+}
+
+fn decoded_bytes(record: &ConsumedRecord) -> usize {
+    let headers = record
+        .headers
+        .iter()
+        .map(|header| 2 + header.key.len() + header.value.map_or(0, <[u8]>::len));
+    let parts = [&record.key, &record.value].into_iter().flatten();
+    size_of::<ConsumedRecord>() + parts.map(bytes::Bytes::len).chain(headers).sum::<usize>()
 }
 
 fn is_at_end(slot: &Slot, ends: Option<&Ends>) -> bool {

@@ -1,3 +1,4 @@
+use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::ErrorCode;
 
 use super::super::options::OffsetReset;
@@ -79,6 +80,23 @@ fn many_at_once_come_in_the_order_of_single_records() {
             assert_eq!(slots.buffered_bytes(), singly.buffered_bytes());
         }
     }
+}
+
+#[test]
+fn many_at_once_are_limited_by_their_decompressed_size() {
+    let value = vec![b'a'; MANY_BYTES / 4];
+    let compressed = |offset| {
+        let mut builder = BatchBuilder::new(Compression::Lz4);
+        builder.append(NewRecord::new(0, None, Some(&value))).unwrap();
+        builder
+            .build(None)
+            .unwrap()
+            .assign(Offset(offset), LeaderEpoch(1))
+    };
+    let mut slots = slots(1);
+    respond(&mut slots, 0, (0..6).map(compressed).collect());
+    assert_eq!(hand_out_more(&mut slots, 500, None).len(), 4);
+    assert_eq!(hand_out_more(&mut slots, 500, None).len(), 2);
 }
 
 #[test]
