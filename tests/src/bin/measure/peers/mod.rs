@@ -63,7 +63,7 @@ enum Part {
     Lone,
     /// A flood of one log: alone, and beside the lone records
     Flood,
-    /// All of `measure kafka`
+    /// All of `measure kafka`, if Kafka is among the systems. Only --rounds applies to it
     Kafka,
 }
 
@@ -106,13 +106,13 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         "records of {RECORD_BYTES} bytes, {} s for each load; {table}",
         options.seconds
     );
-    println!("Only Tidelog fsyncs before it acknowledges.");
+    println!("Only Tidelog fsyncs before it acknowledges. RabbitMQ's client consumes at a follower.");
     plot::print_bars(
         "32 senders that wait for acknowledgements",
         "records/s",
         &table.medians(MANY_LINE),
     );
-    if options.loads.contains(&Part::Kafka) {
+    if options.loads.contains(&Part::Kafka) && systems.contains(&System::Kafka) {
         kafka::measure(&kafka::Options::with_rounds(options.rounds)).await?;
     }
     Ok(())
