@@ -104,7 +104,7 @@ fn many_at_once_stop_before_an_error() {
     let mut slots = slots(2);
     respond(&mut slots, 0, vec![batch(0, 2), batch(2, 1)]);
     slots.with(SlotId(1), |slot| {
-        slot.fail(Error::new(ErrorKind::Corrupt, "because"))
+        slot.fail(Error::new(ErrorKind::Corrupt, "because"));
     });
     assert_eq!(hand_out_more(&mut slots, 9, None), [(0, 0), (0, 1)]);
     let error = slots.hand_out(None, Instant::now()).record.unwrap().unwrap_err();
