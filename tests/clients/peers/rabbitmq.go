@@ -14,7 +14,8 @@ type rabbitStreams string
 
 func (server rabbitStreams) environment() (*stream.Environment, error) {
 	options := stream.NewEnvironmentOptions().SetUri("rabbitmq-stream://guest:guest@" + string(server))
-	return stream.NewEnvironment(options.SetNoDelay(true))
+	// With 0 the kernel sizes the socket's buffers. The default of 8 KiB stalls the connection.
+	return stream.NewEnvironment(options.SetNoDelay(true).SetReadBuffer(0).SetWriteBuffer(0))
 }
 
 // The attempts fail until the nodes have formed their cluster.
