@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -16,8 +16,12 @@ const MIB: usize = 1024 * 1024;
 const DISK_MIB: usize = 256;
 const BLOCK_BYTES: usize = 4096;
 const SMALL_SYNCS: u64 = 500;
-const STALL: Duration = Duration::from_millis(50);
-const CALM: Duration = Duration::from_millis(500);
+const STALL: Duration = Duration::from_millis(30);
+/// Linux reports freed memory to a virtual machine's host after two seconds.
+const CALM: Duration = Duration::from_millis(2500);
+
+/// True if [`fill_page_cache`] is to wait for a calm disk instead.
+pub(crate) static LEAVES_PAGE_CACHE: AtomicBool = AtomicBool::new(false);
 
 /// Waits until all written data is on disk.
 pub(crate) fn write_back() {
@@ -48,6 +52,9 @@ pub(crate) fn fill_page_cache() -> Result<()> {
     /// A sparse file. Reading it fills pages with zeros, which stay cached while it is open.
     static HOLE: OnceLock<File> = OnceLock::new();
     static LENGTH: AtomicU64 = AtomicU64::new(0);
+    if LEAVES_PAGE_CACHE.load(Ordering::Relaxed) {
+        return settle();
+    }
     write_back();
     let memory = std::fs::read_to_string("/proc/meminfo")?;
     let free = memory.lines().find_map(|line| line.strip_prefix("MemFree:"));

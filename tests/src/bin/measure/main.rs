@@ -26,6 +26,7 @@ mod versions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::Ordering;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -34,6 +35,10 @@ use clap::{Parser, Subcommand};
 struct Args {
     #[command(subcommand)]
     what: Measurement,
+    /// Do not fill the page cache before a turn. A virtual machine that returns idle memory to its
+    /// host would do so during the turn, which stalls its disk
+    #[arg(long, global = true)]
+    leave_page_cache: bool,
 }
 
 #[derive(Subcommand)]
@@ -223,7 +228,9 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<()> {
-    match Args::parse().what {
+    let args = Args::parse();
+    machine::LEAVES_PAGE_CACHE.store(args.leave_page_cache, Ordering::Relaxed);
+    match args.what {
         Measurement::Footprint { file, idle_seconds } => {
             footprint::measure(file.as_deref(), idle_seconds).await
         }
