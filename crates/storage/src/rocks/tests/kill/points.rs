@@ -160,12 +160,12 @@ fn format_1_survives_every_crash_point() {
 }
 
 #[test]
-fn format_2_survives_power_loss_at_common_points() {
+fn format_2_survives_power_loss_at_common_crash_points() {
     survives(POINTS, Format::LogFiles);
 }
 
 #[test]
-fn format_2_survives_power_loss_at_own_points() {
+fn format_2_survives_power_loss_at_own_crash_points() {
     survives(POINTS_OF_LOG_FILES, Format::LogFiles);
 }
 
