@@ -14,7 +14,7 @@ type rabbitStreams string
 
 func (server rabbitStreams) environment() (*stream.Environment, error) {
 	options := stream.NewEnvironmentOptions().SetUri("rabbitmq-stream://guest:guest@" + string(server))
-	// With 0 the kernel sizes the socket's buffers. The default of 8 KiB stalls the connection.
+	// With 0 the kernel sizes the socket's buffers. The client's default is only 8 KiB.
 	return stream.NewEnvironment(options.SetNoDelay(true).SetReadBuffer(0).SetWriteBuffer(0))
 }
 
