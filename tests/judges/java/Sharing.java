@@ -80,13 +80,8 @@ class Sharing extends Program {
     }
 
     private void locks() throws Exception {
-        prepare("late", 1, 1, "share.record.lock.duration.ms=" + LOCK_MS);
-        try (var slow = sharer("late", EXPLICIT); var other = sharer("late")) {
-            var held = receive(slow, 1).get(0);
-            outcome("lock-duration", slow::acquisitionLockTimeoutMs);
-            outcome("lock-ends", () -> texts(receive(other, 1)));
-            slow.acknowledge(held);
-            outcome("late-accept", () -> commit(slow));
+        for (int attempt = 0; !lockEnds("late-" + attempt); attempt++) {
+            expect(true, attempt < 5);
         }
         prepare("renewed", 1, 1);
         try (var consumer = sharer("renewed", EXPLICIT)) {
@@ -98,6 +93,34 @@ class Sharing extends Program {
             consumer.acknowledge(again.get(0));
             outcome("accept-after-renew", () -> commit(consumer));
         }
+    }
+
+    /**
+     * Lets one consumer's lock end, and another consumer take the record. Returns false, and prints
+     * nothing, if the first one went on fetching, because it may have taken the record again itself.
+     */
+    private boolean lockEnds(String what) throws Exception {
+        prepare(what, 1, 1, "share.record.lock.duration.ms=" + LOCK_MS);
+        try (var slow = sharer(what, EXPLICIT); var other = sharer(what)) {
+            // If a poll begins just as a record arrives, Java's client returns the record and goes on
+            // fetching in the background. One long poll makes that rare.
+            var held = slow.poll(PATIENCE).iterator().next();
+            var fetches = fetches(slow);
+            var again = receive(other, 1);
+            if (fetches(slow) > fetches + 1) {
+                return false;
+            }
+            outcome("lock-duration", slow::acquisitionLockTimeoutMs);
+            outcome("lock-ends", () -> texts(again));
+            slow.acknowledge(held);
+            outcome("late-accept", () -> commit(slow));
+            return true;
+        }
+    }
+
+    private static double fetches(ShareConsumer<String, String> consumer) {
+        return consumer.metrics().values().stream().filter(one -> one.metricName().name().equals("fetch-total"))
+            .mapToDouble(one -> (Double) one.metricValue()).findFirst().orElseThrow();
     }
 
     private void administer() throws Exception {
