@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::broker_stream::{BrokerStream, StreamEvent, sleep_until};
 use super::lookups::{LookupResult, LookupTarget, look_up_committed, look_up_log};
-use super::plan::{InFlightCounts, PlannedFetch};
+use super::plan::{FetchKind, InFlightCounts, PlannedFetch};
 use super::shared::Shared;
 use super::slot::{Lookup, Slot};
 use super::slots::{SlotId, VerifiedFetch};
@@ -54,6 +54,7 @@ pub(super) struct Fetcher {
 /// A fetch that awaits its response.
 struct InFlightFetch {
     address: String,
+    kind: FetchKind,
     stream: u64,
     slots: Vec<SlotId>,
     reserved_bytes: usize,
@@ -100,7 +101,7 @@ impl Fetcher {
         let leader_of = |slot: &Slot| leader(&snapshot, slot);
         let mut out = InFlightCounts::new();
         for pending in self.in_flight.values() {
-            *out.entry(pending.address.clone()).or_default() += 1;
+            *out.entry((pending.address.clone(), pending.kind)).or_default() += 1;
         }
         let next = &mut self.next_fetch_id;
         let plan = self
@@ -131,11 +132,13 @@ impl Fetcher {
     fn send(&mut self, request: PlannedFetch) {
         let PlannedFetch {
             address,
+            kind,
             fetch,
             slots,
         } = request;
         let pending = InFlightFetch {
             address: address.clone(),
+            kind,
             stream: self.next_stream,
             slots,
             reserved_bytes: fetch.max_bytes as usize,

@@ -8,8 +8,12 @@
 //! 3. A partition is part of at most one fetch at a time. The response to a fetch of busy
 //!    partitions may use a fixed fraction of the memory budget. A fetch of idle partitions gets a
 //!    much smaller limit.
+//! 4. Busy and idle partitions each have their own share of a broker's fetches, so that long polls
+//!    cannot take them all. See [`FetchKind`].
+//! 5. If not everything can be fetched now, the partitions that have waited longest go first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use tidelog_types::LeaderEpoch;
 use tokio::time::Instant;
@@ -21,6 +25,12 @@ use crate::wire::session::AssignedPartition;
 
 /// Maximum number of in-flight fetches per broker.
 const MAX_FETCHES_PER_BROKER: usize = 16;
+/// Maximum number of long polls for idle partitions per broker. Each full fetch of the consumer's
+/// partitions adds one, up to [`MAX_IDLE_POLLS`].
+const IDLE_POLLS: usize = 4;
+const MAX_IDLE_POLLS: usize = 12;
+/// Maximum wait of a [brief](FetchKind::Brief) fetch.
+const BRIEF_WAIT: Duration = Duration::from_millis(20);
 /// Maximum number of partitions in one fetch.
 const MAX_PARTITIONS_PER_FETCH: usize = 1_000;
 /// A fetch of busy partitions may return at most 1/`HOT_SHARE` of the memory budget.
@@ -28,8 +38,19 @@ const HOT_SHARE: usize = 8;
 /// Maximum response size for a fetch of idle partitions, in bytes.
 const COLD_BYTES: usize = 1024 * 1024;
 
-/// The number of in-flight fetches, by broker address.
-pub(super) type InFlightCounts = BTreeMap<String, usize>;
+/// The number of in-flight fetches, by broker address and kind.
+pub(super) type InFlightCounts = BTreeMap<(String, FetchKind), usize>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FetchKind {
+    /// For busy partitions. If a broker has no such fetch left, they go with the idle ones.
+    Busy,
+    /// A long poll for idle partitions.
+    Idle,
+    /// For idle partitions while their broker has no long poll left. Other idle partitions wait
+    /// for it to end, and then share one fetch with it. That keeps the number of long polls small.
+    Brief,
+}
 
 /// The fetcher's next actions.
 #[derive(Debug, Default)]
@@ -46,8 +67,23 @@ pub(super) struct Plan {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PlannedFetch {
     pub(super) address: String,
+    pub(super) kind: FetchKind,
     pub(super) fetch: FetchRequest,
     pub(super) slots: Vec<SlotId>,
+}
+
+/// The partitions of one broker that want a fetch.
+#[derive(Default)]
+struct DuePartitions {
+    busy: Vec<SlotId>,
+    idle: Vec<SlotId>,
+}
+
+/// A fetch that its broker has room for. It still needs memory for its response.
+struct Candidate {
+    address: String,
+    kind: FetchKind,
+    slots: Vec<SlotId>,
 }
 
 /// Returns the address and epoch of the leader of a slot's partition.
@@ -64,32 +100,71 @@ impl Slots {
         next_fetch_id: &mut u64,
     ) -> Plan {
         let mut plan = Plan::default();
-        let mut groups: BTreeMap<(String, bool), Vec<SlotId>> = BTreeMap::new();
+        let mut groups: BTreeMap<String, DuePartitions> = BTreeMap::new();
         for id in std::mem::take(&mut self.todo) {
             self.classify(id, now, leader_of, &mut plan, &mut groups);
         }
+        let mut candidates = Vec::new();
+        for (address, due) in groups {
+            candidates.extend(self.divide(&address, due, out));
+        }
+        candidates.sort_by_cached_key(|one| one.slots.iter().map(|id| self.by_id[id].last_fetch).min());
         self.starved = false;
-        let mut per_broker = out.clone();
-        for ((address, hot), ids) in groups {
-            for ids in ids.chunks(MAX_PARTITIONS_PER_FETCH) {
-                let fetch_count = per_broker.entry(address.clone()).or_default();
-                let max_bytes = self.share_bytes(hot, ids.len());
-                if *fetch_count >= MAX_FETCHES_PER_BROKER || max_bytes == 0 {
-                    self.starved |= max_bytes == 0;
-                    self.todo.extend(ids);
-                    continue;
-                }
-                *fetch_count += 1;
-                let fetch = self.request(ids, max_bytes, *next_fetch_id, leader_of);
-                *next_fetch_id += 1;
-                plan.requests.push(PlannedFetch {
-                    address: address.clone(),
-                    slots: ids.to_vec(),
-                    fetch,
-                });
+        for Candidate { address, kind, slots } in candidates {
+            let max_bytes = self.share_bytes(kind == FetchKind::Busy, slots.len());
+            if max_bytes == 0 {
+                self.starved = true;
+                self.todo.extend(slots);
+                continue;
             }
+            let mut fetch = self.request(&slots, max_bytes, *next_fetch_id, leader_of);
+            *next_fetch_id += 1;
+            if kind == FetchKind::Brief {
+                fetch.max_wait = fetch.max_wait.min(BRIEF_WAIT);
+            }
+            plan.requests.push(PlannedFetch {
+                address,
+                kind,
+                fetch,
+                slots,
+            });
         }
         plan
+    }
+
+    /// Divides a broker's partitions among the fetches that it has left. The rest return to `todo`.
+    fn divide(&mut self, address: &str, due: DuePartitions, out: &InFlightCounts) -> Vec<Candidate> {
+        let in_flight = |kind| out.get(&(address.to_owned(), kind)).copied().unwrap_or(0);
+        let left = |kind, limit: usize| std::iter::repeat_n(kind, limit.saturating_sub(in_flight(kind)));
+        let idle_limit = (IDLE_POLLS + self.by_id.len() / MAX_PARTITIONS_PER_FETCH).min(MAX_IDLE_POLLS);
+        let busy_limit = MAX_FETCHES_PER_BROKER - idle_limit - 1;
+        let mut candidates = Vec::new();
+        let mut fill = |mut ids: Vec<SlotId>, kinds: &mut dyn Iterator<Item = FetchKind>| {
+            if ids.len() > MAX_PARTITIONS_PER_FETCH {
+                ids.sort_by_cached_key(|id| self.by_id[id].last_fetch);
+            }
+            while !ids.is_empty()
+                && let Some(kind) = kinds.next()
+            {
+                let rest = ids.split_off(ids.len().min(MAX_PARTITIONS_PER_FETCH));
+                candidates.push(Candidate {
+                    address: address.to_owned(),
+                    kind,
+                    slots: std::mem::replace(&mut ids, rest),
+                });
+            }
+            ids
+        };
+        let mut rest = fill(due.busy, &mut left(FetchKind::Busy, busy_limit));
+        rest.extend(due.idle);
+        if in_flight(FetchKind::Brief) == 0 {
+            rest = fill(
+                rest,
+                &mut left(FetchKind::Idle, idle_limit).chain([FetchKind::Brief]),
+            );
+        }
+        self.todo.extend(rest);
+        candidates
     }
 
     fn classify(
@@ -98,7 +173,7 @@ impl Slots {
         now: Instant,
         leader_of: LeaderOf<'_>,
         plan: &mut Plan,
-        groups: &mut BTreeMap<(String, bool), Vec<SlotId>>,
+        groups: &mut BTreeMap<String, DuePartitions>,
     ) {
         let cap = self.options.max_partition_bytes as usize;
         let Some(slot) = self.by_id.get_mut(&id) else {
@@ -120,7 +195,8 @@ impl Slots {
             return;
         }
         match leader_of(slot) {
-            Some((address, _)) => groups.entry((address, slot.is_hot())).or_default().push(id),
+            Some((address, _)) if slot.is_hot() => groups.entry(address).or_default().busy.push(id),
+            Some((address, _)) => groups.entry(address).or_default().idle.push(id),
             None => {
                 plan.leaderless = true;
                 slot.back_off(now);
@@ -160,7 +236,7 @@ impl Slots {
             let Some(slot) = self.by_id.get_mut(id) else {
                 continue;
             };
-            slot.in_flight = Some(fetch_id);
+            (slot.in_flight, slot.last_fetch) = (Some(fetch_id), Some(fetch_id));
             let known = leader_of(slot).map(|(_, epoch)| epoch);
             partitions.push(PartitionRequest {
                 partition: slot.partition.clone(),
@@ -239,13 +315,19 @@ mod tests {
         /// Plans the next fetches. Even partitions are led by broker a and odd partitions by broker
         /// b. Partitions numbered 100 and higher have no leader.
         fn plan(&mut self) -> Plan {
+            self.plan_beside(&[])
+        }
+
+        /// Plans while broker a has these numbers of fetches in flight.
+        fn plan_beside(&mut self, out: &[(FetchKind, usize)]) -> Plan {
+            let out = out.iter().map(|&(kind, count)| (("a".to_owned(), kind), count));
             let leader_of = |slot: &Slot| {
                 let index = slot.partition.partition.0;
                 let address = if index % 2 == 1 { "b" } else { "a" };
                 (index < 100).then(|| (address.to_owned(), LeaderEpoch(4)))
             };
             self.slots
-                .plan(self.now, &leader_of, &InFlightCounts::new(), &mut self.next)
+                .plan(self.now, &leader_of, &out.collect(), &mut self.next)
         }
 
         fn respond(&mut self, slot: u64, fetch_id: u64, count: u64) {
@@ -311,7 +393,76 @@ mod tests {
         }
         planner.respond(0, 6, 1);
         planner.slots.release_fetch(SlotId(2), 6, true);
-        assert_eq!(per_broker(&planner.plan()), [("a", vec![2]), ("a", vec![0])]);
+        assert_eq!(per_broker(&planner.plan()), [("a", vec![0]), ("a", vec![2])]);
+    }
+
+    #[tokio::test]
+    async fn idle_partitions_beyond_long_polls_share_next_one() {
+        let mut planner = Planner::new(FetchOptions::default(), 4);
+        planner.plan();
+        planner.respond(0, 0, 0);
+        let brief = &planner.plan_beside(&[(FetchKind::Idle, IDLE_POLLS)]).requests[0];
+        assert_eq!((brief.kind, brief.fetch.max_wait), (FetchKind::Brief, BRIEF_WAIT));
+
+        planner.respond(2, 0, 0);
+        let long = (FetchKind::Idle, IDLE_POLLS - 1);
+        assert!(
+            planner
+                .plan_beside(&[long, (FetchKind::Brief, 1)])
+                .requests
+                .is_empty()
+        );
+        planner.respond(0, brief.fetch.id, 0);
+        let plan = planner.plan_beside(&[long]);
+        assert_eq!(per_broker(&plan), [("a", vec![0, 2])]);
+        assert_eq!(plan.requests[0].fetch.max_wait, planner.slots.options.max_wait);
+    }
+
+    #[tokio::test]
+    async fn busy_partition_beyond_busy_fetches_goes_with_idle_ones() {
+        let mut planner = Planner::new(FetchOptions::default(), 3);
+        planner.plan();
+        planner.respond(0, 0, 1);
+        planner.respond(2, 0, 0);
+        let plan = planner.plan_beside(&[(FetchKind::Busy, MAX_FETCHES_PER_BROKER - IDLE_POLLS - 1)]);
+        assert_eq!(per_broker(&plan), [("a", vec![0, 2])]);
+    }
+
+    #[tokio::test]
+    async fn brokers_take_turns_while_memory_is_short() {
+        let mut planner = Planner::new(FetchOptions::default(), 2);
+        let mut turns = Vec::new();
+        for _ in 0..4 {
+            planner.slots.reserved_bytes = planner.slots.options.budget_bytes() - 1000;
+            let [request] = <[_; 1]>::try_from(planner.plan().requests).unwrap();
+            planner.respond(request.slots[0].0, request.fetch.id, 1);
+            turns.push(request.address);
+        }
+        assert_eq!(turns, ["a", "b", "a", "b"]);
+    }
+
+    #[tokio::test]
+    async fn partitions_beyond_all_fetches_take_turns() {
+        let count = MAX_PARTITIONS_PER_FETCH * (MAX_FETCHES_PER_BROKER + 1);
+        let Planner {
+            mut slots,
+            mut next,
+            now,
+        } = Planner::new(FetchOptions::default(), count as u32);
+        let leader_of = |_: &Slot| Some(("a".to_owned(), LeaderEpoch(4)));
+        let mut fetched = BTreeSet::new();
+        for _ in 0..2 {
+            let plan = slots.plan(now, &leader_of, &InFlightCounts::new(), &mut next);
+            assert_eq!(plan.requests.len(), MAX_FETCHES_PER_BROKER);
+            slots.reserved_bytes = 0;
+            for request in plan.requests {
+                for id in request.slots {
+                    slots.release_fetch(id, request.fetch.id, true);
+                    fetched.insert(id);
+                }
+            }
+        }
+        assert_eq!(fetched.len(), count);
     }
 
     #[tokio::test]

@@ -77,6 +77,8 @@ pub(super) struct Slot {
     pub(super) high_watermark: Option<Offset>,
     /// The id of the in-flight fetch for this partition.
     pub(super) in_flight: Option<u64>,
+    /// The id of its latest fetch. Ids rise with time.
+    pub(super) last_fetch: Option<u64>,
     /// Number of consecutive failures.
     pub(super) failures: u32,
     pub(super) not_before: Option<Instant>,
@@ -120,6 +122,7 @@ impl Slot {
             seen_epoch: None,
             high_watermark: None,
             in_flight: None,
+            last_fetch: None,
             failures: 0,
             not_before: None,
             unknown_since: None,

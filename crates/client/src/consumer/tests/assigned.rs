@@ -21,6 +21,28 @@ async fn records_arrive_in_order_from_mid_batch() {
 }
 
 #[tokio::test]
+async fn partitions_that_go_idle_in_turn_are_all_read() {
+    const PARTITIONS: u32 = 24;
+    let cluster = FakeCluster::start(1, PARTITIONS).await;
+    let client = cluster.client().await;
+    let all = (0..PARTITIONS).map(|index| (partition("t", index), StartAt::Offset(0)));
+    let builder = client.consumer().assign(all);
+    let short = Duration::from_millis(50);
+    let mut consumer = builder.fetch_max_wait(short).build().await.unwrap();
+    for index in 0..PARTITIONS {
+        // A busy partition gets a fetch of its own, which stays when it goes idle.
+        until(&consumer.shared, |slots| {
+            slots.by_id.values().all(|slot| !slot.is_hot())
+        })
+        .await;
+        for offset in 0..2 {
+            cluster.append(index, batch(offset, 1));
+            assert_eq!(offsets(&mut consumer, 1).await, [offset]);
+        }
+    }
+}
+
+#[tokio::test]
 async fn cancelled_recv_loses_no_record() {
     let cluster = FakeCluster::start(1, 1).await;
     let mut consumer = cluster.reader().await;
