@@ -33,10 +33,10 @@ const MAX_IDLE_POLLS: usize = 12;
 const BRIEF_WAIT: Duration = Duration::from_millis(20);
 /// Maximum number of partitions in one fetch.
 const MAX_PARTITIONS_PER_FETCH: usize = 1_000;
-/// A fetch of busy partitions may return at most 1/`HOT_SHARE` of the memory budget.
-const HOT_SHARE: usize = 8;
+/// A fetch of busy partitions may return at most 1/`BUSY_SHARE` of the memory budget.
+const BUSY_SHARE: usize = 8;
 /// Maximum response size for a fetch of idle partitions, in bytes.
-const COLD_BYTES: usize = 1024 * 1024;
+const IDLE_BYTES: usize = 1024 * 1024;
 
 /// The number of in-flight fetches, by broker address and kind.
 pub(super) type InFlightCounts = BTreeMap<(String, FetchKind), usize>;
@@ -195,7 +195,7 @@ impl Slots {
             return;
         }
         match leader_of(slot) {
-            Some((address, _)) if slot.is_hot() => groups.entry(address).or_default().busy.push(id),
+            Some((address, _)) if slot.is_busy() => groups.entry(address).or_default().busy.push(id),
             Some((address, _)) => groups.entry(address).or_default().idle.push(id),
             None => {
                 plan.leaderless = true;
@@ -208,12 +208,12 @@ impl Slots {
     }
 
     /// Returns the maximum response size for a fetch of `partitions` partitions.
-    fn share_bytes(&self, hot: bool, partitions: usize) -> usize {
+    fn share_bytes(&self, busy: bool, partitions: usize) -> usize {
         let wanted = partitions * self.options.max_partition_bytes as usize;
-        let share = if hot {
-            (self.options.budget_bytes() / HOT_SHARE).max(self.options.max_partition_bytes as usize)
+        let share = if busy {
+            (self.options.budget_bytes() / BUSY_SHARE).max(self.options.max_partition_bytes as usize)
         } else {
-            COLD_BYTES
+            IDLE_BYTES
         };
         wanted
             .min(share)

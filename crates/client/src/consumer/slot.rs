@@ -20,7 +20,7 @@ use crate::wire::session::AssignedPartition;
 
 /// A partition counts as idle after this many consecutive fetch responses that had records only for
 /// other partitions.
-const COLD_AFTER: u8 = 3;
+const IDLE_AFTER: u8 = 3;
 
 /// Determines whether a partition's records may be delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -257,8 +257,8 @@ impl Slot {
 
     /// Returns true if recent fetches returned records. Such partitions are fetched separately from
     /// idle ones.
-    pub(super) fn is_hot(&self) -> bool {
-        self.misses < COLD_AFTER
+    pub(super) fn is_busy(&self) -> bool {
+        self.misses < IDLE_AFTER
     }
 
     /// Records a fetch response without records for this partition. `waited` is true if the broker
@@ -266,7 +266,7 @@ impl Slot {
     /// other partitions had records.
     pub(super) fn missed(&mut self, waited: bool) {
         self.misses = if waited {
-            COLD_AFTER
+            IDLE_AFTER
         } else {
             self.misses.saturating_add(1)
         };

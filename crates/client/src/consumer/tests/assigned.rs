@@ -32,7 +32,7 @@ async fn partitions_that_go_idle_in_turn_are_all_read() {
     for index in 0..PARTITIONS {
         // A busy partition gets a fetch of its own, which stays when it goes idle.
         until(&consumer.shared, |slots| {
-            slots.by_id.values().all(|slot| !slot.is_hot())
+            slots.by_id.values().all(|slot| !slot.is_busy())
         })
         .await;
         for offset in 0..2 {
