@@ -541,6 +541,26 @@ async fn bench_reports_whether_topic_is_kept() -> Result<()> {
         there_before.contains("topic load still holds") && exists()?,
         "{there_before}"
     );
+    ensure!(!there_before.contains("topic delete"), "{there_before}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bench_counts_timed_and_written_records() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let program = Program::of(&cluster);
+    let run = |line: &str| -> Result<(Value, String)> {
+        let output = program.run(&line.split(' ').collect::<Vec<_>>())?;
+        ensure!(output.status.success(), "{}", stderr(&output));
+        Ok((serde_json::from_slice(&output.stdout)?, stderr(&output)))
+    };
+    for (in_flight, timed) in [(1, 64), (4096, 2)] {
+        let line = format!("bench produce -n 64 --seconds 600 --in-flight {in_flight} -o json");
+        assert_eq!(run(&line)?.0["latency_ms"]["samples"], timed);
+    }
+    let (figures, errors) = run("bench latency --keep --rate 10 --seconds 1 --record-size 10 -o json")?;
+    assert_eq!(figures["bytes"], 100);
+    ensure!(errors.contains("still holds 210 B"), "{errors}");
     Ok(())
 }
 

@@ -108,6 +108,7 @@ impl Figures {
             for (name, value) in figures {
                 row(&format!("latency {name}"), format!("{value:.2} ms"));
             }
+            row("timed records", latency.samples.to_string());
         }
         columns
     }

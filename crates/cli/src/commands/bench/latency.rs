@@ -67,9 +67,11 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     })?;
     collector.progress.end();
     let failed = collector.failed + refused;
-    let bytes = collector.timed * u64::from(flags.new_topic.record_size);
-    topic.leave(producer, bytes, signalled).await;
-    Figures::new(collector.timed, failed, bytes, elapsed)
+    let size = u64::from(flags.new_topic.record_size);
+    // The topic also has the warm-up's records, and the one that `prepare` sent.
+    let written = (collector.acknowledged + 1) * size;
+    topic.leave(producer, written, signalled).await;
+    Figures::new(collector.timed, failed, collector.timed * size, elapsed)
         .with_latencies(&collector.latencies)
         .show(common)?;
     super::ended(signalled, failed)
@@ -156,6 +158,7 @@ impl Schedule {
 struct Collector {
     warmup: u64,
     latencies: Latencies,
+    acknowledged: u64,
     timed: u64,
     failed: u64,
     began: Option<Instant>,
@@ -167,6 +170,7 @@ impl Collector {
         Ok(Self {
             warmup,
             latencies: Latencies::new()?,
+            acknowledged: 0,
             timed: 0,
             failed: 0,
             began: None,
@@ -198,7 +202,10 @@ impl Collector {
                 crate::report!("tidelog: a record was not acknowledged: {error}");
             }
             self.failed += 1;
-        } else if number >= self.warmup {
+            return;
+        }
+        self.acknowledged += 1;
+        if number >= self.warmup {
             self.began.get_or_insert(due);
             self.timed += 1;
             self.progress.set(self.timed);

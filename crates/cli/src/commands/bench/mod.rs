@@ -28,8 +28,8 @@ pub(crate) enum Command {
     Produce(produce::Flags),
     /// Measure consume throughput: read from the beginning as fast as the cluster delivers
     Consume(consume::Flags),
-    /// Measure latency at a fixed rate, timing each record from its scheduled send time (no
-    /// coordinated omission)
+    /// Measure latency at a fixed rate, from each record's scheduled send time (no coordinated
+    /// omission) to its acknowledgement
     Latency(latency::Flags),
 }
 

@@ -17,9 +17,11 @@ use super::progress::Progress;
 use super::topic::{BenchTopic, TopicFlags};
 use crate::commands::produce::{AcksFlag, Codec};
 
-/// Sampling interval: the latency of every `SAMPLE`-th record is measured. Timing every record
-/// would reduce the throughput.
-const SAMPLE: u64 = 32;
+/// Of the records in flight, about this many are timed. Timing all records of a flood would reduce
+/// its throughput.
+const TIMED_IN_FLIGHT: usize = 128;
+/// Maximum distance between two timed records.
+const MAX_SAMPLE_INTERVAL: usize = 32;
 
 /// Flags of `tidelog bench produce`.
 #[derive(Debug, Args)]
@@ -34,7 +36,7 @@ pub(crate) struct Flags {
     /// Stop after this many records, if that comes before the duration ends
     #[arg(short = 'n', long, value_name = "N")]
     records: Option<u64>,
-    /// Number of records in flight at a time
+    /// Number of records in flight at a time; with 256 or more, only a sample of them is timed
     #[arg(long, value_name = "N", default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     in_flight: u32,
     /// Compression type for batches
@@ -113,19 +115,19 @@ struct Load {
 
 impl Load {
     async fn send(&mut self, until: Instant, records: u64, signalled: &CancellationToken) -> Result<()> {
+        let interval = (self.in_flight / TIMED_IN_FLIGHT).clamp(1, MAX_SAMPLE_INTERVAL) as u64;
         for sent in 0..records {
-            // Check the time only every 64 records, because reading the clock for each one would
-            // reduce the throughput.
-            if sent % 64 == 0 && (Instant::now() >= until || signalled.is_cancelled()) {
-                break;
-            }
             while self.awaited.len() + self.timed.len() >= self.in_flight {
                 self.one().await;
+            }
+            let is_timed = sent % interval == 0;
+            if is_timed && (Instant::now() >= until || signalled.is_cancelled()) {
+                break;
             }
             let record = Record::to(&self.topic).value(self.payload.next());
             let enqueued = Instant::now();
             let delivery = self.producer.enqueue(record).await?;
-            if sent % SAMPLE == 0 {
+            if is_timed {
                 self.timed.push(Box::pin(async move {
                     let outcome = delivery.await.map(|_| ());
                     (outcome, enqueued.elapsed())

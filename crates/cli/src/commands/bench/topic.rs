@@ -74,7 +74,14 @@ impl BenchTopic {
         let _ = producer.close(CLOSE).await;
         let name = &self.name;
         let left = bytesize::ByteSize::b(bytes);
-        if !self.created || self.keep {
+        if !self.created {
+            report!(
+                "tidelog: topic {name} still holds {left} of benchmark data per replica, and its \
+                 consumers will read it"
+            );
+            return;
+        }
+        if self.keep {
             report!(
                 "tidelog: topic {name} still holds {left} of benchmark data per replica; delete it with \
                  `tidelog topic delete {name}`"
