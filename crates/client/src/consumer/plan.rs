@@ -110,13 +110,20 @@ impl Slots {
         }
         candidates.sort_by_cached_key(|one| one.slots.iter().map(|id| self.by_id[id].last_fetch).min());
         self.starved = false;
-        for Candidate { address, kind, slots } in candidates {
+        for Candidate {
+            address,
+            kind,
+            mut slots,
+        } in candidates
+        {
             let max_bytes = self.share_bytes(kind == FetchKind::Busy, slots.len());
             if max_bytes == 0 {
                 self.starved = true;
                 self.todo.extend(slots);
                 continue;
             }
+            // The leader fills its response in this order, and may have room for one batch only.
+            slots.sort_by_cached_key(|id| self.by_id[id].last_served);
             let mut fetch = self.request(&slots, max_bytes, *next_fetch_id, leader_of);
             *next_fetch_id += 1;
             if kind == FetchKind::Brief {
@@ -230,9 +237,7 @@ impl Slots {
     ) -> FetchRequest {
         self.reserved_bytes += max_bytes;
         let mut partitions = Vec::with_capacity(ids.len());
-        // The leader fills its response in this order, so rotate which partition comes first.
-        let turn = fetch_id as usize % ids.len().max(1);
-        for id in ids[turn..].iter().chain(&ids[..turn]) {
+        for id in ids {
             let Some(slot) = self.by_id.get_mut(id) else {
                 continue;
             };
@@ -439,6 +444,31 @@ mod tests {
             turns.push(request.address);
         }
         assert_eq!(turns, ["a", "b", "a", "b"]);
+    }
+
+    #[tokio::test]
+    async fn backlogs_among_empty_partitions_take_turns() {
+        let mut planner = Planner::new(FetchOptions::default(), 100);
+        let backlogs = [0, 2, 4, 6];
+        let mut served = Vec::new();
+        for _ in 0..40 {
+            // Each response has room for the first partition with records.
+            for request in planner.plan().requests {
+                let named = request.fetch.partitions.iter();
+                let mut named = named.map(|one| one.partition.partition.0);
+                if let Some(first) = named.find(|index| backlogs.contains(index)) {
+                    planner.respond(first.into(), request.fetch.id, 1);
+                    served.push(first);
+                }
+                for id in request.slots {
+                    planner.slots.release_fetch(id, request.fetch.id, true);
+                }
+            }
+            planner.slots.reserved_bytes = 0;
+        }
+        for turns in served.windows(2 * backlogs.len()) {
+            assert!(backlogs.iter().all(|one| turns.contains(one)), "{served:?}");
+        }
     }
 
     #[tokio::test]

@@ -79,6 +79,8 @@ pub(super) struct Slot {
     pub(super) in_flight: Option<u64>,
     /// The id of its latest fetch. Ids rise with time.
     pub(super) last_fetch: Option<u64>,
+    /// The id of the latest fetch that returned records for it.
+    pub(super) last_served: Option<u64>,
     /// Number of consecutive failures.
     pub(super) failures: u32,
     pub(super) not_before: Option<Instant>,
@@ -123,6 +125,7 @@ impl Slot {
             high_watermark: None,
             in_flight: None,
             last_fetch: None,
+            last_served: None,
             failures: 0,
             not_before: None,
             unknown_since: None,

@@ -306,6 +306,8 @@ impl Slots {
             slot.succeeded();
             if fetched.batches.is_empty() {
                 slot.missed(true);
+            } else {
+                slot.last_served = Some(fetch_id);
             }
             slot.append(fetched.batches);
             if let Some((at, cause)) = fetched.damaged {
