@@ -13,6 +13,7 @@ use tidelog_broker::service::groups::{GroupService, MAX_REPLICATION_WAIT, Replic
 use tidelog_broker::service::{Caller, client_id};
 use tidelog_proto::v1;
 use tidelog_proto::v1::groups_server::Groups;
+use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tidelog_types::{ErrorCode, Refusal};
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
@@ -92,7 +93,7 @@ impl<L: StateLog> GroupsApi<L> {
         let member = convert::member(&request.member_id, request.member_epoch)?;
         let wanted = match request.partitions {
             all if all.is_empty() => None,
-            some => Some(convert::partitions(some)?),
+            some => Some(convert::partitions(some, MAX_PARTITIONS_PER_REQUEST)?),
         };
         let is_named = wanted.is_some();
         let mut offsets = self.service.offsets(caller, group, member, wanted).await?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tidelog_types::{ErrorCode, TopicId, TopicPartition};
 use tokio::time::Instant;
 
@@ -16,8 +17,8 @@ use crate::wire::log::{LeaderOperation, PartitionQuery, PartitionResult};
 /// deadline has already passed.
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// Sends one request to each leader, all concurrently. If a refusal names a new leader, the
-/// metadata cache is updated.
+/// Sends each leader its queries, all concurrently. If a refusal names a new leader, the metadata
+/// cache is updated.
 ///
 /// Each query carries the newest leader epoch that the client has seen. This guarantees that a
 /// returned end offset lies after every record that was acknowledged to this client (R6, C8).
@@ -45,9 +46,11 @@ pub(crate) async fn request_once<W: LeaderOperation>(
             None => found.push(no_leader(client, &snapshot, query)),
         }
     }
-    let pending = by_leader
-        .into_iter()
-        .map(|(address, queries)| request_from_leader(client, address, queries, within));
+    let pending = by_leader.iter().flat_map(|(address, queries)| {
+        let parts = queries.chunks(MAX_PARTITIONS_PER_REQUEST);
+        parts.map(move |part| request_from_leader(client, address, part.to_vec(), within))
+    });
+    let pending: Vec<_> = pending.collect();
     found.extend(futures::future::join_all(pending).await.into_iter().flatten());
     for answer in &found {
         if let Err(refusal) = &answer.outcome {
@@ -60,17 +63,17 @@ pub(crate) async fn request_once<W: LeaderOperation>(
 
 async fn request_from_leader<W: LeaderOperation>(
     client: &Inner,
-    address: String,
+    address: &str,
     queries: Vec<PartitionQuery<W>>,
     within: Duration,
 ) -> Vec<PartitionResult<W::Output>> {
     let pending = queries.iter().map(|query| query.partition.clone());
     let partitions: Vec<TopicPartition> = pending.collect();
-    let pending = async { W::request(client.connections.to(&address)?, queries, within).await };
+    let pending = async { W::request(client.connections.to(address)?, queries, within).await };
     match pending.await {
         Ok(found) => found,
         Err(error) => {
-            let refusal = RefusalWithHint::new(error.context(&address));
+            let refusal = RefusalWithHint::new(error.context(address));
             let failed = |partition| PartitionResult {
                 partition,
                 outcome: Err(refusal.clone()),

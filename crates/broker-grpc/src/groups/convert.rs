@@ -14,7 +14,7 @@ use tidelog_group::{
     OffsetToCommit, Subscription, Topics,
 };
 use tidelog_proto::v1;
-use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
+use tidelog_types::limits::MAX_PARTITIONS_PER_CLUSTER;
 use tidelog_types::{
     ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition, TopicName,
 };
@@ -47,7 +47,7 @@ pub(super) fn join(join: v1::Join) -> Result<JoinRequest, Refusal> {
         epoch: MemberEpoch(join.member_epoch),
         instance_id: instance_id.transpose()?,
         subscription: subscription(join.subscription.unwrap_or_default())?,
-        owned: partitions(join.owned)?,
+        owned: owned(join.owned)?,
         max_poll_interval: Duration::from_millis(join.max_poll_interval_ms.into()),
     })
 }
@@ -62,14 +62,19 @@ pub(super) fn subscription(subscribe: v1::Subscribe) -> Result<Subscription, Ref
     Subscription::new(topics?, subscribe.topic_regex, subscribe.assignor.parse()?)
 }
 
-/// Parses partitions, identified by topic id or, without an id, by topic name.
-pub(super) fn partitions(named: Vec<v1::TopicPartitions>) -> Result<Vec<NamedPartitions>, Refusal> {
+/// Parses a member's partitions. It cannot split that list, and may own a whole cluster's.
+pub(super) fn owned(named: Vec<v1::TopicPartitions>) -> Result<Vec<NamedPartitions>, Refusal> {
+    partitions(named, MAX_PARTITIONS_PER_CLUSTER as usize)
+}
+
+/// Parses up to `max` partitions, identified by topic id or, without an id, by topic name.
+pub(super) fn partitions(
+    named: Vec<v1::TopicPartitions>,
+    max: usize,
+) -> Result<Vec<NamedPartitions>, Refusal> {
     let count: usize = named.iter().map(|topic| topic.partitions.len()).sum();
-    if count.max(named.len()) > MAX_PARTITIONS_PER_REQUEST {
-        let text = format!(
-            "the request has {count} partitions, but at most {MAX_PARTITIONS_PER_REQUEST} are allowed; \
-             split it"
-        );
+    if count.max(named.len()) > max {
+        let text = format!("the request has {count} partitions, but at most {max} are allowed; split it");
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }
     let of_topic = |topic: v1::TopicPartitions| {

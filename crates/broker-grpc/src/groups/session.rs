@@ -105,7 +105,7 @@ impl<L: StateLog> Member<L> {
                     stream.send(command).await
                 }
                 Some(MemberRequest::Revoked(revoked)) => {
-                    let owned = self.service.resolve(&convert::partitions(revoked.owned)?)?;
+                    let owned = self.service.resolve(&convert::owned(revoked.owned)?)?;
                     let command = |stream| Command::Revoked {
                         stream,
                         version: AssignmentVersion(revoked.assignment_version),

@@ -615,7 +615,7 @@ async fn bad_input_is_refused_without_side_effects() {
     assert_eq!(ended(with(assignor)).await, 112);
     let huge = v1::TopicPartitions {
         topic: "orders".to_owned(),
-        partitions: vec![0; 10_001],
+        partitions: vec![0; 100_001],
         ..Default::default()
     };
     assert_eq!(

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_record::Batch;
+use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -310,10 +311,11 @@ impl Fetcher {
             self.lookups
                 .spawn(look_up_log(Arc::clone(&client), in_log, isolation));
         }
-        if let Some(group) = self.group.clone().filter(|_| !committed.is_empty()) {
-            let identity = self.shared.identity();
+        let Some(group) = &self.group else { return };
+        for part in committed.chunks(MAX_PARTITIONS_PER_REQUEST) {
+            let (client, group, identity) = (Arc::clone(&client), Arc::clone(group), self.shared.identity());
             self.lookups
-                .spawn(look_up_committed(client, group, identity, committed));
+                .spawn(look_up_committed(client, group, identity, part.to_vec()));
         }
     }
 

@@ -63,19 +63,17 @@ pub(super) async fn look_up_log(
     };
     let answers = request_once(&client, targets.iter().map(query).collect(), TIMEOUT).await;
     let mut found = Vec::with_capacity(answers.len());
-    let mut targets = targets;
+    let by_partition = |target: LookupTarget| (target.read.partition.clone(), target);
+    let mut targets: HashMap<_, _> = targets.into_iter().map(by_partition).collect();
     for answer in answers {
-        let Some(at) = targets
-            .iter()
-            .position(|target| target.read.partition == answer.partition)
-        else {
+        let Some(target) = targets.remove(&answer.partition) else {
             continue;
         };
         if answer.outcome.is_err() {
             client.metadata.request_refresh();
         }
         found.push(LookupResult {
-            target: targets.swap_remove(at),
+            target,
             outcome: answer.outcome.map_err(|refusal| refusal.error).map(|offset| {
                 let epoch = LeaderEpoch(offset.leader_epoch);
                 StartPosition::At(Offset(offset.offset), Some(epoch))
@@ -86,7 +84,7 @@ pub(super) async fn look_up_log(
         target,
         outcome: Err(crate::wire::malformed("start offset")),
     };
-    found.extend(targets.into_iter().map(unanswered));
+    found.extend(targets.into_values().map(unanswered));
     found
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tidelog_producer::BatchId;
 use tidelog_types::TransactionalId;
+use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
@@ -181,10 +182,10 @@ impl Links {
         let Some(link) = self.by_address.get_mut(address) else {
             return Route::Wait;
         };
+        let has_room =
+            link.outgoing_bytes < REQUEST_BYTES && link.outgoing.len() < MAX_PARTITIONS_PER_REQUEST;
         match &link.state {
-            State::Open(requests) if link.outgoing_bytes < REQUEST_BYTES && requests.capacity() > 0 => {
-                Route::Ready
-            }
+            State::Open(requests) if has_room && requests.capacity() > 0 => Route::Ready,
             State::Down { until, error } => Route::Down {
                 until: *until,
                 error: error.clone(),

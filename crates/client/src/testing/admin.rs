@@ -18,6 +18,7 @@ impl Admin for Broker {
         request: Request<v1::MetadataRequest>,
     ) -> Result<Response<v1::MetadataResponse>, Status> {
         let request = request.into_inner();
+        super::broker::check_count(request.topics.len())?;
         let (names, next_token) = self.model.change(|model| {
             model.received.metadata += 1;
             model.page(request.topics, request.page)

@@ -7,6 +7,7 @@ use tidelog_proto::v1::admin_server::AdminServer;
 use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::log_server::LogServer;
 use tidelog_proto::v1::queues_server::QueuesServer;
+use tidelog_types::limits::{MAX_PARTITIONS_PER_REQUEST, MAX_TOPICS_PER_REQUEST};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -41,4 +42,12 @@ impl Broker {
             .await
             .unwrap();
     }
+}
+
+/// Refuses a request with too many partitions or topics, as a real broker does.
+pub(super) fn check_count(count: usize) -> Result<(), Status> {
+    if count > MAX_PARTITIONS_PER_REQUEST.min(MAX_TOPICS_PER_REQUEST) {
+        return Err(Status::invalid_argument("the request is too large"));
+    }
+    Ok(())
 }

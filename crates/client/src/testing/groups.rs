@@ -83,6 +83,7 @@ impl Groups for Broker {
     ) -> Result<Response<v1::OffsetsResponse>, Status> {
         let request = request.into_inner();
         let wanted = keys(&request.partitions);
+        super::broker::check_count(wanted.len())?;
         let added = v1::TopicPartitions {
             topic: "t".to_owned(),
             partitions: self.model.read().added.clone(),

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::broker::{Broker, ResponseStream};
+use super::broker::{Broker, ResponseStream, check_count};
 use super::model::{Model, ReceivedBatch, Reply, refusal};
 
 /// Maximum number of concurrent fetches on one stream.
@@ -53,6 +53,7 @@ impl Log for Broker {
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         let queries = request.into_inner().partitions;
+        check_count(queries.len())?;
         let partitions = self.model.change(|model| {
             model.received.offsets.extend(queries.iter().cloned());
             queries
@@ -114,6 +115,10 @@ impl Broker {
         answers: mpsc::UnboundedSender<Result<v1::ProduceResponse, Status>>,
     ) {
         while let Ok(Some(request)) = requests.message().await {
+            if let Err(status) = check_count(request.partitions.len()) {
+                let _ = answers.send(Err(status));
+                return;
+            }
             let (reply, answer) = self.model.change(|model| {
                 let reply = model.reply_to_produce();
                 (reply, produce(model, self.id, request, reply))

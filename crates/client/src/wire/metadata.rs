@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidelog_proto::v1;
 use tidelog_proto::v1::admin_client::AdminClient;
+use tidelog_types::limits::MAX_TOPICS_PER_REQUEST;
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, TopicId, TopicName};
 use tonic::Status;
 
@@ -22,8 +23,10 @@ pub(crate) struct GrpcMetadataSource(pub(crate) Arc<Connections>);
 
 impl MetadataSource for GrpcMetadataSource {
     async fn fetch(&self, address: &str, topics: Vec<TopicName>, min_index: u64) -> Result<MetadataResponse> {
+        let mut names = topics.into_iter().map(String::from);
+        let mut next_names = || names.by_ref().take(MAX_TOPICS_PER_REQUEST).collect();
         let mut message = v1::MetadataRequest {
-            topics: topics.into_iter().map(String::from).collect(),
+            topics: next_names(),
             all_topics: false,
             min_metadata_index: min_index,
             page: None,
@@ -44,6 +47,9 @@ impl MetadataSource for GrpcMetadataSource {
             message.min_metadata_index = min_index.max(index);
             message.page = super::next_page(std::mem::take(&mut response.next_token));
             if message.page.is_none() {
+                message.topics = next_names();
+            }
+            if message.page.is_none() && message.topics.is_empty() {
                 let answer = answer(response, earlier);
                 self.0.advertised(&answer.brokers);
                 return Ok(answer);
@@ -96,4 +102,22 @@ fn topic(topic: v1::TopicMetadata, index: u64) -> Result<TopicUpdate> {
         partitions,
         id_window: Duration::from_millis(topic.message_id_window_ms.into()),
     })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::FakeCluster;
+
+    #[tokio::test]
+    async fn more_topics_than_one_request_takes_are_all_looked_up() {
+        let cluster = FakeCluster::start(1, 1).await;
+        let source = GrpcMetadataSource(Arc::clone(&cluster.client().await.inner.connections));
+        let names = (0..=MAX_TOPICS_PER_REQUEST).map(|index| format!("t{index}").parse().unwrap());
+        let response = source
+            .fetch(&cluster.address(1), names.collect(), 0)
+            .await
+            .unwrap();
+        assert_eq!(response.topics.len(), MAX_TOPICS_PER_REQUEST + 1);
+    }
 }

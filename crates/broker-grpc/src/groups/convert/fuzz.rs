@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::{group_id, join, member, offsets_to_commit, partitions, subscription, v1};
+use super::{group_id, join, member, offsets_to_commit, owned, subscription, v1};
 
 /// Decodes `data` as each request type that carries more than an id.
 pub(crate) fn target(data: &[u8]) {
@@ -13,7 +13,7 @@ pub(crate) fn target(data: &[u8]) {
         let _ = subscription(message);
     }
     if let Ok(message) = v1::OffsetsRequest::decode(data) {
-        let _ = partitions(message.partitions);
+        let _ = owned(message.partitions);
     }
     if let Ok(message) = v1::CommitRequest::decode(data) {
         let _ = group_id(&message.group_id);

@@ -52,6 +52,16 @@ async fn reading_starts_at_committed_offset() {
     assert_eq!(cluster.events(), ["assigned t-0 t-1"]);
 }
 
+#[tokio::test]
+async fn member_looks_up_more_partitions_than_one_request_takes() {
+    const LAST: u32 = tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST as u32;
+    let mut cluster = FakeCluster::start(1, LAST + 1).await;
+    cluster.append(LAST, batch(0, 1));
+    let (mut consumer, session) = cluster.member(&(0..=LAST).collect::<Vec<_>>()).await;
+    session.keep_alive();
+    assert_eq!(within(consumer.recv()).await.unwrap().partition, LAST);
+}
+
 /// Partition 1, which was added later, is read from its log start. Partition 0 starts at its log
 /// end, and that start offset is included in the next commit.
 #[tokio::test]

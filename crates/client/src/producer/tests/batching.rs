@@ -27,6 +27,23 @@ async fn load_makes_large_batches_without_delaying_single_record() {
 }
 
 #[tokio::test]
+async fn more_batches_than_one_request_takes_are_split() {
+    const COUNT: u32 = tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST as u32 + 1;
+    let cluster = FakeCluster::start(1, COUNT).await;
+    let builder = cluster.client().await.producer();
+    let producer = builder.linger(Duration::from_mins(1)).build().await.unwrap();
+    let mut deliveries = Vec::new();
+    for index in 0..COUNT {
+        let record = Record::to("t").partition(index).value("v");
+        deliveries.push(producer.enqueue(record).await.unwrap());
+    }
+    producer.flush().await.unwrap();
+    for delivery in deliveries {
+        assert_eq!(delivery.await.unwrap().offset, 0);
+    }
+}
+
+#[tokio::test]
 async fn record_sent_upon_an_acknowledgement_joins_the_waiting_batch() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_next_produces([Reply::Hold]);
