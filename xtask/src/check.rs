@@ -12,6 +12,9 @@ pub(crate) struct CheckArgs {
     /// Leave out the slow checks: dependencies, clippy and docs
     #[arg(long)]
     quick: bool,
+    /// Leave out the build of the crates' docs
+    #[arg(long)]
+    without_docs: bool,
 }
 
 /// Runs every check, the quick ones first.
@@ -45,6 +48,11 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
             &[],
         )
     })?;
+    if args.without_docs { Ok(()) } else { docs() }
+}
+
+/// Builds the crates' docs, and refuses warnings such as broken links.
+pub(crate) fn docs() -> Result<()> {
     step("docs", || {
         cargo(
             &[

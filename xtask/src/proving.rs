@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::run::{Binaries, DemoArgs, Profile, absolute, build_folder, cargo_command, demo, run};
-use crate::{prerequisites, releases};
+use crate::{check, prerequisites, releases, testing};
 
 /// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
 const SEEDS: &str = "0..1000";
@@ -84,12 +84,14 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
     Ok(())
 }
 
-/// `cargo xtask nightly`: the checks that are too slow for every change. Runs each scenario with
-/// its rule broken, searches for every mutant from scratch, upgrades from the newest release,
-/// tortures real brokers, runs the demo and the Helm chart with a release build, and runs every
-/// judge.
+/// `cargo xtask nightly`: the checks that are too slow for every change. Builds the crates' docs,
+/// runs each scenario with its rule broken, searches for every mutant from scratch, upgrades from
+/// the newest release, tortures real brokers, runs the demo and the Helm chart with a release
+/// build, and runs every judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
+    check::docs()?;
+    testing::mutants_within_crates()?;
     let mut stories = cargo_command();
     stories.args([
         "test",

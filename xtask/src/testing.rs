@@ -42,6 +42,14 @@ enum Runner {
 }
 
 impl Runner {
+    fn best() -> Self {
+        if prerequisites::runs("cargo-nextest") {
+            Self::Nextest
+        } else {
+            Self::CargoTest
+        }
+    }
+
     fn command(self) -> Command {
         let mut command = cargo_command();
         match self {
@@ -79,10 +87,10 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         eprintln!("test: no crate has changed");
         return Ok(());
     }
-    let runner = if !args.without_nextest && prerequisites::runs("cargo-nextest") {
-        Runner::Nextest
-    } else {
+    let runner = if args.without_nextest {
         Runner::CargoTest
+    } else {
+        Runner::best()
     };
 
     let built = Binaries::for_tests()?;
@@ -126,48 +134,44 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         run(seeds, "the simulation's seeds")?;
     }
     if args.rest.is_empty() && reached.is_none() {
-        built_apart(runner)?;
+        run(built_apart(runner, &[], "crash"), "the crash points")?;
         // nextest does not run the examples in the documentation.
         cargo(&["test", "--workspace", "--locked", "--doc", "--quiet"], &[])?;
     }
     Ok(())
 }
 
-/// Runs the crash point tests, and the mutant tests within individual crates. They need a separate
-/// build, because shipped binaries have neither feature.
-fn built_apart(runner: Runner) -> Result<()> {
-    let tests = |filter: &str| {
-        let mut tests = runner.command();
-        for (package, features) in [
-            (
-                "tidelog-metadata",
-                "tidelog-metadata/mutants,tidelog-metadata/failpoints",
-            ),
-            (
-                "tidelog-storage",
-                "tidelog-storage/mutants,tidelog-storage/failpoints",
-            ),
-            ("tidelog-group", "tidelog-group/mutants"),
-            ("tidelog-share", "tidelog-share/mutants"),
-            ("tidelog-replica", "tidelog-replica/mutants"),
-            ("tidelog-transaction", "tidelog-transaction/mutants"),
-            ("tidelog-cluster", "tidelog-cluster/mutants"),
-            ("tidelog-registry", "tidelog-registry/mutants"),
-            ("tidelog-broker", "tidelog-broker/mutants"),
-            ("tidelog-broker-server", "tidelog-broker-server/mutants"),
-            // These features match the earlier build, so dependencies are not recompiled.
-            (
-                PROGRAM,
-                "tokio/test-util,rustix/param,rustix/pty,tidelog-client/avro",
-            ),
-        ] {
-            tests.args(["--package", package, "--features", features]);
-        }
-        tests.args(["--lib", filter]);
-        tests
-    };
-    run(tests("crash"), "the crash points")?;
-    run(tests("mutant"), "the mutants within crates")
+/// Runs the tests within individual crates that must catch a mutant.
+pub(crate) fn mutants_within_crates() -> Result<()> {
+    let crates = [
+        "tidelog-group",
+        "tidelog-share",
+        "tidelog-replica",
+        "tidelog-transaction",
+        "tidelog-cluster",
+        "tidelog-registry",
+        "tidelog-broker",
+        "tidelog-broker-server",
+    ];
+    let tests = built_apart(Runner::best(), &crates, "mutant");
+    run(tests, "the mutants within crates")
+}
+
+/// Returns the command for the tests that match `filter`, in the two stores and in `more_crates`.
+/// They need a separate build, because shipped binaries have neither mutants nor crash points.
+fn built_apart(runner: Runner, more_crates: &[&str], filter: &str) -> Command {
+    let mut tests = runner.command();
+    for store in ["tidelog-metadata", "tidelog-storage"] {
+        let features = format!("{store}/mutants,{store}/failpoints");
+        tests.args(["--package", store, "--features", &features]);
+    }
+    for name in more_crates {
+        tests.args(["--package", name, "--features", &format!("{name}/mutants")]);
+    }
+    // These features match the earlier build, so dependencies are not recompiled.
+    let features = "tokio/test-util,rustix/param,rustix/pty,tidelog-client/avro";
+    tests.args(["--package", PROGRAM, "--features", features, "--lib", filter]);
+    tests
 }
 
 /// Returns the crates that differ from `commit`, including uncommitted changes, and all crates that
