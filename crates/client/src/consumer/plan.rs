@@ -449,9 +449,9 @@ mod tests {
     #[tokio::test]
     async fn backlogs_among_empty_partitions_take_turns() {
         let mut planner = Planner::new(FetchOptions::default(), 100);
-        let backlogs = [0, 2, 4, 6];
+        let backlogs: Vec<u32> = (0..24).step_by(2).collect();
         let mut served = Vec::new();
-        for _ in 0..40 {
+        for _ in 0..100 {
             // Each response has room for the first partition with records.
             for request in planner.plan().requests {
                 let named = request.fetch.partitions.iter();
@@ -466,7 +466,7 @@ mod tests {
             }
             planner.slots.reserved_bytes = 0;
         }
-        for turns in served.windows(2 * backlogs.len()) {
+        for turns in served.windows(3 * backlogs.len()) {
             assert!(backlogs.iter().all(|one| turns.contains(one)), "{served:?}");
         }
     }
