@@ -17,7 +17,7 @@ use super::progress::Progress;
 use super::topic::{BenchTopic, TopicFlags};
 use crate::commands::produce::{AcksFlag, Codec};
 
-/// Of the records in flight, about this many are timed. Timing all records of a flood would reduce
+/// Number of records in flight that are timed, roughly. Timing all records of a flood would reduce
 /// its throughput.
 const TIMED_IN_FLIGHT: usize = 128;
 /// Maximum distance between two timed records.
