@@ -40,6 +40,8 @@ await press(page, 'link', 'Topics');
 await page.getByRole('heading', { name: 'Topics', level: 1, exact: true }).waitFor();
 await audit(page, 'topics');
 await press(page, 'link', 'orders');
+// The list of topics has a field of the same name.
+await page.getByRole('heading', { name: 'orders', level: 1, exact: true }).waitFor();
 await type(page, 'Find', 'key:order-1042\n');
 await sees(page, '1 found.');
 await press(page, 'button', /\d\d:\d\d:\d\d/);
