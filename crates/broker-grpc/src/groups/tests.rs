@@ -613,15 +613,22 @@ async fn bad_input_is_refused_without_side_effects() {
         ..Default::default()
     };
     assert_eq!(ended(with(assignor)).await, 112);
-    let huge = v1::TopicPartitions {
+    let huge = |count| v1::TopicPartitions {
         topic: "orders".to_owned(),
-        partitions: vec![0; 100_001],
+        partitions: vec![0; count],
         ..Default::default()
     };
+    let offsets = client.offsets(v1::OffsetsRequest {
+        group_id: group(),
+        partitions: vec![huge(10_001)],
+        ..Default::default()
+    });
+    let error = offsets.await.unwrap().into_inner().error.unwrap();
+    assert!(error.message.contains("at most 10000 are"), "{error:?}");
     assert_eq!(
         ended(v1::Join {
             group_id: group(),
-            owned: vec![huge],
+            owned: vec![huge(100_001)],
             ..subscribed()
         })
         .await,
