@@ -46,6 +46,7 @@ pub mod program;
 pub mod python;
 pub mod replicas;
 pub mod scenario;
+#[cfg(feature = "full")]
 pub mod schemas;
 pub mod secure;
 pub mod small_disk;

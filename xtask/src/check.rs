@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::cargo;
+use crate::run::{FOR_DEMO, cargo};
 use crate::{cycles, deny, languages, layering, messages, numbers, places, prose, sizes, texts};
 
 #[derive(Args)]
@@ -47,6 +47,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
             ],
             &[],
         )
+    })?;
+    // The lints see the demo only with the features of the tests.
+    step("the demo's own features", || {
+        cargo(&[&["check", "--locked"], &FOR_DEMO[..]].concat(), &[])
     })?;
     if args.without_docs { Ok(()) } else { docs() }
 }

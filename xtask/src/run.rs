@@ -26,14 +26,12 @@ const FOR_TESTS: [&str; 10] = [
     "--features",
     "tidelog-log/conformance,tidelog-broker/testing",
 ];
-/// Cargo arguments that build the program exactly like `cargo build --release`, and the demo with
-/// the same dependencies.
-const FOR_DEMO: [&str; 6] = [
-    "--release",
+/// Cargo arguments that select the demo, with the dependencies and features of the program alone.
+/// It can therefore share the build of `cargo build --release`.
+pub(crate) const FOR_DEMO: [&str; 4] = [
     "--package=tidelog",
     "--package=tidelog-tests",
     "--no-default-features",
-    "--bin=tidelog",
     "--bin=demo",
 ];
 /// The client's examples, which tests run as users do.
@@ -109,7 +107,7 @@ pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
         Binaries::for_tests()?
     } else {
         Profile::Release.announce();
-        Binaries::build_programs(&FOR_DEMO)?
+        Binaries::build_programs(&[&FOR_DEMO[..], &["--bin=tidelog", "--release"]].concat())?
     };
     eprintln!("demo: {} s of load, a minute in all", args.seconds);
     let seconds = args.seconds.to_string();
