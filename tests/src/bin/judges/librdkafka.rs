@@ -19,6 +19,8 @@ const LIST: &str = include_str!("../../../judges/librdkafka.txt");
 const SHARE_LIST: &str = include_str!("../../../judges/librdkafka-share.txt");
 /// Number of tests that run concurrently. Most of them spend their time waiting.
 const CONCURRENCY: usize = 6;
+/// This test allows a produce only a few milliseconds, so it has the broker to itself.
+const LATENCY_TEST: &str = "0055";
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
 /// sooner by themselves.
 const TIMEOUT: Duration = Duration::from_mins(30);
@@ -103,13 +105,18 @@ async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
         let is_of_same = |one: &(u32, &ListedTest<'_>), next: &(u32, &ListedTest<'_>)| {
             one.1.test.split(':').next() == next.1.test.split(':').next()
         };
-        let judged = runs.chunk_by(is_of_same).map(async |parts| {
+        let run_in_turn = async |parts: &[(u32, &ListedTest<'_>)]| {
             let mut failed = Vec::new();
             for (seed, one) in parts {
                 failed.extend(run(tests, &cluster, &login, one, *seed).await?);
             }
             Ok::<_, anyhow::Error>(failed)
-        });
+        };
+        let (alone, together): (Vec<_>, Vec<_>) = runs
+            .into_iter()
+            .partition(|(_, one)| one.test.starts_with(LATENCY_TEST));
+        failed.extend(run_in_turn(&alone).await?);
+        let judged = together.chunk_by(is_of_same).map(&run_in_turn);
         let judged: Vec<_> = stream::iter(judged).buffer_unordered(CONCURRENCY).collect().await;
         for result in judged {
             failed.extend(result?);
