@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{prerequisites, progress};
 
 /// Notice about the duration of a first build. The README states it too.
-const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 25 CPU minutes";
+const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 30 CPU minutes";
 /// Cargo arguments for the programs that tests run. The features match those of the workspace's
 /// tests, so that nothing is compiled twice.
 const FOR_TESTS: [&str; 10] = [
