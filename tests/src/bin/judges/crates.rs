@@ -47,8 +47,10 @@ impl TestedCrate {
         let (sources, is_new) = sources::copied(folder, self.name, self.version).await?;
         if is_new {
             println!("{}: building, about 3 minutes on two cores", self.name);
-            // The locked dependency versions may no longer compile.
-            let line = "rm -f Cargo.lock rust-toolchain.toml && cargo test --no-run --tests";
+            // The locked dependency versions may no longer compile. The copy is a workspace of its
+            // own, because the build folder usually lies within ours.
+            let line = "rm -f Cargo.lock rust-toolchain.toml && echo '[workspace]' >> Cargo.toml \
+                        && cargo test --no-run --tests";
             let line = format!("cd '{}' && CARGO_TARGET_DIR=../crates {line}", sources.display());
             sources::shell(folder, &line).await?;
         }
