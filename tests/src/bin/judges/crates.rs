@@ -51,7 +51,10 @@ impl TestedCrate {
             // own, because the build folder usually lies within ours.
             let line = "rm -f Cargo.lock rust-toolchain.toml && echo '[workspace]' >> Cargo.toml \
                         && cargo test --no-run --tests";
-            let line = format!("cd '{}' && CARGO_TARGET_DIR=../crates {line}", sources.display());
+            let line = format!(
+                "cd '{}' && export CARGO_TARGET_DIR=../crates && {line}",
+                sources.display()
+            );
             sources::shell(folder, &line).await?;
         }
         let cluster = brokers::serve(self.unknown_topics).await?;
