@@ -41,7 +41,7 @@ pub async fn librdkafka_with_share_consumer() -> Result<PathBuf> {
 
 /// Returns a folder with zstd's headers and static library, which a machine may lack.
 async fn zstd() -> Result<PathBuf> {
-    let (package, _) = copied(&folder()?, "zstd-sys", ZSTD_SYS).await?;
+    let package = copied(&folder()?, "zstd-sys", ZSTD_SYS).await?;
     let sources = std::path::absolute(package.join("zstd/lib"))?;
     if !sources.join("libzstd.a").exists() {
         let build = "cc -c -fPIC -DZSTD_DISABLE_ASM -DZSTD_NO_INLINE common/*.c compress/*.c decompress/*.c \
@@ -52,7 +52,7 @@ async fn zstd() -> Result<PathBuf> {
 }
 
 async fn built_librdkafka(version: &str, options: &str) -> Result<PathBuf> {
-    let (package, _) = copied(&folder()?, "rdkafka-sys", version).await?;
+    let package = copied(&folder()?, "rdkafka-sys", version).await?;
     let sources = package.join("librdkafka");
     let built = package.join("built");
     if !built.exists() {
@@ -68,12 +68,12 @@ async fn built_librdkafka(version: &str, options: &str) -> Result<PathBuf> {
     Ok(sources)
 }
 
-/// Returns a writable copy of a crate's sources, and whether the copy was just created.
-pub async fn copied(folder: &Path, name: &str, version: &str) -> Result<(PathBuf, bool)> {
+/// Returns a writable copy of a crate's sources.
+pub async fn copied(folder: &Path, name: &str, version: &str) -> Result<PathBuf> {
     let sources = folder.join(format!("{name}-{version}"));
     let done = sources.join("copied");
     if done.exists() {
-        return Ok((sources, false));
+        return Ok(sources);
     }
     let fetched = fetched(folder, name, version).await?;
     let copy = format!(
@@ -83,7 +83,7 @@ pub async fn copied(folder: &Path, name: &str, version: &str) -> Result<(PathBuf
         done.display()
     );
     shell(folder, &copy).await?;
-    Ok((sources, true))
+    Ok(sources)
 }
 
 /// Makes cargo download a crate through a dummy package that depends on it, and returns its source

@@ -44,13 +44,14 @@ pub(crate) const RSKAFKA: TestedCrate = TestedCrate {
 impl TestedCrate {
     pub(crate) async fn judge(&self, folder: &Path, only: &[String]) -> Result<()> {
         let listed = list::read(self.list, only)?;
-        let (sources, is_new) = sources::copied(folder, self.name, self.version).await?;
-        if is_new {
+        let sources = sources::copied(folder, self.name, self.version).await?;
+        if !sources.join("built").exists() {
             println!("{}: building, about 3 minutes on two cores", self.name);
             // The locked dependency versions may no longer compile. The copy is a workspace of its
             // own, because the build folder usually lies within ours.
-            let line = "rm -f Cargo.lock rust-toolchain.toml && echo '[workspace]' >> Cargo.toml \
-                        && cargo test --no-run --tests";
+            let line = "rm -f Cargo.lock rust-toolchain.toml \
+                        && { grep -qxF '[workspace]' Cargo.toml || echo '[workspace]' >> Cargo.toml; } \
+                        && cargo test --no-run --tests && touch built";
             let line = format!(
                 "cd '{}' && export CARGO_TARGET_DIR=../crates && {line}",
                 sources.display()
