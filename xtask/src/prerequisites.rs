@@ -208,13 +208,13 @@ fn ensure(needs: &[Need]) -> Result<()> {
     );
 
     if !runs("apt-get") {
-        bail!("{what} is missing: install it with this system's package manager (on Debian: {by_hand})");
+        bail!("this system lacks {what}: use its package manager (on Debian: {by_hand})");
     }
     let Some(prefix) = privilege() else {
-        bail!("{what} is missing; run: {by_hand}");
+        bail!("this system lacks {what}; run: {by_hand}");
     };
     eprintln!(
-        "{what} is missing: installing {} with apt-get",
+        "this system lacks {what}: installing {} with apt-get",
         packages.join(", ")
     );
     apt_get(prefix, &["update", "-qq"])?;
@@ -224,7 +224,7 @@ fn ensure(needs: &[Need]) -> Result<()> {
 
     if let Some(still) = missing.iter().find(|need| !(need.present)()) {
         bail!(
-            "{} is still missing after installing {}; run: {by_hand}",
+            "this system still lacks {} after installing {}; run: {by_hand}",
             still.what,
             packages.join(", ")
         );
