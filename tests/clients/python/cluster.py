@@ -1,8 +1,10 @@
 """What every program needs that has nothing but grpcio and the .proto files: whom to ask, and when to ask again."""
 
 import argparse
+import atexit
 import base64
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -36,6 +38,7 @@ def arguments(description: str) -> argparse.Namespace:
 def generate(proto_dir: Path) -> None:
     """Makes Python modules of the public API, and puts them on the path."""
     out = tempfile.mkdtemp(prefix="tidelog-python-")
+    atexit.register(shutil.rmtree, out, ignore_errors=True)
     files = sorted(str(path) for path in (proto_dir / "tidelog" / "v1").glob("*.proto"))
     arguments = ["protoc", f"-I{proto_dir}", f"--python_out={out}", f"--grpc_python_out={out}", *files]
     if protoc.main(arguments) != 0:
