@@ -28,7 +28,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-DELIVERY_TIMEOUT_S = 60
+FLUSH_TIMEOUT_S = 70
 COMMIT_INTERVAL_S = 0.7
 # That brokers come and go is no news here.
 QUIET = {"log_level": 2}
@@ -81,7 +81,9 @@ def send(told, bootstrap, topic):
             "enable.idempotence": True,
             **QUIET,
             **LOGIN,
-            "delivery.timeout.ms": DELIVERY_TIMEOUT_S * 1000,
+            # Unlimited. After a record expires, librdkafka resends the others in a new producer
+            # epoch, in which no broker can recognize those that it has already stored.
+            "delivery.timeout.ms": 0,
             "error_cb": stop_if_fatal,
         }
     )
@@ -101,7 +103,7 @@ def send(told, bootstrap, topic):
             if producer.poll(0):
                 sys.stdout.flush()
     except EOFError:
-        left = producer.flush(DELIVERY_TIMEOUT_S + 10)
+        left = producer.flush(FLUSH_TIMEOUT_S)
         sys.exit(f"{left} records have no outcome" if left else 0)
 
 
