@@ -19,6 +19,14 @@ pub(crate) struct Backlog {
     pub(crate) unfinished: Vec<Place>,
 }
 
+impl Backlog {
+    /// Returns the number of offsets from each partition's first unfinished record to its end.
+    pub(crate) fn length(&self, ends: &BTreeMap<TopicIdPartition, Offset>) -> u64 {
+        let behind = |first: &Place| Some(ends.get(&first.partition)?.0.saturating_sub(first.offset.0));
+        self.unfinished.iter().filter_map(behind).sum()
+    }
+}
+
 impl World {
     /// Returns the backlog of each queue. `ends` has the end offsets of the run's topics.
     pub(crate) fn backlogs(&self, ends: &BTreeMap<TopicIdPartition, Offset>) -> Vec<Backlog> {

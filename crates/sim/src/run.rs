@@ -26,9 +26,12 @@ const UNREACHABLE_PER_MILLE: u64 = 150;
 /// Timeout for each step of a run's final phase, in which the clients finish their work and the
 /// brokers converge.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
-/// Time within which workers must finish all records (Q11). Dead records that their topic refused
-/// wait for a minute of it.
+/// Time within which workers must finish all records, or `WORKED_OFF_AT_LEAST` of a long backlog
+/// (Q11). Dead records that their topic refused wait for a minute of it.
 const WORKED_OFF_WITHIN: Duration = Duration::from_mins(3);
+/// Number of records by which a backlog must shrink to get another `WORKED_OFF_WITHIN`. That is
+/// about a third of the pace of slow workers, which finish 30 records a second.
+const WORKED_OFF_AT_LEAST: u64 = 2000;
 /// Interval between checks of a wait condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -258,9 +261,15 @@ impl World {
     /// left, in time or not.
     fn settle_queues(&mut self, ends: &BTreeMap<TopicIdPartition, Offset>) {
         let is_done = |backlog: &Backlog| backlog.unfinished.is_empty();
-        self.wait(WORKED_OFF_WITHIN, |world| {
-            world.backlogs(ends).iter().all(is_done)
-        });
+        let are_done = |world: &mut Self| world.backlogs(ends).iter().all(is_done);
+        let length = |world: &Self| -> u64 { world.backlogs(ends).iter().map(|own| own.length(ends)).sum() };
+        loop {
+            let before = length(self);
+            let is_in_time = self.wait(WORKED_OFF_WITHIN, are_done).is_some();
+            if is_in_time || before.saturating_sub(length(self)) < WORKED_OFF_AT_LEAST {
+                break;
+            }
+        }
         // Dead letters must be read before the queue that wrote them is judged.
         for Backlog {
             queue,

@@ -105,3 +105,10 @@ fn same_seed_gives_identical_history() {
     digests.dedup();
     assert_eq!(digests.len(), 6, "different seeds give different histories");
 }
+
+/// This seed leaves its slow workers more records than they finish in one period of Q11.
+#[test]
+fn queue_that_keeps_its_pace_may_finish_a_long_backlog() {
+    let verdict = run(53_095, Options::default());
+    assert!(verdict.violation.is_none(), "{}", describe(&verdict, None));
+}
