@@ -21,6 +21,9 @@ const SHARE_LIST: &str = include_str!("../../../judges/librdkafka-share.txt");
 const CONCURRENCY: usize = 6;
 /// This test allows a produce only a few milliseconds, so it has the broker to itself.
 const LATENCY_TEST: &str = "0055";
+/// Number of tries for each part of that test. A virtual machine can stall all its processes for
+/// 100 ms, which fails one try. A slow broker fails them all.
+const LATENCY_TRIES: u32 = 3;
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
 /// sooner by themselves.
 const TIMEOUT: Duration = Duration::from_mins(30);
@@ -115,7 +118,9 @@ async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
         let (alone, together): (Vec<_>, Vec<_>) = runs
             .into_iter()
             .partition(|(_, one)| one.test.starts_with(LATENCY_TEST));
-        failed.extend(run_in_turn(&alone).await?);
+        for (seed, one) in alone {
+            failed.extend(run_with_retries(tests, &cluster, &login, one, seed).await?);
+        }
         let judged = together.chunk_by(is_of_same).map(&run_in_turn);
         let judged: Vec<_> = stream::iter(judged).buffer_unordered(CONCURRENCY).collect().await;
         for result in judged {
@@ -131,6 +136,25 @@ async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
     );
     println!("librdkafka: all {} tests passed", listed.len());
     Ok(())
+}
+
+/// Like [`run`], but a test fails only if all of its `LATENCY_TRIES` fail.
+async fn run_with_retries(
+    tests: &Path,
+    cluster: &Cluster,
+    login: &str,
+    one: &ListedTest<'_>,
+    seed: u32,
+) -> Result<Option<String>> {
+    let mut failed = run(tests, cluster, login, one, seed).await?;
+    for number in 2..=LATENCY_TRIES {
+        if failed.is_none() {
+            break;
+        }
+        println!("repeating {}: try {number} of {LATENCY_TRIES}", one.test);
+        failed = run(tests, cluster, login, one, seed + number * 100_000).await?;
+    }
+    Ok(failed)
 }
 
 /// Runs one test, and returns its name if it failed. `seed` must be unique, because topic names are
