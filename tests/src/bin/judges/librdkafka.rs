@@ -21,7 +21,7 @@ const SHARE_LIST: &str = include_str!("../../../judges/librdkafka-share.txt");
 const CONCURRENCY: usize = 6;
 /// This test allows a produce only a few milliseconds, so it has the broker to itself.
 const LATENCY_TEST: &str = "0055";
-/// Number of tries for each part of that test. A virtual machine can stall all its processes for
+/// Number of tries for each part of that test. A virtual machine can stall any process for
 /// 100 ms, which fails one try. A slow broker fails them all.
 const LATENCY_TRIES: u32 = 3;
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
