@@ -37,8 +37,8 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(1);
     /// Newest level that this build supports. Level 2 adds retention, restorable topics and adding
     /// partitions. Level 3 adds every topic config that Kafka's brokers accept, exact deletion of
-    /// records, and log files. Level 4 is described at [`crate::level::FOURTH`].
-    pub const NEWEST: Self = Self(4);
+    /// records, and log files. The later levels are described in [`crate::level`].
+    pub const NEWEST: Self = Self(5);
 }
 
 impl Default for FeatureLevel {

@@ -39,6 +39,8 @@ const THIRD: FeatureLevel = FeatureLevel(3);
 /// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, racks,
 /// and transactions.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
+/// The level that is not released yet. Every new format and command needs it.
+pub const FIFTH: FeatureLevel = FeatureLevel(5);
 
 const REGISTRY: &str = "the schema registry";
 
@@ -399,19 +401,19 @@ mod tests {
             assert_eq!(rise.next_wake(), Some(now + CHECK_INTERVAL));
             level.is_some()
         };
-        assert!(!rises(&[4, 1], 0));
-        assert!(!rises(&[4], 10));
-        assert!(!rises(&[4, 4], 20) && !rises(&[4, 4], 79));
-        assert!(rises(&[4, 4], 80));
+        assert!(!rises(&[5, 1], 0));
+        assert!(!rises(&[5], 10));
+        assert!(!rises(&[5, 5], 20) && !rises(&[5, 5], 79));
+        assert!(rises(&[5, 5], 80));
         // One broker briefly returns to the old version, which restarts the one-hour trial period.
-        assert!(!rises(&[4, 3], 81) && !rises(&[4, 4], 82));
+        assert!(!rises(&[5, 4], 81) && !rises(&[5, 5], 82));
     }
 
     #[test]
     fn level_rises_immediately_without_user_topics() {
         let rise = |image: &ClusterImage| {
             let mut rise = LevelUpgrade::default();
-            let level = rise.advance(image, &supported(&[4, 4]), Duration::ZERO);
+            let level = rise.advance(image, &supported(&[5, 5]), Duration::ZERO);
             (level, rise.next_wake())
         };
         assert_eq!(rise(&old(false)).0, Some(FeatureLevel::NEWEST));

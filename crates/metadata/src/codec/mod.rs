@@ -20,17 +20,19 @@ mod tests;
 
 use prost::Message;
 use thiserror::Error;
-use tidelog_cluster::level::FOURTH;
+use tidelog_cluster::level::{FIFTH, FOURTH};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_record::Record;
 use tidelog_types::BrokerId;
 
 /// Format version of most values.
 const VERSION: u32 = 1;
-/// Format versions of the feature level record, at levels 2 and 3 and from level 4 on. They make an
-/// older Tidelog version refuse the data, which may also contain records that it does not know.
+/// Format versions of the feature level record: at levels 2 and 3, at level 4, and from level 5 on.
+/// They make an older Tidelog version refuse the data, which may contain records that it does not
+/// know.
 const LEVEL_2_VERSION: u32 = 2;
-const NEWEST_VERSION: u32 = 3;
+const LEVEL_4_VERSION: u32 = 3;
+const NEWEST_VERSION: u32 = 4;
 
 /// Error for bytes that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -59,6 +61,8 @@ pub(crate) fn encode(value: Value) -> Vec<u8> {
         }) => {
             if *level < FOURTH.0 {
                 LEVEL_2_VERSION
+            } else if *level < FIFTH.0 {
+                LEVEL_4_VERSION
             } else {
                 NEWEST_VERSION
             }
