@@ -1,5 +1,10 @@
 //! Programs that use a cluster through SQS's clients.
 
+#[cfg(feature = "full")]
+pub mod client;
+#[cfg(feature = "full")]
+mod request;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

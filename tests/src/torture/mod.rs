@@ -41,6 +41,7 @@ mod rollback;
 pub mod security;
 pub mod senders;
 pub mod settle;
+mod sqs;
 mod steps;
 mod thief;
 pub mod workers;
@@ -68,7 +69,7 @@ use keys::Keys;
 use librdkafka::Librdkafka;
 use members::Members;
 use nemesis::{Fault, Nemesis};
-use ordered::{OrderedCounts, OrderedQueues, SqsPorts};
+use ordered::{OrderedCounts, OrderedQueues};
 use readers::Readers;
 use recorder::Recorder;
 use security::{Churn, Security};
@@ -195,10 +196,10 @@ pub async fn run(plan: Plan) -> Result<Report> {
         }
         plan.security.prepare(cluster)?;
         let syncs = SlowDisks::under(cluster)?;
-        let sqs = SqsPorts::open(cluster)?;
-        Ok((nemesis::give_a_small_disk(cluster)?, syncs, sqs))
+        let ports = sqs::listen(cluster)?;
+        Ok((nemesis::give_a_small_disk(cluster)?, syncs, ports))
     };
-    let (cluster, links, (mut disk, syncs, sqs)) = start_prepared(BROKERS, plan.keep, prepare).await?;
+    let (cluster, links, (mut disk, syncs, _ports)) = start_prepared(BROKERS, plan.keep, prepare).await?;
     if plan.keep {
         disk.keep();
     }
@@ -209,7 +210,8 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let mut random = StdRng::seed_from_u64(plan.seed);
 
     let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
-    let mut ordered = OrderedQueues::start(&cluster, &client, (sqs, plan.security), &stop).await?;
+    let sqs = Arc::new(sqs::connect(&cluster, &client, plan.security).await?);
+    let mut ordered = OrderedQueues::start(&client, Arc::clone(&sqs), &stop).await?;
     let mut copiers = Copiers::start(&client, clients.libraries(plan.security)?, &stop).await?;
     let mut registrar = registrar::Registrar::start(&client, &stop).await?;
     let senders = Senders::start(&clients, &topic, &recorder, &stop);

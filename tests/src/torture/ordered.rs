@@ -5,11 +5,11 @@
 //! queues have their own, `tally`.
 
 mod fifo;
-mod request;
 mod routed;
 mod tally;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
@@ -21,12 +21,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::security::Security;
 use super::steps::TIMEOUT;
 use super::workers::wait_worked_off;
-use crate::cluster::Cluster;
+use crate::sqs::client::SqsClient;
 use fifo::Fifo;
-pub use fifo::SqsPorts;
 use routed::RoutedQueue;
 pub use tally::OrderedCounts;
 use tally::{Job, Tally};
@@ -67,13 +65,8 @@ pub struct OrderedQueues {
 
 impl OrderedQueues {
     /// Creates the queues, and sends until `stop` is cancelled.
-    pub async fn start(
-        cluster: &Cluster,
-        operator: &Client,
-        (ports, security): (SqsPorts, Security),
-        stop: &CancellationToken,
-    ) -> Result<Self> {
-        let fifo = Fifo::create(cluster, operator, ports, security).await?;
+    pub async fn start(operator: &Client, sqs: Arc<SqsClient>, stop: &CancellationToken) -> Result<Self> {
+        let fifo = Fifo::create(sqs).await?;
         let routed = RoutedQueue::create(operator).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(run(fifo, operator.clone(), stop.clone()));

@@ -1,6 +1,6 @@
 //! Clients of the SQS listener that sign with access keys.
 
-#[path = "../../../../../../tests/src/torture/ordered/request.rs"]
+#[path = "../../../../../../tests/src/sqs/request.rs"]
 mod request;
 
 use serde_json::{Value, json};

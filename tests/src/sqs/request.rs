@@ -15,10 +15,12 @@ pub(crate) struct Key {
 
 /// Returns a whole request. It is HTTP/1.0, so the response ends with the connection.
 pub(crate) fn request(key: Option<&Key>, action: &str, body: &Value) -> String {
-    let (body, date) = (
-        body.to_string(),
-        jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string(),
-    );
+    request_at(jiff::Timestamp::now(), key, action, body)
+}
+
+/// Like [`request`], signed at this time.
+pub(crate) fn request_at(time: jiff::Timestamp, key: Option<&Key>, action: &str, body: &Value) -> String {
+    let (body, date) = (body.to_string(), time.strftime("%Y%m%dT%H%M%SZ").to_string());
     let headers = format!("host:localhost\nx-amz-date:{date}\nx-amz-target:AmazonSQS.{action}\n");
     let signature = key.map(|key| authorization(key, &date, &headers, &body));
     let head = format!(
