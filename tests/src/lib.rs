@@ -51,6 +51,7 @@ pub mod schemas;
 pub mod secure;
 pub mod small_disk;
 pub mod sqs;
+#[cfg(feature = "full")]
 pub mod stored;
 pub mod streams;
 #[cfg(feature = "full")]

@@ -24,6 +24,11 @@ pub fn programs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sqs")
 }
 
+/// Gives a broker an SQS listener on any free port, from its next start.
+pub fn serve(broker: &mut Broker) {
+    broker.set_env("TIDELOG__LISTENERS__SQS", LISTEN[1]);
+}
+
 /// Returns the address of a started broker's SQS listener.
 pub fn address(broker: &Broker) -> Result<String> {
     broker.bound("sqs")

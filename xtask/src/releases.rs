@@ -10,7 +10,7 @@ use crate::prerequisites;
 use crate::run::{Binaries, build_folder, cargo_command, run};
 
 /// The revision of the newest release.
-pub(crate) const NEWEST: &str = "6babdd0";
+pub(crate) const NEWEST: &str = "a306656";
 
 #[derive(Args)]
 pub(crate) struct PinArgs {

@@ -1,5 +1,6 @@
-//! Tests a rolling upgrade under load. Three brokers of an earlier feature level are upgraded one
-//! at a time, rolled back, and upgraded again. Once the cluster has moved to the new level, the old
+//! Tests a rolling upgrade under load. Three brokers of the previous feature level are upgraded one
+//! at a time, rolled back, and upgraded again. After each step a transaction must commit, and its
+//! record must die in a queue and be redriven. Once the cluster has moved to the new level, the old
 //! program must refuse to start. In the end every record must be stored exactly once, and a queue
 //! must work off all of them. Run by `cargo xtask upgrade`. With `--secure`, an open cluster is
 //! made secure instead.
@@ -13,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use parking_lot::Mutex;
-use tidelog_client::{AclOperation, AclRule, Error, ErrorCode, NewQueue, NewTopic, Record, SecurityReceipt};
+use tidelog_client::{NewQueue, NewTopic, Record, Redrive};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::migration::{self, MigrationReport};
@@ -29,27 +30,22 @@ const BETWEEN: usize = 1000;
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// The old programs' error messages for a data directory at the new level. One of them is logged.
 const TOO_NEW: [&str; 2] = ["run the version that wrote it", "start the newer version"];
-/// The feature level from which brokers have log files.
-const LOG_FILES_LEVEL: u32 = 3;
-/// The refusals of a queue by an upgraded broker, and by one that is not upgraded.
-const LEVEL_TOO_LOW: &str = "a queue needs feature level 4";
-const BROKER_TOO_OLD: &str = "upgrade the broker";
 const QUEUE: &str = "upgraded";
-/// The topic for appends at an expected offset.
+/// The topic for transactions, and its queue.
 const EVENTS: &str = "events";
 /// Number of records that the queue's worker holds at a time.
 const PREFETCH: usize = 500;
 
 #[derive(Parser)]
 struct Args {
-    /// The `tidelog` program that the brokers ran before, of an earlier feature level
+    /// The `tidelog` program that the brokers ran before, of the previous feature level
     #[arg(long, value_name = "PROGRAM", required_unless_present = "secure")]
     from: Option<PathBuf>,
     /// Make an open cluster secure, one broker at a time
     #[arg(long)]
     secure: bool,
     /// Duration of the load, in seconds; the brokers must be upgraded by then
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 120)]
     seconds: u64,
 }
 
@@ -102,19 +98,18 @@ async fn run() -> Result<()> {
         .admin()
         .create_topic(NewTopic::new(EVENTS).partitions(1))
         .await?;
-    refuses_conditions(&run).await?;
+    let events = NewQueue::new(EVENTS, [EVENTS]).dead_letters("events-dead");
+    let load = NewQueue::new(QUEUE, [Run::TOPIC]).config("share.auto.offset.reset", "earliest");
+    for queue in [events, load] {
+        run.client.admin().create_queue(queue).await?;
+    }
 
     println!("one broker is upgraded, and goes back");
     replace(&mut run, 1, new).await?;
-    keeps_level(&run, before).await?;
-    refuses_queues(&run, &[LEVEL_TOO_LOW, BROKER_TOO_OLD]).await?;
     replace(&mut run, 1, old).await?;
     println!("all are upgraded");
     replace_all(&mut run, new).await?;
-    let refused = keeps_level(&run, before).await?;
-    ensure!(refused.code() == Some(ErrorCode::UnsupportedVersion), "{refused}");
-    refuses_queues(&run, &[LEVEL_TOO_LOW]).await?;
-    refuses_conditions(&run).await?;
+    ensure!(current_level(&run).await? == before, "the feature level rose");
     println!("all go back");
     replace_all(&mut run, old).await?;
     println!("all are upgraded again");
@@ -122,23 +117,12 @@ async fn run() -> Result<()> {
 
     let level = run.client.admin().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
-    use_new_level(&run).await?;
-    wait::until("an append at offset 0", READY, async || {
-        Ok(append_first(&run).await?)
-    })
-    .await?;
-    run.client.admin().create_queue(new_queue()).await?;
-    for broker in run.cluster.brokers() {
-        wait::until("log files to be written", READY, async || {
-            let files = std::fs::read_dir(broker.data_dir().join("batches"))?;
-            let written: u64 = files
-                .map(|file| anyhow::Ok(file?.metadata()?.len()))
-                .sum::<Result<_>>()?;
-            ensure!(written > 256 * 1024, "broker {}: {written} bytes", broker.id);
-            Ok(())
-        })
+    ensure!(level > before, "the feature level stays at {before}");
+    // This waits until every broker has applied the new level.
+    run.client
+        .admin()
+        .create_queue(NewQueue::new("later", [EVENTS]))
         .await?;
-    }
     is_refused(run.cluster.broker(1), old).await?;
     replace(&mut run, 1, new).await?;
     let retention_after = retention(&run).await?;
@@ -170,6 +154,7 @@ async fn run() -> Result<()> {
 /// Gracefully stops a broker if it is running, and starts `program` on its data. Returns when the
 /// broker has caught up and the load has continued for a while.
 async fn replace(run: &mut Run, id: u32, program: Option<&Path>) -> Result<()> {
+    let offset = leave_dead_letter(run).await?;
     let broker = run.cluster.broker(id);
     if broker.is_running()? {
         broker.stop().await?;
@@ -178,6 +163,7 @@ async fn replace(run: &mut Run, id: u32, program: Option<&Path>) -> Result<()> {
     broker.start()?;
     broker.wait_ready(READY).await?;
     run.wait_in_sync().await?;
+    redrive(run, offset).await?;
     let enough = run.acknowledged() + BETWEEN;
     ensure!(
         enough <= run.total,
@@ -198,72 +184,36 @@ async fn current_level(run: &Run) -> Result<u32> {
     Ok(run.client.admin().describe_cluster().await?.feature_level.max(1))
 }
 
-/// Makes a change that needs the newest feature level.
-async fn use_new_level(run: &Run) -> Result<SecurityReceipt, Error> {
-    let rule = AclRule::deny("*", AclOperation::Delete, "topic:*".parse()?);
-    let network = "192.0.2.0/24".parse().expect("it is a network");
-    run.client.admin().add_acls([rule.network(network)]).await
+/// Commits a record and rejects it. Returns its offset once it is a dead letter.
+async fn leave_dead_letter(run: &Run) -> Result<u64> {
+    let mut producer = run.client.transactions(EVENTS).build().await?;
+    producer.send_all([Record::to(EVENTS).value("event")]).await?;
+    let worker = run.client.queue(EVENTS).build().await?;
+    let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
+    let offset = message.offset;
+    message.reject("not yet").await?;
+    worker.close(TIMEOUT).await?;
+    wait::until("a dead letter", READY, async || {
+        let queue = run.client.admin().describe_queue(EVENTS).await?.summary;
+        ensure!(queue.counts.is_some_and(|counts| counts.dead == 0), "{queue:?}");
+        Ok(offset)
+    })
+    .await
 }
 
-/// Checks that the cluster is still at `level`, and refuses a change of the new level. Returns the
-/// refusal, whose code depends on the version of the broker that was asked.
-async fn keeps_level(run: &Run, level: u32) -> Result<Error> {
-    let changed = use_new_level(run).await;
-    let refused = changed.err().context("a rule for a network could be added")?;
-    ensure!(current_level(run).await? == level, "the feature level rose");
-    for broker in run.cluster.brokers().iter().filter(|_| level < LOG_FILES_LEVEL) {
-        let log_files = broker.data_dir().join("batches");
-        ensure!(!log_files.exists(), "broker {} could not go back", broker.id);
-    }
-    Ok(refused)
-}
-
-fn new_queue() -> NewQueue {
-    NewQueue::new(QUEUE, [Run::TOPIC]).config("share.auto.offset.reset", "earliest")
-}
-
-/// Checks that a queue is refused for exactly these `causes`. The client asks the brokers in turn.
-async fn refuses_queues(run: &Run, causes: &[&str]) -> Result<()> {
-    let mut seen = BTreeSet::new();
-    for _ in 0..4 * BROKERS {
-        let created = run.client.admin().create_queue(new_queue()).await;
-        let text = created.err().context("a queue could be created")?.to_string();
-        let cause = causes.iter().find(|cause| text.contains(*cause));
-        if seen.insert(cause.with_context(|| format!("the refusal of a queue is unclear: {text}"))?) {
-            println!("a queue is refused: {text}");
-        }
-    }
+async fn redrive(run: &Run, offset: u64) -> Result<()> {
+    run.client
+        .admin()
+        .redrive(EVENTS, &Redrive::default(), drop)
+        .await?;
+    let worker = run.client.queue(EVENTS).build().await?;
+    let message = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
     ensure!(
-        seen.len() == causes.len(),
-        "a queue was only refused with {seen:?}"
+        message.offset == offset,
+        "the redrive of {offset} gave {message:?}"
     );
-    Ok(())
-}
-
-async fn append_first(run: &Run) -> Result<(), Error> {
-    let producer = run.client.producer().build().await?;
-    producer
-        .send_at(Record::to(EVENTS).value("first"), 0)
-        .await
-        .map(drop)
-}
-
-/// Checks that an append at an expected offset and a transactional id are refused. A broker that
-/// ignored the condition would store the record.
-async fn refuses_conditions(run: &Run) -> Result<()> {
-    let refused = append_first(run)
-        .await
-        .err()
-        .context("an expected offset was accepted")?;
-    println!("an expected offset is refused: {refused}");
-    let events = run.client.admin().describe_topic(EVENTS).await?;
-    ensure!(events.partitions[0].high_watermark == Some(0), "{events:?}");
-    let refused = run.client.transactions("upgraded").build().await.err();
-    println!(
-        "a transaction is refused: {}",
-        refused.context("a transactional id was accepted")?
-    );
-    Ok(())
+    message.accept().await?;
+    Ok(worker.close(TIMEOUT).await?)
 }
 
 /// Accepts every record of the load, and checks that each comes once and that the queue is then

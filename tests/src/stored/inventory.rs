@@ -14,7 +14,7 @@ const READ_BYTES: u32 = 1 << 20;
 pub struct Inventory {
     pub topics: BTreeMap<String, StoredTopic>,
     /// One line for the cluster's id, and for each deleted topic, committed offset, user, token,
-    /// rule, quota and revoked certificate.
+    /// rule, quota and revoked certificate, and the lines of `level_4`.
     pub facts: Vec<String>,
 }
 
@@ -65,6 +65,9 @@ impl Inventory {
         if level >= 3 {
             facts.extend(security(admin).await?);
         }
+        if level >= 4 {
+            facts.extend(super::level_4::facts(admin).await?);
+        }
         facts.sort();
         Ok(Self { topics, facts })
     }
@@ -112,7 +115,11 @@ pub async fn topic(admin: &Admin, name: &str) -> Result<StoredTopic> {
             anyhow::Ok(found[&partition].offset)
         };
         let (start, end) = (offset(OffsetAt::Earliest).await?, offset(OffsetAt::Latest).await?);
-        let mut records = read(admin, &partition, described.topic_id, start..end).await?;
+        let stable = admin
+            .list_committed_offsets([(partition.clone(), OffsetAt::Latest)])
+            .await?[&partition]
+            .offset;
+        let mut records = read(admin, &partition, described.topic_id, start..stable).await?;
         if is_compacted {
             let last: BTreeMap<_, _> = records.into_iter().map(|one| (one.key.clone(), one)).collect();
             records = last.into_values().filter(|one| one.value.is_some()).collect();

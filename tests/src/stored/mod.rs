@@ -4,6 +4,7 @@
 //! own program, and `inventory` lists everything that a cluster holds.
 
 mod inventory;
+mod level_4;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 pub use inventory::{Inventory, StoredTopic, topic};
+pub use level_4::ClientSecrets;
 pub use write::{PASSWORD, READER, write};
 
 use crate::cluster::{Cluster, Layout};
@@ -32,6 +34,8 @@ pub struct Manifest {
     pub deleted: Option<StoredTopic>,
     /// A token of the user [`READER`], from feature level 3 on.
     pub token: Option<String>,
+    /// Set from feature level 4 on.
+    pub secrets: Option<ClientSecrets>,
 }
 
 /// Returns the path of a revision's archive.

@@ -10,7 +10,7 @@ use tidelog_client::{
     TopicPartition,
 };
 
-use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, pack, topic};
+use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, pack, topic};
 use crate::cluster::{Cluster, READY};
 use crate::scenario::in_sync;
 use crate::secure::ADMIN;
@@ -54,6 +54,9 @@ pub async fn write(program: &Path, revision: &str) -> Result<()> {
     admin.create_topic(forever("reborn")).await?;
     for id in 1..=BROKERS {
         cluster.broker(id).stop().await?;
+        if level >= 4 {
+            crate::sqs::serve(cluster.broker(id));
+        }
         cluster.broker(id).start()?;
         cluster.wait_ready(READY).await?;
         in_sync(&client, "orders", BROKERS, READY).await?;
@@ -75,6 +78,11 @@ pub async fn write(program: &Path, revision: &str) -> Result<()> {
     } else {
         None
     };
+    let (secrets, _open_transaction) = if level >= 4 {
+        Some(level_4::write(&cluster, &client).await?).unzip()
+    } else {
+        (None, None)
+    };
 
     let inventory = Inventory::of(&admin, level).await?;
     let stored = inventory.topics["orders"].partitions.iter();
@@ -90,6 +98,7 @@ pub async fn write(program: &Path, revision: &str) -> Result<()> {
         inventory,
         deleted,
         token,
+        secrets,
     };
     pack(&cluster, &manifest, &archive(revision))
 }

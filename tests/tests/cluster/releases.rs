@@ -4,14 +4,16 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Client, ErrorCode, Record};
+use serde_json::json;
+use tidelog_client::{Acknowledgement, Admin, Client, ErrorCode, Outcome, ReceiveOptions, Record, Redrive};
 use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::secure::{self, ADMIN, Mode};
+use tidelog_tests::sqs::client::{SqsClient, url};
 use tidelog_tests::stored::{self, BROKERS, Inventory, Manifest, PASSWORD, READER};
-use tidelog_tests::{replicas, wait};
+use tidelog_tests::{replicas, sqs, wait};
 
 /// A time by which everything that can expire has expired.
 const MUCH_LATER: Duration = Duration::from_hours(20 * 365 * 24);
@@ -45,6 +47,7 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
         secure::certify_with(&cluster, &clocks.program(&cluster))?;
         for id in 1..=BROKERS {
             secure::set_mode(&mut cluster, id, Mode::Secure);
+            sqs::serve(cluster.broker(id));
         }
         builder = builder.password(ADMIN, PASSWORD);
     }
@@ -66,6 +69,7 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
         Ok(admin.update_features().await?)
     })
     .await?;
+    work_goes_on(&cluster, &admin, &mut manifest).await?;
     // A producer id that was handed out before would make this record a duplicate.
     let record = Record::to("orders").partition(0).timestamp_ms(1);
     let appended = client.producer().build().await?.send(record).await?;
@@ -86,7 +90,7 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
         .inventory
         .topics
         .iter()
-        .filter(|(name, _)| *name != "weekly")
+        .filter(|(name, _)| !["weekly", "mail.fifo"].contains(&name.as_str()))
     {
         let found = wait::until("a topic", READY, async || stored::topic(&admin, name).await);
         assert_eq!(found.await?, *topic, "{name}");
@@ -111,6 +115,58 @@ async fn logins_hold(cluster: &Cluster, manifest: &Manifest) -> Result<()> {
     Ok(())
 }
 
+/// Uses the stored access key, receipt and dead letters, and ends the open transaction.
+async fn work_goes_on(cluster: &Cluster, admin: &Admin, manifest: &mut Manifest) -> Result<()> {
+    let Some(secrets) = manifest.secrets.take() else {
+        return Ok(());
+    };
+    let mut sqs = SqsClient::of(cluster)?;
+    sqs.log_in(&secrets.access_key.0, &secrets.access_key.1);
+    sqs.signed_at = Some(jiff::Timestamp::from_second(manifest.stopped_seconds as i64)?);
+    let queue = json!({"QueueUrl": url("mail.fifo")});
+    assert_eq!(
+        sqs.call("ListQueueTags", &queue).await?["Tags"],
+        json!({"team": "mail"})
+    );
+    assert_eq!(
+        sqs.call("ReceiveMessage", &queue).await?["Messages"][0]["Body"],
+        "welcome"
+    );
+
+    let accept = Acknowledgement {
+        receipt: secrets.receipt,
+        outcome: Outcome::Accept,
+    };
+    admin.acknowledge(None, &[accept]).await?.remove(0)?;
+    let all = ReceiveOptions {
+        max_messages: 100,
+        wait: ReceiveOptions::MAX_WAIT,
+        ..ReceiveOptions::default()
+    };
+    for (queue, offsets) in [("work", vec![2, 6, 7]), ("failing", (0..8).collect())] {
+        admin.redrive(queue, &Redrive::default(), drop).await?;
+        let messages = admin.receive(queue, &all).await?.messages;
+        let found: Vec<u64> = messages.iter().map(|message| message.record.offset).collect();
+        assert_eq!(found, offsets, "{queue}");
+    }
+
+    admin.abort_transaction("booking").await?;
+    let ledger = wait::until("the record behind the transaction", READY, async || {
+        let ledger = stored::topic(admin, "ledger").await?;
+        let values = ledger.partitions[0]
+            .records
+            .iter()
+            .filter_map(|line| line.split('\'').nth(1));
+        ensure!(values.eq(["committed", "committed", "behind"]), "{ledger:?}");
+        Ok(ledger)
+    });
+    manifest
+        .inventory
+        .topics
+        .insert("ledger".to_owned(), ledger.await?);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_of_21252aa_opens_whole() -> Result<()> {
     opens_whole("21252aa", 1).await
@@ -124,6 +180,11 @@ async fn cluster_of_2e4b1f9_opens_whole() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_of_6babdd0_opens_whole() -> Result<()> {
     opens_whole("6babdd0", 3).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_a306656_opens_whole() -> Result<()> {
+    opens_whole("a306656", 4).await
 }
 
 /// Follows the recipe of `docs/operations.md`.
