@@ -19,7 +19,7 @@ use prometheus_client::metrics::counter::Counter;
 use tidelog_cluster::TopicImage;
 use tidelog_record::{Batch, CheckProgress};
 use tidelog_registry::{Registry, TopicRules};
-use tidelog_types::{Refusal, TopicId};
+use tidelog_types::{ErrorCode, Refusal, TopicId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -62,6 +62,33 @@ impl BatchValidator {
         batch: Batch,
         since: Instant,
     ) -> Result<Batch, Refusal> {
+        let batch = self.check_records(topic, batch, since).await?;
+        if !batch.claims_origin() {
+            return Ok(batch);
+        }
+        let (turn, max_bytes) = (
+            Arc::clone(&self.large).acquire_owned().await,
+            topic.configs.max_message_bytes(),
+        );
+        let renaming = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            batch.without_origins(max_bytes)
+        });
+        let stopping = |_| {
+            Refusal::new(
+                ErrorCode::NotLeaderOrFollower,
+                "this broker is stopping; retry at another",
+            )
+        };
+        Ok(renaming.await.map_err(stopping)??)
+    }
+
+    async fn check_records(
+        &self,
+        topic: &TopicImage,
+        batch: Batch,
+        since: Instant,
+    ) -> Result<Batch, Refusal> {
         match TopicRules::of(topic) {
             Some(rules) => self.check_schemas((topic, rules), batch, since).await,
             None => walk(&self.large, batch, topic.is_compacted()).await,
@@ -69,6 +96,7 @@ impl BatchValidator {
     }
 
     /// Like [`Self::check`], for a batch that a broker has built, and that is therefore readable.
+    /// It may hold dead letters.
     pub(crate) async fn check_built(
         &self,
         topic: &TopicImage,
@@ -76,7 +104,7 @@ impl BatchValidator {
         since: Instant,
     ) -> Result<Batch, Refusal> {
         if topic.is_compacted() || TopicRules::of(topic).is_some() {
-            return self.check(topic, batch, since).await;
+            return self.check_records(topic, batch, since).await;
         }
         Ok(batch)
     }

@@ -53,9 +53,9 @@ impl Batch {
         })
     }
 
-    /// Rebuilds this batch with fewer records. `records` holds room for the header, followed by the
+    /// Rebuilds this batch with other records. `records` holds room for the header, followed by the
     /// uncompressed records.
-    fn with_records(&self, records: Vec<u8>, record_count: u32) -> Result<Self, OpenError> {
+    pub(crate) fn with_records(&self, records: Vec<u8>, record_count: u32) -> Result<Self, OpenError> {
         let mut bytes = match self.header().attributes.compression() {
             None | Some(Compression::None) => records,
             Some(codec) => compress(codec, &records[HEADER_BYTES..])?,

@@ -44,6 +44,7 @@
 //! | `record_check` | validation of produced records |
 //! | `patch` | fields that a leader or a producer fills in later; header-only batches |
 //! | `marker` | the record that ends a transaction |
+//! | `origin` | the header that only a broker's dead letters may have |
 //! | `schema_frame` | the bytes by which a key or value names its schema |
 //! | `compact` | removal of records from a batch |
 //! | `split` | splitting of concatenated batches |
@@ -62,6 +63,7 @@ pub mod fuzz;
 mod header;
 mod iter;
 mod marker;
+mod origin;
 mod patch;
 mod record_check;
 mod schema_frame;
@@ -78,6 +80,7 @@ pub use error::{
 };
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, MAGIC, MAX_RECORDS_PER_BATCH, MIN_RECORD_BYTES};
 pub use iter::{HeaderIter, HeaderView, Headers, IntoRecords, Record, RecordIter, RecordView, Records};
+pub use origin::{COPIED_ORIGIN_HEADER, ORIGIN_HEADER};
 pub use patch::EmptiedRange;
 pub use record_check::{CheckProgress, RecordCheck};
 pub use schema_frame::{MessageIndexes, SchemaFrame, SchemaKey};

@@ -26,6 +26,7 @@ use crate::compress::Decompressor;
 use crate::header::BatchHeader;
 use crate::iter::Cursor;
 use crate::iter::Records;
+use crate::origin::ORIGIN_HEADER;
 use crate::validate::NO_TIMESTAMP;
 use crate::varint::{MAX_I32_BYTES, take_i32};
 use crate::{
@@ -51,6 +52,7 @@ pub struct RecordCheck {
     needs_keys: bool,
     /// Indices of the records that lack a required key.
     keyless: Vec<u32>,
+    claims_origin: bool,
     source: Source,
 }
 
@@ -118,6 +120,7 @@ impl RecordCheck {
             max_timestamp_ms: NO_TIMESTAMP,
             needs_keys: false,
             keyless: Vec::new(),
+            claims_origin: false,
             source,
         }
     }
@@ -139,6 +142,7 @@ impl RecordCheck {
             max_timestamp_ms: &mut self.max_timestamp_ms,
             needs_keys: self.needs_keys,
             keyless: &mut self.keyless,
+            claims_origin: &mut self.claims_origin,
         };
         let done = match &mut self.source {
             Source::Plain { payload, at } => {
@@ -176,15 +180,15 @@ impl RecordCheck {
     /// Returns the batch to store, after all its records were checked. Its header gets the records'
     /// actual max timestamp, which offset lookups by time rely on.
     #[must_use]
-    pub fn corrected(self, batch: Batch) -> Batch {
-        let max_timestamp_ms = self.max_timestamp_ms;
+    pub fn corrected(self, mut batch: Batch) -> Batch {
+        let (max_timestamp_ms, claims_origin) = (self.max_timestamp_ms, self.claims_origin);
         // The check shares the batch's buffer. Dropping it allows the batch to be patched in place.
         drop(self);
-        if batch.header().max_timestamp_ms == max_timestamp_ms {
-            batch
-        } else {
-            batch.with_max_timestamp(max_timestamp_ms)
+        if batch.header().max_timestamp_ms != max_timestamp_ms {
+            batch = batch.with_max_timestamp(max_timestamp_ms);
         }
+        batch.claims_origin = claims_origin;
+        batch
     }
 }
 
@@ -194,6 +198,7 @@ struct Walk<'a> {
     max_timestamp_ms: &'a mut i64,
     needs_keys: bool,
     keyless: &'a mut Vec<u32>,
+    claims_origin: &'a mut bool,
 }
 
 impl Walk<'_> {
@@ -219,6 +224,9 @@ impl Walk<'_> {
         if self.needs_keys && record.key.is_none() && self.keyless.len() < MAX_REPORTED_RECORDS {
             self.keyless.push(index);
         }
+        *self.claims_origin |= record
+            .headers()
+            .any(|header| header.key == ORIGIN_HEADER.as_bytes());
         *self.max_timestamp_ms = timestamp_ms.max(*self.max_timestamp_ms);
         Ok(())
     }

@@ -77,6 +77,7 @@ impl<'a> BatchView<'a> {
 pub struct Batch {
     header: BatchHeader,
     bytes: Bytes,
+    pub(crate) claims_origin: bool,
 }
 
 impl Batch {
@@ -84,13 +85,17 @@ impl Batch {
     /// were verified earlier, such as cached batches.
     pub fn framed(bytes: Bytes) -> Result<Self, BatchError> {
         let header = *BatchView::new(&bytes)?.header();
-        Ok(Self { header, bytes })
+        Ok(Self::sealed(header, bytes))
     }
 
     /// Creates a batch from `bytes` and from the header that was just encoded into those bytes.
     pub(crate) fn sealed(header: BatchHeader, bytes: Bytes) -> Self {
         debug_assert_eq!(BatchHeader::read(&bytes), Ok(header));
-        Self { header, bytes }
+        Self {
+            header,
+            bytes,
+            claims_origin: false,
+        }
     }
 
     /// The decoded header.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
-use tidelog_record::{Batch, BatchBuilder, Compression, HeaderRef, NewRecord};
+use tidelog_record::{Batch, BatchBuilder, Compression, HeaderRef, NewRecord, ORIGIN_HEADER};
 use tidelog_share::command::{CopyResult, DeadLetter, DeadLetters};
 use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use tidelog_share::{Command, Labels, Place, Span, dispatch};
@@ -28,8 +28,8 @@ const OFFSET: &str = "__dlq.errors.offset";
 const GROUP: &str = "__dlq.errors.group";
 const DELIVERIES: &str = "__dlq.errors.delivery.count";
 const MESSAGE: &str = "__dlq.errors.message";
-/// The ids of queue and topic, because names can be used again.
-const IDS: &str = "__dlq.errors.ids";
+/// The original's timestamp. After a recovery, its offset may hold another record.
+const TIMESTAMP: &str = "__dlq.errors.timestamp";
 /// The original's place in the order of its queue, if that has priorities, keys or tenants.
 const LABELS: &str = "__dlq.errors.labels";
 /// Marks a copy that lacks its original's key, value and headers.
@@ -55,7 +55,7 @@ pub struct Origin {
 impl Origin {
     /// Returns `None` if the record is no dead letter.
     pub fn of(letter: &QueueRecord) -> Option<Self> {
-        let (queue, topic) = letter.header(IDS)?.split_once('/')?;
+        let (queue, topic) = letter.header(ORIGIN_HEADER)?.split_once('/')?;
         let partition = TopicIdPartition {
             topic_id: TopicId(topic.parse().ok()?),
             partition: PartitionIndex(letter.header(PARTITION)?.parse().ok()?),
@@ -80,6 +80,19 @@ impl Origin {
     pub fn belongs_to(&self, queue: &QueueImage) -> bool {
         self.place.queue == queue.id || self.queue_name == queue.name.as_str()
     }
+}
+
+/// True if a dead letter may be the copy of this record. The record must be a preview.
+pub fn is_copy_of(letter: &QueueRecord, original: &QueueRecord) -> bool {
+    let agree = |own: &Option<Bytes>, other: &Option<Bytes>| match (own, other) {
+        (Some(own), Some(other)) if original.is_cut => own.starts_with(other),
+        _ => own == other,
+    };
+    let has_same_content = agree(&letter.key, &original.key) && agree(&letter.value, &original.value);
+    letter
+        .header(TIMESTAMP)
+        .is_none_or(|text| text.parse().ok() == original.timestamp_ms)
+        && (has_same_content || letter.header(WITHOUT_CONTENT).is_some())
 }
 
 /// Returns the queue that works off a queue's dead letters, with its topic.
@@ -142,11 +155,12 @@ fn copy_of(
         (GROUP, queue.name.to_string()),
         (DELIVERIES, letter.deliveries.to_string()),
         (MESSAGE, letter.reason.to_string()),
-        (IDS, format!("{}/{}", queue.id.0, topic.id.0)),
+        (ORIGIN_HEADER, format!("{}/{}", queue.id.0, topic.id.0)),
     ];
     let is_empty = record.is_cut || !queue.settings.copies_content;
     let own = own
         .into_iter()
+        .chain(record.timestamp_ms.map(|at_ms| (TIMESTAMP, at_ms.to_string())))
         .chain((letter.labels != Labels::default()).then(|| (LABELS, letter.labels.to_string())))
         .chain(is_empty.then(|| (WITHOUT_CONTENT, "true".to_owned())));
     record
@@ -375,6 +389,32 @@ mod tests {
     use tidelog_cluster::TopicConfigs;
 
     use super::*;
+
+    #[test]
+    fn letter_is_no_copy_of_another_record_at_its_offset() {
+        let record = |value: &'static str, at_ms| QueueRecord {
+            value: Some(value.into()),
+            timestamp_ms: Some(at_ms),
+            ..QueueRecord::default()
+        };
+        let mut letter = record("order", 9);
+        assert!(
+            is_copy_of(&letter, &record("order", 6)),
+            "older letters have no timestamp"
+        );
+        assert!(!is_copy_of(&letter, &record("ord", 5)));
+        assert!(is_copy_of(
+            &letter,
+            &QueueRecord {
+                is_cut: true,
+                ..record("ord", 5)
+            }
+        ));
+        letter.headers = [(TIMESTAMP, "5"), (WITHOUT_CONTENT, "true")]
+            .map(|(name, value)| (name.to_owned(), Some(value.into())))
+            .into();
+        assert!(is_copy_of(&letter, &record("other", 5)) && !is_copy_of(&letter, &record("order", 6)));
+    }
 
     #[test]
     fn copy_is_compressed_if_it_would_not_fit_otherwise() {

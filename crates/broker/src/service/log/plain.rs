@@ -6,8 +6,8 @@ pub(crate) mod fuzz;
 
 use bytes::Bytes;
 use tidelog_record::{
-    Batch, BatchBuilder, Compression, CompressionError, DEFAULT_OPENED_BYTES, HeaderRef, NewRecord,
-    OpenError, Record,
+    Batch, BatchBuilder, COPIED_ORIGIN_HEADER, Compression, CompressionError, DEFAULT_OPENED_BYTES,
+    HeaderRef, NewRecord, ORIGIN_HEADER, OpenError, Record,
 };
 use tidelog_types::{ErrorCode, Offset, ProducerStamp, Refusal, message_id};
 
@@ -77,7 +77,11 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
             record.value.as_deref(),
         )
         .with_headers(record.headers.iter().map(|(key, value)| HeaderRef {
-            key,
+            key: if key == ORIGIN_HEADER {
+                COPIED_ORIGIN_HEADER
+            } else {
+                key
+            },
             value: value.as_deref(),
         }));
         if !builder.would_fit(&new, max_bytes as usize) {

@@ -151,3 +151,23 @@ fn tiny_and_skipped_records_count_for_their_memory() {
         "{opened:?}"
     );
 }
+
+#[test]
+fn plain_record_cannot_pass_for_a_dead_letter() {
+    let with_header = |name: &str| {
+        let record = PlainRecord {
+            headers: vec![(name.to_owned(), None)],
+            ..PlainRecord::default()
+        };
+        build(
+            &PlainRecords {
+                records: vec![record],
+                producer: None,
+            },
+            1000,
+            0,
+        )
+        .unwrap()
+    };
+    assert_eq!(with_header(ORIGIN_HEADER), with_header(COPIED_ORIGIN_HEADER));
+}
