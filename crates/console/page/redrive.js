@@ -90,12 +90,16 @@ export const redrive = (page, name, choice, onChange) => {
   submit.disabled = true;
   submit.nextElementSibling.focus();
 
-  /** @type {(total: Total) => void} */
-  const offer = (total) => {
+  /** @type {(total: Total) => Promise<void>} */
+  const offer = async (total) => {
     show(`${letters(total.changed)} will be ${done}.${rest(total)}`);
     Object.assign(progress, { hidden: true, max: total.changed + total.gone || 1, value: 0 });
-    submit.disabled = total.changed + total.gone === 0;
+    submit.disabled = total.changed === 0;
     if (!total.gone) return;
+    // A compacted topic takes no copies, and this user may lack the right to write them.
+    const withCopies = await steps({ preview: true, republish: true }, () => {}).catch(() => total);
+    if (withCopies.gone >= total.gone) return;
+    submit.disabled = false;
     const tick = h('input', { type: 'checkbox', name: 'republish' });
     extra.append(
       h('label', { class: 'tick' }, tick, 'Publish these to their topic again, where every reader sees them'),

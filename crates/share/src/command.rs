@@ -74,7 +74,8 @@ pub enum Request {
     /// Changes the dead records among these, or among all. One request changes a limited number,
     /// so repeat it until the reply is [`Reply::Changed`] with 0.
     Dead(DeadAction, Option<Vec<(TopicIdPartition, Span)>>),
-    /// Opens finished records again, for a redrive. Replies with [`Reply::Acknowledged`].
+    /// Opens finished records again, for a redrive. Replies with [`Reply::Acknowledged`]. A record
+    /// that is known to be accepted gets INVALID_RECORD_STATE: its dead letter is a second copy.
     Reopen(Vec<(TopicIdPartition, Offset, Labels)>),
     /// Asks whether retention may delete the records below this offset. [`Reply::Hold`] has the
     /// lowest offset that it must keep. The records below that cannot be opened again.

@@ -129,6 +129,12 @@ impl Partition {
         }
     }
 
+    /// Returns the endings of a record that are remembered. A redriven one may have several.
+    pub(crate) fn endings(&self, offset: Offset) -> impl Iterator<Item = &FinishedEntry> {
+        let later = self.finished.range(offset..).map(|(_, finished)| finished);
+        later.filter(move |finished| finished.first <= offset)
+    }
+
     pub(crate) fn entry_count(&self) -> usize {
         self.list.entries().len() + self.finished.len()
     }

@@ -75,6 +75,11 @@ impl Origin {
         })
     }
 
+    /// Returns the queue to which the dead letter [belongs](Self::belongs_to).
+    pub fn queue<'a>(&self, image: &'a ClusterImage) -> Option<&'a Arc<QueueImage>> {
+        image.queue_by_name(&self.queue_name.parse().ok()?)
+    }
+
     /// True if the record died in this queue, or in a deleted one of its name. Nothing else could
     /// redrive those.
     pub fn belongs_to(&self, queue: &QueueImage) -> bool {

@@ -276,7 +276,7 @@ pub struct Redrive {
     /// Discards the dead records instead.
     pub discard: bool,
     /// If an original is deleted, produces its dead letter to the original's topic. Every reader of
-    /// that topic then sees it.
+    /// that topic then sees it. It has no effect on a compacted topic.
     pub republish: bool,
     /// Only counts the records.
     pub preview: bool,

@@ -91,6 +91,11 @@ impl Builder<'_> {
         let mut failures = Vec::new();
         for (index, &(id, offset, labels)) in (0..).zip(records) {
             let partition = self.partition(id);
+            if partition.is_some_and(|own| own.endings(offset).any(|one| one.ending == Fate::Accepted)) {
+                let text = format!("a worker has accepted the original record at offset {offset}");
+                failures.push((index, Refusal::new(ErrorCode::InvalidRecordState, text)));
+                continue;
+            }
             let bounds = partition.and_then(|partition| partition.bounds);
             let Some(bounds) = bounds.filter(|bounds| (bounds.start..bounds.end).contains(&offset)) else {
                 let text = format!("the original record at offset {offset} was purged or deleted");

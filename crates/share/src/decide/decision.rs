@@ -140,7 +140,9 @@ impl<'a> Builder<'a> {
     /// Removes records from the list. Remembers how they ended, unless the first attempt succeeded.
     pub(super) fn finish(&mut self, partition: TopicIdPartition, span: Span, state: &State, ending: Fate) {
         self.list(partition).set(span, None);
-        if state.deliveries > 1 || state.dead.is_some() {
+        let earlier = &self.context.queue.partitions[&partition].finished;
+        let was_redriven = earlier.range(span.first..=span.last).next().is_some();
+        if state.deliveries > 1 || state.dead.is_some() || was_redriven {
             let finished = FinishedEntry {
                 first: span.first,
                 ending,

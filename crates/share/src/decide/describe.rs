@@ -109,11 +109,7 @@ pub(super) fn record(context: &Context<'_>, id: TopicIdPartition, offset: Offset
             ..bare(phase)
         };
     }
-    let endings = partition.finished.range(offset..).map(|(_, finished)| finished);
-    match endings
-        .filter(|finished| finished.first <= offset)
-        .max_by_key(|finished| finished.at_ms)
-    {
+    match partition.endings(offset).max_by_key(|finished| finished.at_ms) {
         Some(finished) => RecordReport {
             deliveries: finished.deliveries,
             time_ms: finished.at_ms,

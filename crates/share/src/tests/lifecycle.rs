@@ -8,7 +8,7 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use super::rig::{Rig, metadata, place};
 use super::{REJECT, RELEASE};
 use crate::command::{CopyResult, Outcome};
-use crate::record::DeadCause;
+use crate::record::{DeadCause, Fate};
 use crate::report::{Hindrance, Phase};
 use crate::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use crate::{Command, Grant, Labels, Limits, Receipt, Reply, Request, SessionId, Span};
@@ -252,4 +252,34 @@ fn resumed_session_gets_no_further_records() {
     let late = rig.send(Request::Acquire(acquire));
     assert_eq!(rig.reply(late), Some(Err(crate::refusals::resumed())));
     assert_eq!(rig.receive(2, 1).records(), [(0, 1)]);
+}
+
+#[test]
+fn second_copy_of_a_dead_letter_opens_no_accepted_record() {
+    let dead_letter_topic = "dead".parse().ok();
+    let mut rig = Rig::new(
+        QueueSettings {
+            dead_letter_topic,
+            ..QueueSettings::default()
+        },
+        1,
+    );
+    let got = rig.receive(1, 1);
+    assert!(rig.ack(&got, 0, REJECT));
+    let job = rig.copies.take().unwrap().job;
+    let copies = vec![(Offset(0), CopyResult::Written(PartitionIndex(0), Offset(0)))];
+    rig.submit(Command::DeadLettersWritten {
+        place: place(),
+        job,
+        copies,
+        error: None,
+    });
+    let reopen = Request::Reopen(vec![(place().partition, Offset(0), Labels::default())]);
+    assert_eq!(rig.call(reopen.clone()), Reply::Acknowledged(Vec::new()));
+    let got = rig.receive(1, 1);
+    assert!(rig.ack(&got, 0, Outcome::Accept));
+    rig.fail_over(0);
+    let reply = rig.call(reopen);
+    assert!(matches!(&reply, Reply::Acknowledged(all) if all[0].1.code == ErrorCode::InvalidRecordState));
+    assert_eq!(rig.phase(0), Phase::Done(Some(Fate::Accepted)));
 }

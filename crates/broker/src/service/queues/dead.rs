@@ -103,6 +103,15 @@ pub(super) enum Page {
     Letters(QueueId, Vec<Letter>),
 }
 
+impl Page {
+    pub(super) const fn is_empty(&self) -> bool {
+        match self {
+            Self::InQueue(dead) => dead.is_empty(),
+            Self::Letters(_, letters) => letters.is_empty(),
+        }
+    }
+}
+
 impl QueueService {
     /// Returns up to `limit` dead records, and the position after them if there may be more.
     pub(super) async fn dead_page(
@@ -239,7 +248,7 @@ impl QueueService {
 }
 
 /// Joins ascending offsets into ranges.
-pub(super) fn spans(offsets: impl Iterator<Item = Offset>) -> Vec<Span> {
+fn spans(offsets: impl Iterator<Item = Offset>) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for offset in offsets {
         match spans.last_mut() {

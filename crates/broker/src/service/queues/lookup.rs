@@ -7,7 +7,7 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_share::report::Counts;
 use tidelog_share::{Reply, Request};
-use tidelog_types::{ErrorCode, GroupId, Refusal};
+use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId};
 
 use super::describe::{Readable, unanswered};
 use super::{Message, PATIENCE, QueueService, authorize_topics};
@@ -44,6 +44,23 @@ impl QueueService {
         // Only a scan shows which records are delayed, or match the filter.
         self.catch_up(&queue, &readable).await;
         self.counts(&queue, &readable, PATIENCE).await
+    }
+
+    /// True if a consumer group, or a queue other than `queue`, reads a topic.
+    pub(super) async fn has_other_reader(
+        &self,
+        image: &ClusterImage,
+        queue: QueueId,
+        topic: TopicId,
+    ) -> Result<bool, Refusal> {
+        if image
+            .queues
+            .values()
+            .any(|other| other.id != queue && other.has_topic(topic))
+        {
+            return Ok(true);
+        }
+        self.shared.dispatcher.coordinators().has_reader(topic).await
     }
 
     pub(super) async fn all_readable(

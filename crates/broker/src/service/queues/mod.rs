@@ -11,6 +11,8 @@
 //! - [`with_topic`], [`send`], [`moves`], `lookup`: the calls of SQS, whose clients know no topics
 //! - `share_groups`: the calls that only Kafka's clients make
 //! - `dead`: finds dead records, page by page
+//! - `originals`: opens the originals of dead letters again
+//! - `move_step`: takes the records of a move task to their queues
 
 mod acknowledge;
 mod dead;
@@ -18,7 +20,9 @@ pub mod describe;
 pub mod inspect;
 mod lookup;
 pub mod manage;
+mod move_step;
 pub mod moves;
+mod originals;
 pub mod redrive;
 pub mod send;
 mod share_groups;

@@ -1,30 +1,30 @@
 //! Moves the records of a dead-letter queue to their source queues, or to one destination.
 //!
-//! Unlike a redrive, a move appends each record again, and runs without its caller. The broker that
-//! starts it is a worker of the dead-letter queue, with the caller's rights and quotas. It accepts
-//! a record once its copy is replicated, so a failure loses none but can leave two. Its state is
-//! in the metadata, where any broker can list and cancel it.
+//! Unlike a redrive, a move runs without its caller. The broker that starts it is a worker of the
+//! dead-letter queue, with the caller's rights and quotas. It accepts a record once that is in its
+//! new queue, so a failure loses none but can leave two. Its state is in the metadata, where any
+//! broker can list and cancel it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::command::{AlterQueue, ExtrasChange};
-use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::proposal;
 use tidelog_cluster::queue::{MoveState, MoveTask, QueueImage};
-use tidelog_share::Span;
 use tidelog_share::command::Outcome;
 use tidelog_share::report::Counts;
+use tidelog_share::{Receipt, Span};
 use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
-use super::send::{SendResult, topic_for_sends};
+use super::move_step::MoveStep;
+use super::send::topic_for_sends;
 use super::work::WorkerOptions;
-use super::{Demand, Message, PATIENCE, QueueService, authorize_topics, invalid};
+use super::{Demand, PATIENCE, QueueService, authorize_topics, invalid};
 use crate::service::Caller;
 use crate::service::access::Operation;
-use crate::share::dead_letters::{self, Origin};
 
 /// Maximum number of tasks that one broker runs.
 pub(super) const MAX_MOVES: usize = 100;
@@ -38,6 +38,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after a retriable error, and the time after which such errors end a task.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_TIME: Duration = Duration::from_secs(30);
+/// Number of records that cannot be moved at which a task gives up.
+const MAX_LEFT: usize = 900;
 /// Maximum length of the stored reason for a failure, in bytes.
 const MAX_FAILURE_BYTES: usize = 400;
 
@@ -50,6 +52,10 @@ pub struct Mover {
     task: MoveTask,
     /// The records that were there at the start. One that dies again is not moved twice.
     spans: Vec<(TopicIdPartition, Span)>,
+    /// The records that cannot be moved. They stay locked, so that the task gets the others.
+    left: BTreeMap<(TopicIdPartition, Offset), Receipt>,
+    /// The reason why the first of them cannot be moved.
+    first_refusal: Option<Refusal>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -76,6 +82,9 @@ impl QueueService {
         if let Some(destination) = &destination {
             let (image, queue) = self.find(caller, Operation::Describe, destination)?;
             topic_for_sends(caller, &image, &queue)?;
+            if !queue.sends_dead_letters_to(&source) {
+                self.check_copy(caller, &image, &queue).await?;
+            }
         }
         let slot = Arc::clone(&self.shared.moves).try_acquire_owned().map_err(|_| {
             let text = format!("this broker already runs {MAX_MOVES} move tasks; wait for one to end");
@@ -104,6 +113,8 @@ impl QueueService {
             spans: filled
                 .map(|(id, log)| (id, Span::new(Offset::ZERO, log.end - 1)))
                 .collect(),
+            left: BTreeMap::new(),
+            first_refusal: None,
             _slot: slot,
         })
     }
@@ -154,7 +165,9 @@ impl Mover {
     /// Moves the records, and stores the outcome. If the future is dropped, the task counts as
     /// failed after a while.
     pub async fn run(mut self) {
-        match self.move_all().await {
+        let outcome = self.move_all().await;
+        self.acknowledge_left(Outcome::Unused).await;
+        match outcome {
             Ok(state) => self.task.state = state,
             Err(Refusal { mut message, .. }) => {
                 message.truncate(message.floor_char_boundary(MAX_FAILURE_BYTES));
@@ -181,7 +194,7 @@ impl Mover {
             self.caller.check_login()?;
             let (began, before) = (Instant::now(), self.task.moved);
             match self.step().await {
-                Ok(false) => return Ok(MoveState::Completed),
+                Ok(false) => return self.first_refusal.take().map_or(Ok(MoveState::Completed), Err),
                 Ok(true) => progressed = Instant::now(),
                 Err(error) if error.code.is_retriable() && progressed.elapsed() < RETRY_TIME => {
                     sleep(RETRY_PAUSE).await;
@@ -195,6 +208,7 @@ impl Mover {
             if reported.elapsed() >= REPORT_INTERVAL {
                 // The next report makes up for one that fails.
                 let _ = self.report().await;
+                self.acknowledge_left(Outcome::Renew { lock: Some(LOCK) }).await;
                 reported = Instant::now();
             }
         }
@@ -233,31 +247,38 @@ impl Mover {
         if delivery.messages.is_empty() {
             return self.check_nothing_waits().await.map(|()| false);
         }
-        let (messages, mut failure) = (delivery.messages, None);
-        let targets: Vec<_> = messages
-            .iter()
-            .map(|one| (self.destination(&delivery.image, one), one))
-            .collect();
-        let mut verdicts = Vec::new();
-        for run in targets.chunk_by(|one, other| one.0 == other.0) {
-            let results = match (&failure, &run[0].0) {
-                (Some(error), _) | (None, Err(error)) => Err(error.clone()),
-                (None, Ok(queue)) => self.copy(queue, run.iter().map(|(_, one)| *one)).await,
-            };
-            let results = results.unwrap_or_else(|error| vec![Err(error); run.len()]);
-            for ((_, message), result) in run.iter().zip(results) {
-                self.task.moved += u64::from(result.is_ok());
-                let outcome = if result.is_ok() {
+        let step = MoveStep {
+            service: &self.service,
+            caller: &self.caller,
+            image: &delivery.image,
+            source: &self.source,
+            destination: self.task.destination.as_ref(),
+        };
+        let records: Vec<_> = delivery.messages.iter().map(|message| &message.record).collect();
+        let results = step.run(&records).await;
+        let (mut verdicts, mut failure) = (Vec::new(), None);
+        for (message, result) in delivery.messages.iter().zip(results) {
+            let receipt = message.receipt;
+            let outcome = match result {
+                Ok(()) => {
+                    self.task.moved += 1;
                     Outcome::Accept
-                } else {
+                }
+                Err(error) if error.code.is_retriable() => {
+                    failure.get_or_insert(error);
                     Outcome::Unused
-                };
-                verdicts.push(Ok((
-                    message.receipt.queue,
-                    message.receipt.acknowledgement(outcome),
-                )));
-                failure = failure.or(result.err());
-            }
+                }
+                Err(error) => {
+                    let text = format!(
+                        "the record at offset {} was not moved, because {}",
+                        receipt.offset, error.message
+                    );
+                    self.first_refusal.get_or_insert(invalid(text));
+                    self.left.insert((receipt.partition, receipt.offset), receipt);
+                    continue;
+                }
+            };
+            verdicts.push(Ok((receipt.queue, receipt.acknowledgement(outcome))));
         }
         let refused = self.service.acknowledge(&self.caller, None, verdicts).await?;
         // The records of a lost acknowledgement stay locked, so the task could not finish.
@@ -265,12 +286,29 @@ impl Mover {
             .into_iter()
             .next()
             .map(|(_, error)| invalid(error.message));
-        refused.or(failure).map_or(Ok(true), Err)
+        refused.or(failure).map_or(Ok(self.left.len() < MAX_LEFT), Err)
+    }
+
+    /// Renews or ends the locks of the records that stay. After a failure they end by themselves.
+    async fn acknowledge_left(&self, outcome: Outcome) {
+        let all: Vec<_> = self
+            .left
+            .values()
+            .map(|receipt| receipt.acknowledgement(outcome.clone()))
+            .collect();
+        if !all.is_empty() {
+            let _ = self
+                .service
+                .shared
+                .dispatcher
+                .acknowledge(self.source.id, all)
+                .await;
+        }
     }
 
     /// Fails with a retriable error if an empty receive was not the end.
     async fn check_nothing_waits(&self) -> Result<(), Refusal> {
-        if self.task.moved >= self.task.to_move {
+        if self.task.moved >= self.task.to_move || self.first_refusal.is_some() {
             return Ok(());
         }
         let report = self.service.report(&self.source, PATIENCE).await?;
@@ -284,37 +322,6 @@ impl Mover {
         }
         let text = "messages wait behind others that are in flight or delayed; start the task again later";
         Err(Refusal::new(ErrorCode::RequestTimedOut, text))
-    }
-
-    fn destination(&self, image: &ClusterImage, message: &Message) -> Result<GroupId, Refusal> {
-        let origin = Origin::of(&message.record);
-        let source = origin
-            .as_ref()
-            .and_then(|origin| image.queues.get(&origin.place.queue));
-        // Any producer of the dead-letter topic can name any queue.
-        let source = source.filter(|queue| queue.sends_dead_letters_to(&self.source));
-        let problem = match self.task.destination.as_ref().or(source.map(|queue| &queue.name)) {
-            _ if origin.is_some_and(|origin| !origin.has_content) => {
-                "only points to its original; redrive it"
-            }
-            Some(queue) => return Ok(queue.clone()),
-            None => "has no known source queue; name a destination",
-        };
-        Err(invalid(format!(
-            "the record at offset {} {problem}",
-            message.record.offset
-        )))
-    }
-
-    async fn copy(
-        &self,
-        queue: &GroupId,
-        letters: impl Iterator<Item = &Message>,
-    ) -> Result<Vec<SendResult>, Refusal> {
-        let mut records: Vec<_> = letters.map(|letter| letter.record.clone()).collect();
-        records.iter_mut().for_each(dead_letters::strip);
-        // The destination may still remember the original's id, and would drop the copy.
-        self.service.send(&self.caller, queue, records, false).await
     }
 }
 

@@ -1,11 +1,7 @@
 //! Gives dead records new attempts, or discards them, one step at a time.
 //!
 //! A record that is dead in its queue is changed there. For a dead letter, the redrive is a worker
-//! of the dead-letter queue:
-//!
-//! 1. The original's leader confirms that it has the record.
-//! 2. The coordinator opens its offset again, unless it has let retention delete it (Q12).
-//! 3. The dead letter is accepted. A failure before this step leaves it for the next redrive.
+//! of the dead-letter queue, and opens the letter's original again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,21 +10,24 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_share::command::{Acknowledgement, DeadAction, Outcome};
 use tidelog_share::limits::MAX_ACQUIRED_RECORDS;
-use tidelog_share::report::Phase;
+use tidelog_share::report::{Counts, Phase};
 use tidelog_share::{Reply, Request, Span};
 use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicIdPartition};
 
-use super::dead::{Cursor, Letter, Page, spans};
+use super::dead::{Cursor, Letter, Page};
 use super::inspect::Position;
+use super::originals::Original;
 use super::{Demand, PATIENCE, QueueService, authorize_topics, dead_letter_queue, invalid};
 use crate::service::Caller;
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
-use crate::share::calls::{Content, Read, unexpected};
+use crate::share::calls::{Read, unexpected};
 use crate::share::dead_letters;
 
 /// Maximum number of records that a request names.
 pub const MAX_NAMED: usize = 1000;
+/// Maximum number of source queues that an error names.
+const NAMED_SOURCES: usize = 5;
 /// Number of dead records that one step looks at.
 const STEP_RECORDS: u32 = 200;
 /// Time for which a step locks its dead letters.
@@ -36,14 +35,13 @@ const LOCK: Duration = Duration::from_mins(1);
 /// Time that the dead-letter queue gets to scan the step's records.
 const SCAN_WAIT: Duration = Duration::from_secs(2);
 
-type Original = (TopicIdPartition, Offset);
-
 #[derive(Debug, Clone)]
 pub struct Redrive {
     pub action: DeadAction,
     /// The originals. Empty means all.
     pub only: Vec<Position>,
-    /// True if a dead letter whose original is gone is produced to the original's partition.
+    /// True if a dead letter whose original is gone is produced to the original's partition,
+    /// unless its topic is compacted.
     pub republishes: bool,
     pub is_preview: bool,
     pub cursor: Cursor,
@@ -62,7 +60,7 @@ pub struct RedriveStep {
     pub next: Option<Cursor>,
 }
 
-const fn original(letter: &Letter) -> Original {
+const fn original(letter: &Letter) -> (TopicIdPartition, Offset) {
     (letter.origin.place.partition, letter.origin.offset)
 }
 
@@ -95,10 +93,13 @@ impl QueueService {
             .iter()
             .map(resolve)
             .collect::<Result<BTreeSet<_>, Refusal>>()?;
-        let is_chosen = |one: Original| only.is_empty() || only.contains(&one);
+        let is_chosen = |one| only.is_empty() || only.contains(&one);
         let (page, next) = self
             .dead_page((&image, &queue), request.cursor, STEP_RECORDS)
             .await?;
+        if request.cursor == Cursor::START && next.is_none() && page.is_empty() {
+            self.check_not_mistaken(caller, &image, &queue).await?;
+        }
         let mut step = RedriveStep {
             changed: 0,
             gone: 0,
@@ -152,6 +153,37 @@ impl QueueService {
         }
         Ok(step)
     }
+
+    /// Refuses the redrive of a queue that has no dead records itself, but holds those of others.
+    async fn check_not_mistaken(
+        &self,
+        caller: &Caller,
+        image: &ClusterImage,
+        queue: &QueueImage,
+    ) -> Result<(), Refusal> {
+        let sources: Vec<_> = image
+            .queues
+            .values()
+            .filter(|other| other.sends_dead_letters_to(queue))
+            .collect();
+        if sources.is_empty() || self.count(caller, &queue.name).await? == Counts::default() {
+            return Ok(());
+        }
+        let known = sources
+            .iter()
+            .filter(|source| caller.may_on_group(Operation::Describe, &source.name));
+        let names: Vec<_> = known
+            .take(NAMED_SOURCES)
+            .map(|source| format!("\"{}\"", source.name))
+            .collect();
+        let colon = if names.is_empty() { "" } else { ": " };
+        Err(invalid(format!(
+            "queue \"{}\" holds the dead letters of other queues, and has none of its own; name the queue in \
+             which they died{colon}{}",
+            queue.name,
+            names.join(", ")
+        )))
+    }
 }
 
 /// One step over dead letters.
@@ -169,16 +201,22 @@ impl Run<'_> {
         if self.request.action == DeadAction::Discard {
             return Ok(letters.len() as u64);
         }
-        let mut present = self.confirm(letters.iter().map(original).collect()).await?;
+        let mut present = self.originals(letters).await?;
         let report = self.service.report(self.queue, PATIENCE).await?;
         let starts: BTreeMap<_, _> = report
             .partitions
             .iter()
             .map(|one| (one.partition, one.start))
             .collect();
-        present.retain(|(partition, offset)| starts.get(partition).is_some_and(|start| start <= offset));
-        let can_return = |letter: &&Letter| present.contains(&original(letter)) || self.may_republish(letter);
-        Ok(letters.iter().filter(can_return).count() as u64)
+        present.retain(|Original { origin, .. }| {
+            starts
+                .get(&origin.place.partition)
+                .is_some_and(|start| *start <= origin.offset)
+        });
+        let can_return = |(index, letter): &(usize, &Letter)| {
+            present.iter().any(|one| one.index == *index) || self.may_republish(letter)
+        };
+        Ok(letters.iter().enumerate().filter(can_return).count() as u64)
     }
 
     /// Returns the numbers of dead letters that were changed, and whose originals are gone. Those
@@ -250,77 +288,36 @@ impl Run<'_> {
     async fn finish(&self, letters: &[Letter]) -> Result<BTreeSet<Offset>, Refusal> {
         let mut done = BTreeSet::new();
         let back = match self.request.action {
-            DeadAction::Discard => letters.iter().map(original).collect(),
-            DeadAction::Redrive => self.reopen(letters).await?,
+            DeadAction::Discard => (0..letters.len()).collect(),
+            DeadAction::Redrive => {
+                self.service
+                    .reopen(self.queue.id, &self.originals(letters).await?)
+                    .await?
+            }
         };
-        for letter in letters {
-            if back.contains(&original(letter))
-                || (self.may_republish(letter) && self.republish(letter).await?)
-            {
+        for (index, letter) in letters.iter().enumerate() {
+            if back.contains(&index) || (self.may_republish(letter) && self.republish(letter).await?) {
                 done.insert(letter.report.offset);
             }
         }
         Ok(done)
     }
 
-    /// Returns the originals that are open again.
-    async fn reopen(&self, letters: &[Letter]) -> Result<BTreeSet<Original>, Refusal> {
-        let present = self.confirm(letters.iter().map(original).collect()).await?;
-        let letters = letters
+    async fn originals<'a>(&self, letters: &'a [Letter]) -> Result<Vec<Original<'a>>, Refusal> {
+        let letters: Vec<_> = letters
             .iter()
-            .filter(|letter| present.contains(&original(letter)));
-        let present: Vec<_> = letters
-            .map(|Letter { origin, .. }| (origin.place.partition, origin.offset, origin.labels))
+            .map(|letter| (&letter.origin, &letter.preview))
             .collect();
-        let Reply::Acknowledged(failures) = self
-            .service
-            .decide(self.queue.id, Request::Reopen(present.clone()))
-            .await?
-        else {
-            return Err(unexpected());
-        };
-        let is_open = |index: &u32| failures.iter().all(|(failed, _)| failed != index);
-        let open = (0..).zip(present).filter(|(index, _)| is_open(index));
-        Ok(open
-            .map(|(_, (partition, offset, _))| (partition, offset))
-            .collect())
+        self.service.originals(self.image, &letters).await
     }
 
-    /// Returns the originals that their leaders have.
-    async fn confirm(&self, originals: BTreeSet<Original>) -> Result<BTreeSet<Original>, Refusal> {
-        let mut by_partition: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (partition, offset) in originals {
-            by_partition.entry(partition).or_default().push(offset);
-        }
-        let mut present = BTreeSet::new();
-        for (partition, mut offsets) in by_partition {
-            // Any producer of the dead-letter topic can name any partition and offset.
-            let Some(topic) = self
-                .image
-                .topic(partition.topic_id)
-                .filter(|_| self.image.partition(partition).is_some())
-            else {
-                continue;
-            };
-            let log = self
-                .service
-                .log_of(self.image, topic, partition.partition)
-                .await?;
-            offsets.retain(|offset| log.contains(offset));
-            let read = Read {
-                content: Content::Nothing,
-                ..Read::new(partition, spans(offsets.into_iter()), usize::MAX)
-            };
-            let records = self.service.shared.dispatcher.leaders().read_all(read).await?;
-            present.extend(records.iter().map(|record| (partition, record.offset)));
-        }
-        Ok(present)
-    }
-
+    /// On a compacted topic, the copy would replace a newer value of its key, or undo a deletion.
     fn may_republish(&self, letter: &Letter) -> bool {
+        let to = original(letter).0;
+        let topic = self.image.partition(to).and(self.image.topic(to.topic_id));
         self.request.republishes
             && letter.origin.has_content
-            && self.image.partition(original(letter).0).is_some()
+            && topic.is_some_and(|topic| !topic.is_compacted())
     }
 
     /// Produces a dead letter to its original's partition. Returns false if it is deleted too, or

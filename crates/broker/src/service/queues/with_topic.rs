@@ -231,15 +231,9 @@ impl QueueService {
     ) -> Result<(), Refusal> {
         let began = Instant::now();
         let (image, queue) = self.find(caller, Operation::Delete, name)?;
-        let is_unshared = |topic: &&Arc<TopicImage>| {
-            image
-                .queues
-                .values()
-                .all(|other| other.id == queue.id || !other.has_topic(topic.id))
-        };
         // The topic goes first, so that a retry still finds the queue.
-        if let Some(topic) = own_topic(&image, &queue).filter(is_unshared)
-            && !self.shared.dispatcher.coordinators().has_reader(topic.id).await?
+        if let Some(topic) = own_topic(&image, &queue)
+            && !self.has_other_reader(&image, queue.id, topic.id).await?
         {
             self.shared
                 .topics

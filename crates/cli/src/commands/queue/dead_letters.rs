@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::RecordStatus;
+use tidelog_client::{Admin, RecordStatus};
 use tidelog_toolkit::queue::json::ShownStatus;
 use tidelog_toolkit::schemas::JsonParts;
 
@@ -57,7 +57,28 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             flags.queue
         );
     }
+    if found == 0 {
+        point_to_source(&admin, &flags.queue).await;
+    }
     Ok(())
+}
+
+/// Explains an empty list if the queue holds the dead letters of another.
+async fn point_to_source(admin: &Admin, name: &str) {
+    let own = admin.describe_queue(name).await;
+    if !own.is_ok_and(|own| own.summary.topics == [name] && own.summary.oldest_timestamp_ms.is_some()) {
+        return;
+    }
+    let queues = admin.list_queues(None).await.unwrap_or_default();
+    if let Some(source) = queues
+        .iter()
+        .find(|queue| queue.dead_letter_topic.as_deref() == Some(name))
+    {
+        crate::report!(
+            "tidelog: queue \"{name}\" holds the dead letters of queue \"{}\"; name that queue to list them",
+            source.name
+        );
+    }
 }
 
 fn row(status: &RecordStatus, json: &JsonParts, wide: bool) -> [String; 6] {

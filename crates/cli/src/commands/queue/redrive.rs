@@ -29,7 +29,7 @@ pub(crate) struct Flags {
     #[arg(long, conflicts_with = "republish")]
     discard: bool,
     /// If an original record is deleted, produce its dead letter to the original's topic, where
-    /// every reader sees it
+    /// every reader sees it; never on a compacted topic
     #[arg(long)]
     republish: bool,
     /// Count the dead letters, without changing anything
@@ -87,11 +87,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         held,
     };
     output::done(flags.output.output, &shown, &sentence)?;
-    let why_gone = if flags.republish {
-        "the original records are deleted or purged, and their copies have no content or do not fit the \
-         topic or the queue's filter; use --discard"
+    let why_gone = if gone > 0 && !flags.republish && would_republish(&admin, flags, gone).await {
+        "the original records are deleted or purged; use --discard, or --republish to give copies to \
+         every reader of the topic"
     } else {
-        "the original records are deleted or purged; use --republish or --discard"
+        "the original records are gone, and their copies cannot be published: they would replace newer \
+         values on a compacted topic, have no content, or do not fit the topic or the queue's filter; use \
+         --discard"
     };
     let named: BTreeSet<_> = flags.records.iter().map(ToString::to_string).collect();
     let reasons = [
@@ -121,6 +123,18 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         report!("tidelog: warning: {text}");
     }
     error.map_or(Ok(()), |text| Err(Failure::new(Exit::Failed, text).into()))
+}
+
+/// False if `--republish` is known to help none of the dead letters whose originals are gone.
+async fn would_republish(admin: &Admin, flags: &Flags, gone: u64) -> bool {
+    let redrive = Redrive {
+        only: flags.records.clone(),
+        discard: false,
+        republish: true,
+        preview: true,
+    };
+    let counts = admin.redrive(&flags.queue, &redrive, drop).await;
+    counts.ok().is_none_or(|counts| counts.gone < gone)
 }
 
 /// Does all steps, and reports their progress once a second.

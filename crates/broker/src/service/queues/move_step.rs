@@ -1,0 +1,191 @@
+//! Takes the records of a move task to their queues, and to no other reader.
+//!
+//! A dead letter that goes back to its own queue has its original opened again. Any other record is
+//! copied to its queue's topic, if only that queue reads the topic.
+
+use std::sync::Arc;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_types::{GroupId, Refusal};
+
+use super::originals::Original;
+use super::send::topic_for_sends;
+use super::{Origin, QueueRecord, QueueService, authorize_topics, invalid};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::share::dead_letters;
+
+pub(super) struct MoveStep<'a> {
+    pub(super) service: &'a QueueService,
+    pub(super) caller: &'a Caller,
+    pub(super) image: &'a ClusterImage,
+    /// The dead-letter queue.
+    pub(super) source: &'a QueueImage,
+    pub(super) destination: Option<&'a GroupId>,
+}
+
+/// A record of the dead-letter queue, with the outcome of its move once that is known.
+struct Item<'a> {
+    record: &'a QueueRecord,
+    origin: Option<Origin>,
+    result: Option<Result<(), Refusal>>,
+}
+
+impl MoveStep<'_> {
+    /// Returns a result for each record. After a retriable error, no later record is moved.
+    pub(super) async fn run(&self, records: &[&QueueRecord]) -> Vec<Result<(), Refusal>> {
+        let mut items: Vec<_> = records
+            .iter()
+            .map(|record| Item {
+                record,
+                origin: Origin::of(record),
+                result: None,
+            })
+            .collect();
+        let runs: Vec<_> = items
+            .chunk_by_mut(|one, next| self.target(one) == self.target(next))
+            .collect();
+        let mut interruption: Option<Refusal> = None;
+        for run in runs {
+            let moved = match (&interruption, self.target(&run[0])) {
+                (Some(error), _) => Err(error.clone()),
+                (None, Some(name)) => self.move_to(name, run).await,
+                (None, None) => Err(invalid("it has no known source queue; name a destination")),
+            };
+            for item in run {
+                let error = item.result.get_or_insert_with(|| moved.clone()).as_ref().err();
+                interruption = interruption.or(error.filter(|error| error.code.is_retriable()).cloned());
+            }
+        }
+        items.into_iter().filter_map(|item| item.result).collect()
+    }
+
+    fn target(&self, item: &Item<'_>) -> Option<&GroupId> {
+        self.destination.or_else(|| {
+            let queue = item.origin.as_ref()?.queue(self.image)?;
+            queue.sends_dead_letters_to(self.source).then_some(&queue.name)
+        })
+    }
+
+    /// Moves records to one queue. The result applies to those that have none of their own.
+    async fn move_to(&self, name: &GroupId, items: &mut [Item<'_>]) -> Result<(), Refusal> {
+        let (image, queue) = self.service.find(self.caller, Operation::Describe, name)?;
+        self.reopen(&image, &queue, items).await?;
+        for item in items
+            .iter_mut()
+            .filter(|item| item.origin.as_ref().is_some_and(|origin| !origin.has_content))
+        {
+            item.result.get_or_insert(Err(invalid(
+                "it only points to its original; redrive or discard it",
+            )));
+        }
+        let rest: Vec<_> = items.iter_mut().filter(|item| item.result.is_none()).collect();
+        if rest.is_empty() {
+            return Ok(());
+        }
+        self.service.check_copy(self.caller, &image, &queue).await?;
+        let mut records: Vec<_> = rest.iter().map(|item| item.record.clone()).collect();
+        records.iter_mut().for_each(dead_letters::strip);
+        // The destination may still remember the original's id, and would drop the copy.
+        let results = self.service.send(self.caller, name, records, false).await?;
+        for (item, result) in rest.into_iter().zip(results) {
+            item.result = Some(result.map(drop));
+        }
+        Ok(())
+    }
+
+    /// Opens the originals of the queue's own dead letters.
+    async fn reopen(
+        &self,
+        image: &ClusterImage,
+        queue: &Arc<QueueImage>,
+        items: &mut [Item<'_>],
+    ) -> Result<(), Refusal> {
+        let (mut letters, mut results) = (Vec::new(), Vec::new());
+        for Item {
+            record,
+            origin,
+            result,
+        } in items
+        {
+            if let Some(origin) = origin.as_ref().filter(|origin| origin.belongs_to(queue)) {
+                letters.push((origin, *record));
+                results.push(result);
+            }
+        }
+        if letters.is_empty() {
+            return Ok(());
+        }
+        self.authorize_reopening(image, queue)?;
+        let mut originals = self.service.originals(image, &letters).await?;
+        let is_short_lived =
+            |original: &Original<'_>| original.origin.has_content && self.is_short_lived(queue, original);
+        if originals.iter().any(is_short_lived) {
+            match self.service.check_copy(self.caller, image, queue).await {
+                Ok(()) => originals.retain(|original| !is_short_lived(original)),
+                Err(error) if error.code.is_retriable() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        for index in self.service.reopen(queue.id, &originals).await? {
+            *results[index] = Some(Ok(()));
+        }
+        Ok(())
+    }
+
+    /// The caller needs the rights of a worker, as for a redrive, or those of a sender, as at AWS.
+    fn authorize_reopening(&self, image: &ClusterImage, queue: &QueueImage) -> Result<(), Refusal> {
+        let is_worker = self.caller.may_on_group(Operation::Read, &queue.name)
+            && super::topics_of(image, queue).all(|topic| self.caller.may(Operation::Read, &topic.name));
+        authorize_topics(
+            self.caller,
+            if is_worker {
+                Operation::Read
+            } else {
+                Operation::Write
+            },
+            image,
+            queue,
+        )
+    }
+
+    /// True if an original has used up half its retention, and the queue would not hold it. A
+    /// copy's retention begins again, as at AWS. Keys keep their order only if all their records
+    /// take the same way, so an ordered queue prefers copies at any age.
+    fn is_short_lived(&self, queue: &QueueImage, original: &Original<'_>) -> bool {
+        let topic = self.image.topic(original.origin.place.partition.topic_id);
+        let retention_ms = topic.and_then(|topic| topic.configs.retention_ms());
+        let age_ms = self
+            .service
+            .now_ms()
+            .saturating_sub(original.timestamp_ms.unwrap_or(0));
+        !queue.settings.holds_retention
+            && retention_ms
+                .is_some_and(|retention_ms| age_ms > retention_ms / 2 || queue.settings.ranking.orders_by_key)
+    }
+}
+
+impl QueueService {
+    /// Refuses copies to a queue's topic if they would reach others too.
+    pub(super) async fn check_copy(
+        &self,
+        caller: &Caller,
+        image: &ClusterImage,
+        queue: &QueueImage,
+    ) -> Result<(), Refusal> {
+        let topic = topic_for_sends(caller, image, queue)?;
+        let problem = if topic.is_compacted() {
+            "is compacted, so a copy would replace the newer value of its key; choose another destination"
+        } else if self.has_other_reader(image, queue.id, topic.id).await? {
+            "has other readers, which would get a copy too; choose another destination, or use `tidelog \
+             queue redrive --republish`"
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!(
+            "queue \"{}\" does not have the original record, and its topic {} {problem}",
+            queue.name, topic.name
+        )))
+    }
+}
