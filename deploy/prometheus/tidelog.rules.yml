@@ -103,6 +103,14 @@ groups:
           summary: Retention deleted records before a group had read them.
           docs: docs/consumer-groups.md#lag
 
+      - alert: TidelogQueueHasDeadLetters
+        expr: max by (job, sharegroup) (tidelog_sharegroup_dead_letters > 0 or tidelog_sharegroup_dead > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A queue has dead records that wait to be redriven or discarded.
+          docs: docs/queues.md#dead-letters
+
       - alert: TidelogQueueListFull
         expr: max by (job, sharegroup) (tidelog_sharegroup_list_full) > 0
         for: 5m

@@ -116,6 +116,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogGroupLostRecords", job="tidelog", consumergroup="billing", topic="orders"}', value: 1}
 
+  - name: QueueHasDeadLetters
+    interval: 1m
+    input_series:
+      - {series: 'tidelog_sharegroup_dead_letters{job="tidelog", instance="a", sharegroup="payment"}', values: 3x60}
+      - {series: 'tidelog_sharegroup_dead{job="tidelog", instance="a", sharegroup="payment"}', values: 0x60}
+      - {series: 'tidelog_sharegroup_dead_letters{job="tidelog", instance="a", sharegroup="mail"}', values: 0x60}
+      - {series: 'tidelog_sharegroup_dead{job="tidelog", instance="a", sharegroup="mail"}', values: 1x60}
+      - {series: 'tidelog_sharegroup_dead_letters{job="tidelog", instance="a", sharegroup="idle"}', values: 0x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogQueueHasDeadLetters", job="tidelog", sharegroup="payment"}', value: 1}
+          - {labels: '{alertname="TidelogQueueHasDeadLetters", job="tidelog", sharegroup="mail"}', value: 1}
+
   - name: QueueListFull
     interval: 1m
     input_series:

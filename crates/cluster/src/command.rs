@@ -9,7 +9,7 @@ use tidelog_types::{
 
 use crate::broker::DiskPace;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
-use crate::queue::MoveTask;
+use crate::queue::{MoveTask, QueueOwner};
 use crate::schemas::SchemaEdit;
 use crate::security::Edit;
 
@@ -257,6 +257,8 @@ pub struct NewExtras {
     /// A topic that is created with the queue, and becomes one of its topics.
     pub topic: Option<Box<CreateTopic>>,
     pub notes: BTreeMap<String, String>,
+    /// The caller. It becomes the owner if the command sets a dead-letter topic.
+    pub owner: Option<Box<QueueOwner>>,
 }
 
 /// See [`Command::AlterQueue`].
@@ -298,4 +300,6 @@ pub struct ExtrasChange {
     pub remove_notes: Vec<String>,
     /// A new task, or a report on a known one. Only one task of a queue is active at a time.
     pub move_task: Option<Box<MoveTask>>,
+    /// The caller. It becomes the owner if the command sets a dead-letter topic.
+    pub owner: Option<Box<QueueOwner>>,
 }

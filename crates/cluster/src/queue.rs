@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tidelog_types::{GroupId, QueueId, TopicId};
 
 pub use self::configs::{Precedence, QueueSettings, QueueStart, Tenant};
-pub use self::extras::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueExtras};
+pub use self::extras::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueExtras, QueueOwner};
 pub use self::filter::Filter;
 
 /// Maximum number of queues in a cluster.

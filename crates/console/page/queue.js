@@ -17,7 +17,7 @@ import { count, counted, duration, sentence } from './text.js';
 /**
  * @typedef {Queue & {
  *   partitions: Partition[], workers: {name: string, sessions: number, acquired: number}[],
- *   configs: Record<string, string>, default_configs: Record<string, string>,
+ *   configs: Record<string, string>, default_configs: Record<string, string>, owner: string | null,
  * }} Description
  */
 /** @typedef {{load?: () => Promise<unknown>, draw: (own: any, queue: Description) => unknown}} Tab */
@@ -190,6 +190,7 @@ export const queue = (page, name, path) => {
         data.dead_letter_topic
           ? ['Dead letters go to ', link(['topics', data.dead_letter_topic], data.dead_letter_topic), '.']
           : 'Dead records stay in the queue.',
+        data.owner && ` They are copied with the rights of ${data.owner}.`,
       ),
       h('p', { class: 'notice warn' }, data.hindrance && sentence(data.hindrance.message)),
       h('nav', { class: 'tabs', 'aria-label': 'This queue' }, TABS.map(tabLink)),

@@ -8,6 +8,9 @@ import { deadOf } from './states.js';
 import { dialog, lag, listing, table } from './table.js';
 import { count, duration } from './text.js';
 
+/** @type {Record<string, string>} */
+const CONDITIONS = { dead_letters_unread: 'unread dead letters', no_owner: 'no owner' };
+
 /** @type {(page: Page) => void} */
 const createQueue = (page) => {
   /** @type {(fields: Fields) => Promise<void>} */
@@ -48,7 +51,10 @@ const createQueue = (page) => {
 const row = (queue) => {
   const dead = deadOf(queue);
   return [
-    [link(['queues', queue.name], queue.name), queue.hindrance && h('span', { class: 'warn' }, ' held up')],
+    [
+      link(['queues', queue.name], queue.name),
+      queue.hindrance && h('span', { class: 'warn' }, ` ${CONDITIONS[queue.hindrance.kind] ?? 'held up'}`),
+    ],
     lag(queue.available),
     count(queue.acquired),
     count(queue.delayed),

@@ -14,7 +14,7 @@ use crate::decide::{self, Context, Decision, Note};
 use crate::ids::Place;
 use crate::labels::Labels;
 use crate::limits::Limits;
-use crate::partition::Source;
+use crate::partition::{Partition, Source};
 use crate::queue::Queue;
 use crate::record::{Change, Entry, Key, Record};
 use crate::refusals;
@@ -70,6 +70,14 @@ impl Coordinator {
 
     /// Takes over newer metadata.
     pub fn follow(&mut self, metadata: Arc<ClusterImage>) {
+        if !Arc::ptr_eq(&self.metadata.security, &metadata.security) {
+            // The owner of a queue may have its right to copy dead records again.
+            let partitions = self
+                .queues
+                .values_mut()
+                .flat_map(|queue| queue.partitions.values_mut());
+            partitions.for_each(Partition::retry_copies);
+        }
         self.metadata = metadata;
         if self.now.is_none() {
             return;

@@ -176,6 +176,12 @@ impl Partition {
             .filter(|(offset, _)| !self.refused_copies.0.contains(offset))
     }
 
+    /// Ends the pauses after failed copies.
+    pub(crate) fn retry_copies(&mut self) {
+        self.copy.not_before = Duration::ZERO;
+        self.refused_copies.0.clear();
+    }
+
     /// Returns what holds up the partition. `max_entries` is the size of a full list.
     pub(crate) fn hindrance(&self, settings: &QueueSettings, max_entries: usize) -> Option<Hindrance> {
         let (counts, ranking) = (self.list.index().counts, &settings.ranking);
@@ -198,6 +204,7 @@ impl Partition {
             Source::Present { .. } if self.list.entries().len() >= max_entries && !is_backlog => {
                 Some(Hindrance::ListFull(counts))
             }
+            Source::Present { .. } if counts.dead == 0 => None,
             Source::Present { .. } => self.copy.error.clone().map(Hindrance::DeadLettersStuck),
         }
     }

@@ -88,9 +88,8 @@ impl Queue {
                 // The running scan may hang at a frozen leader, or use old configs.
                 (partition.source, partition.scan) = (source, Job::default());
                 partition.unread_until = None;
-                partition.copy.not_before = Duration::ZERO;
                 partition.copy.error = None;
-                partition.refused_copies.0.clear();
+                partition.retry_copies();
             }
             partition.list.set_rules(rules);
         }

@@ -128,6 +128,13 @@ pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
         partitions,
         workers: workers.collect(),
         configs: configs.collect(),
+        owner: one
+            .queue
+            .extras
+            .owner
+            .as_ref()
+            .map(|owner| owner.user.to_string())
+            .unwrap_or_default(),
     }
 }
 

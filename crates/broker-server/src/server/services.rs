@@ -81,8 +81,14 @@ impl Components<'_> {
             config.schema_compiler.clone(),
         );
         let validator = schemas.validator(metrics);
-        let (dispatcher, shares) =
-            share::start(self.coordinators, &host, groups.clone(), Arc::clone(&validator));
+        let authorizer = Authorizer::new(config.security.clone(), metadata.subscribe(), Arc::clone(metrics));
+        let (dispatcher, shares) = share::start(
+            self.coordinators,
+            &host,
+            groups.clone(),
+            Arc::clone(&validator),
+            authorizer.clone(),
+        );
         let (coordinators, hanging, markers) = transaction::start(
             self.coordinators,
             &host,
@@ -105,7 +111,6 @@ impl Components<'_> {
             leaders.clone(),
             Arc::clone(metrics),
         );
-        let authorizer = Authorizer::new(config.security.clone(), metadata.subscribe(), Arc::clone(metrics));
         let settings = TopicSettings {
             defaults: config.topic_defaults,
             clock: clock.clone(),

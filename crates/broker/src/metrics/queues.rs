@@ -16,6 +16,8 @@ pub struct QueueStat {
     pub name: GroupId,
     pub counts: Counts,
     pub oldest_seconds: u64,
+    /// `None` if the number is not known.
+    pub dead_letters: Option<u64>,
     pub workers: u32,
     pub totals: Totals,
     pub is_list_full: bool,
@@ -66,6 +68,16 @@ impl QueueStats {
             let gauge = series(&mut registry, name, help);
             for queue in &self.0 {
                 set(&gauge, labels(queue), value(queue));
+            }
+        }
+        let gauge = series(
+            &mut registry,
+            "dead_letters",
+            "Dead letters that wait in a queue's dead-letter topic",
+        );
+        for queue in &self.0 {
+            if let Some(count) = queue.dead_letters {
+                set(&gauge, labels(queue), count);
             }
         }
         let mut counter = |name: &str, help: &str, parts: &[(Option<(&'static str, &str)>, Value)]| {

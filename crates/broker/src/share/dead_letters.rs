@@ -12,7 +12,7 @@ use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use tidelog_share::{Command, Labels, Place, Span, dispatch};
 use tidelog_types::{
     ErrorCode, MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, Offset, PartitionIndex, QueueId, Refusal,
-    TopicId, TopicIdPartition,
+    TopicId, TopicIdPartition, TopicName,
 };
 
 use super::calls::{Content, QueueRecord, Read};
@@ -266,11 +266,18 @@ where
     }
 }
 
+/// Decides by this broker's present rules whether a queue may copy dead records.
+pub trait CopyRights: Send + Sync {
+    /// Refuses copies from this topic to the queue's dead-letter topic, if its owner could not make
+    /// them itself.
+    fn check(&self, queue: &QueueImage, from: &TopicName) -> Result<(), Refusal>;
+}
+
 /// Copies dead records, and returns the command that reports the result.
-pub(super) async fn copy(leaders: &PartitionLeaders, job: DeadLetters) -> Command {
+pub(super) async fn copy(leaders: &PartitionLeaders, rights: &dyn CopyRights, job: DeadLetters) -> Command {
     let mut progress = Progress::default();
     let image = leaders.metadata.image();
-    if let Err(error) = progress.copy_all(leaders, &image, &job).await {
+    if let Err(error) = progress.copy_all(leaders, rights, &image, &job).await {
         let tried: BTreeSet<_> = progress.copies.iter().map(|(offset, _)| *offset).collect();
         let rest = job.letters.iter().map(|letter| letter.offset);
         progress.fail(rest.filter(|offset| !tried.contains(offset)), error);
@@ -302,6 +309,7 @@ impl Progress {
     async fn copy_all(
         &mut self,
         leaders: &PartitionLeaders,
+        rights: &dyn CopyRights,
         image: &ClusterImage,
         job: &DeadLetters,
     ) -> Result<(), Refusal> {
@@ -310,6 +318,11 @@ impl Progress {
             let text = "the queue or its topic has been deleted";
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
+        // A new owner's rights must not serve the topic that the old owner chose.
+        if source.0.settings.dead_letter_topic.as_ref() != Some(&job.topic) {
+            let text = "the queue's dead-letter topic has just changed; retrying";
+            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+        }
         let target = image.topic_by_name(&job.topic).ok_or_else(|| {
             let text = format!(
                 "topic {} does not exist; create it, or choose another dead-letter topic",
@@ -326,6 +339,7 @@ impl Progress {
         }
         let (reader, mut letters) = (letter_queue(image, source.0), &job.letters[..]);
         while !letters.is_empty() {
+            rights.check(source.0, &source.1.name)?;
             let spans = letters.iter().map(|letter| Span::of(letter.offset));
             let mut read = Read::new(from, spans.collect(), STEP_BYTES);
             if !source.0.settings.copies_content {

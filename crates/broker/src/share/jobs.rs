@@ -1,13 +1,14 @@
 //! Performs a queue coordinator's effects: it delivers replies, and runs scans and copies.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use tidelog_share::{Command, Coordinator, Effect, Place, Reply, Request, RequestId};
 use tidelog_types::{QueueId, Refusal};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::dead_letters;
+use super::dead_letters::{self, CopyRights};
 use super::leaders::PartitionLeaders;
 use crate::coordinator::{Replies, ReplySender};
 
@@ -21,6 +22,7 @@ pub(super) struct QueueRequest(
 /// The waiting callers and running jobs of one coordinator. Dropping it cancels the jobs.
 pub(super) struct Jobs {
     leaders: PartitionLeaders,
+    rights: Arc<dyn CopyRights>,
     results: mpsc::Sender<Command>,
     waiters: HashMap<RequestId, ReplySender<Reply>>,
     next_id: u64,
@@ -30,9 +32,14 @@ pub(super) struct Jobs {
 }
 
 impl Jobs {
-    pub(super) fn new(leaders: PartitionLeaders, results: mpsc::Sender<Command>) -> Self {
+    pub(super) fn new(
+        leaders: PartitionLeaders,
+        rights: Arc<dyn CopyRights>,
+        results: mpsc::Sender<Command>,
+    ) -> Self {
         Self {
             leaders,
+            rights,
             results,
             waiters: HashMap::new(),
             next_id: 0,
@@ -91,8 +98,8 @@ impl Replies<Coordinator> for Jobs {
             }
             Effect::Forget(place) => drop(self.scans.remove(&place).inspect(AbortHandle::abort)),
             Effect::CopyDeadLetters(letters) => {
-                let leaders = self.leaders.clone();
-                self.spawn(async move { dead_letters::copy(&leaders, letters).await });
+                let (leaders, rights) = (self.leaders.clone(), Arc::clone(&self.rights));
+                self.spawn(async move { dead_letters::copy(&leaders, &*rights, letters).await });
             }
             Effect::Lost { place, records } => self.log_loss(place, records),
         }

@@ -10,6 +10,7 @@ use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 
 use super::codec;
+use super::dead_letters::CopyRights;
 use super::jobs::Jobs;
 use super::leaders::PartitionLeaders;
 use crate::coordinator::Kind;
@@ -17,6 +18,7 @@ use crate::coordinator::Kind;
 /// Queue coordinators on `__share_group_state`.
 pub(super) struct QueueKind {
     pub(super) leaders: PartitionLeaders,
+    pub(super) rights: Arc<dyn CopyRights>,
 }
 
 impl Kind for QueueKind {
@@ -44,7 +46,7 @@ impl Kind for QueueKind {
     }
 
     fn replies(&self, results: mpsc::Sender<Command>) -> Jobs {
-        Jobs::new(self.leaders.clone(), results)
+        Jobs::new(self.leaders.clone(), Arc::clone(&self.rights), results)
     }
 
     fn follow(coordinator: &mut Coordinator, image: Arc<ClusterImage>) {

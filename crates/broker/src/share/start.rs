@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::coordinators::QueueCoordinators;
+use super::dead_letters::CopyRights;
 use super::dispatcher::Dispatcher;
 use super::holds;
 use super::kind::QueueKind;
@@ -25,6 +26,7 @@ pub fn start(
     host: &Host<'_>,
     groups: Groups<ReplicaLog>,
     validator: Arc<BatchValidator>,
+    rights: Arc<dyn CopyRights>,
 ) -> (Dispatcher, ShareService) {
     let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
     let links = Arc::new(Links::new(metadata.peers().clone(), stop.clone()));
@@ -36,6 +38,7 @@ pub fn start(
     };
     let kind = QueueKind {
         leaders: leaders.clone(),
+        rights,
     };
     let coordinators = QueueCoordinators {
         metadata: metadata.clone(),

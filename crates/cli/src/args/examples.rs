@@ -169,6 +169,10 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog queue redrive payment 2:41 0:7 --discard",
     ),
     (
+"queue take-over",
+ "  tidelog queue take-over payment
+  tidelog queue take-over payment --yes -o json"),
+    (
         "queue purge",
         "  tidelog queue purge payment --dry-run
   tidelog queue purge payment --yes",

@@ -54,6 +54,7 @@ const QUEUES: &[(&str, &str)] = &[
     ("queue inspect", "queue"),
     ("queue dead-letters", "queue"),
     ("queue redrive", "queue"),
+    ("queue take-over", "queue"),
     ("queue purge", "queue"),
     ("queue delete", "queues"),
 ];

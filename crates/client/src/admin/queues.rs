@@ -44,6 +44,12 @@ impl Admin {
 
     /// Returns a queue's counts, partitions, workers and configs.
     pub async fn describe_queue(&self, queue: &str) -> Result<QueueDescription> {
+        Ok(self.describe_queue_and_owner(queue).await?.0)
+    }
+
+    /// Like [`describe_queue`](Self::describe_queue), with the user who last set the queue's
+    /// dead-letter topic. Dead records are copied only while that user has the rights to do so.
+    pub async fn describe_queue_and_owner(&self, queue: &str) -> Result<(QueueDescription, Option<String>)> {
         let call = |channel, left| wire::describe(channel, queue, left);
         self.call_for_queue(ATTEMPT_TIMEOUT, call).await
     }

@@ -43,7 +43,11 @@ pub(crate) async fn alter(
     accepted(body(client(channel).alter(request(message, timeout)).await)?.error)
 }
 
-pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -> Result<QueueDescription> {
+pub(crate) async fn describe(
+    channel: Channel,
+    queue: &str,
+    timeout: Duration,
+) -> Result<(QueueDescription, Option<String>)> {
     let queue = queue.to_owned();
     let message = v1::DescribeQueueRequest { queue };
     let response = body(client(channel).describe(request(message, timeout)).await)?;
@@ -66,12 +70,13 @@ pub(crate) async fn describe(channel: Channel, queue: &str, timeout: Duration) -
         value: proto.value,
         is_default: proto.is_default,
     };
-    Ok(QueueDescription {
+    let queue = QueueDescription {
         summary: summary(response.queue.ok_or_else(|| malformed("queue"))?)?,
         partitions: response.partitions.into_iter().map(partition).collect(),
         workers: response.workers.into_iter().map(worker).collect(),
         configs: response.configs.into_iter().map(config).collect(),
-    })
+    };
+    Ok((queue, Some(response.owner).filter(|owner| !owner.is_empty())))
 }
 
 /// Returns one page of queues, and the token of the next.

@@ -8,11 +8,12 @@ use super::{Decision, refuse, topics, user_topic};
 use crate::change::Change;
 use crate::command::{AlterQueue, CreateQueue, CreateTopic};
 use crate::image::ClusterImage;
+use crate::level::FIFTH;
 use crate::outcome::CommandOutput;
 use crate::queue::configs::{DEAD_LETTER_TOPIC, check_name};
 use crate::queue::{
     MAX_MOVE_TASKS, MAX_NOTES_BYTES, MAX_QUEUE_TOPICS, MAX_QUEUES, MoveState, MoveTask, QueueExtras,
-    QueueImage, QueueSettings, QueueTopic,
+    QueueImage, QueueOwner, QueueSettings, QueueTopic,
 };
 
 /// Returns the error for creating a queue whose name is taken.
@@ -62,6 +63,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
     check_notes(&queue)?;
     add_topics(image, &mut queue, &create.topics)?;
     check_dead_letter_topic(image, &queue, true)?;
+    set_owner(image, &mut queue, create.extras.owner.as_deref());
     let mut changes = match &create.extras.topic {
         Some(topic) => create_own_topic(image, &mut queue, topic)?,
         None => Vec::new(),
@@ -94,6 +96,12 @@ fn create_own_topic(
             refuse(ErrorCode::GroupIdNotFound, text)
         }
     }
+}
+
+/// Stores no owner below level 5, because older brokers skip that field of the command.
+fn set_owner(image: &ClusterImage, queue: &mut QueueImage, caller: Option<&QueueOwner>) {
+    let needs_owner = image.feature_level >= FIFTH && queue.settings.dead_letter_topic.is_some();
+    queue.extras.owner = caller.filter(|_| needs_owner).cloned();
 }
 
 fn check_notes(queue: &QueueImage) -> Result<(), Refusal> {
@@ -157,6 +165,9 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterQueue) -> Decision {
     add_topics(image, &mut queue, &alter.add_topics)?;
     check_dead_letter_topic(image, &queue, alter.set.contains_key(DEAD_LETTER_TOPIC))?;
     check_rights(old, &queue, alter)?;
+    if alter.set.contains_key(DEAD_LETTER_TOPIC) || queue.settings.dead_letter_topic.is_none() {
+        set_owner(image, &mut queue, alter.extras.owner.as_deref());
+    }
     let notes = &mut queue.extras.notes;
     notes.retain(|name, _| !alter.extras.remove_notes.contains(name));
     notes.extend(alter.extras.set_notes.clone());

@@ -1,8 +1,9 @@
 //! The parts of a queue's entry that its coordinator does not use.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use tidelog_types::{GroupId, TopicId};
+use tidelog_types::{GroupId, TopicId, UserName};
 
 /// Maximum size of a queue's notes, names and values together, in bytes.
 pub const MAX_NOTES_BYTES: usize = 8 * 1024;
@@ -19,6 +20,16 @@ pub struct QueueExtras {
     pub notes: BTreeMap<String, String>,
     /// The newest tasks that have moved this queue's records away, the oldest first.
     pub moves: Vec<MoveTask>,
+    /// `None` without a dead-letter topic, or if that was set without a login or below level 5.
+    pub owner: Option<QueueOwner>,
+}
+
+/// The user who last set a queue's dead-letter topic. Dead letters are copied with its rights.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueOwner {
+    pub user: UserName,
+    /// The address of that request, for the rules that name a host.
+    pub address: Option<IpAddr>,
 }
 
 /// A task that sends the records of a dead-letter queue to other queues.

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use tidelog_cluster::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
-use tidelog_cluster::queue::{MoveState, MoveTask, QueueExtras, QueueImage, QueueSettings, QueueTopic};
+use tidelog_cluster::queue::{
+    MoveState, MoveTask, QueueExtras, QueueImage, QueueOwner, QueueSettings, QueueTopic,
+};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::move_task_record::State;
 use tidelog_types::{GroupId, TopicId};
@@ -25,6 +27,7 @@ pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
             .unwrap_or_default(),
         notes: queue.extras.notes.clone(),
         moves: queue.extras.moves.iter().map(move_to).collect(),
+        owner: queue.extras.owner.as_ref().map(owner_to),
     }
 }
 
@@ -40,6 +43,7 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
         own_topic: own_topic.map(|id| uuid!(TopicId, id, "topic id")).transpose()?,
         notes: queue.notes,
         moves: queue.moves.into_iter().map(move_from).collect::<Result<_, _>>()?,
+        owner: queue.owner.map(owner_from).transpose()?,
     };
     Ok(QueueImage {
         id: uuid!(QueueId, queue.queue_id, "queue id")?,
@@ -61,6 +65,7 @@ pub(super) fn create_to(create: &CreateQueue) -> pb::CreateQueueCommand {
         follows_members: create.follows_members,
         own_topic: create.extras.topic.as_deref().map(topic::create_to),
         notes: create.extras.notes.clone(),
+        owner: create.extras.owner.as_deref().map(owner_to),
     }
 }
 
@@ -78,6 +83,7 @@ pub(super) fn create_from(create: pb::CreateQueueCommand) -> Result<CreateQueue,
                 .transpose()?
                 .map(Box::new),
             notes: create.notes,
+            owner: create.owner.map(owner_from).transpose()?.map(Box::new),
         },
     })
 }
@@ -93,6 +99,7 @@ pub(super) fn alter_to(alter: &AlterQueue) -> pb::AlterQueueCommand {
         set_notes: alter.extras.set_notes.clone(),
         remove_notes: alter.extras.remove_notes.clone(),
         move_task: alter.extras.move_task.as_deref().map(move_to),
+        owner: alter.extras.owner.as_deref().map(owner_to),
     }
 }
 
@@ -108,7 +115,31 @@ pub(super) fn alter_from(alter: pb::AlterQueueCommand) -> Result<AlterQueue, Dec
             set_notes: alter.set_notes,
             remove_notes: alter.remove_notes,
             move_task: alter.move_task.map(move_from).transpose()?.map(Box::new),
+            owner: alter.owner.map(owner_from).transpose()?.map(Box::new),
         },
+    })
+}
+
+fn owner_to(owner: &QueueOwner) -> pb::QueueOwnerRecord {
+    pb::QueueOwnerRecord {
+        user: owner.user.to_string(),
+        address: owner
+            .address
+            .map(|address| address.to_string())
+            .unwrap_or_default(),
+    }
+}
+
+fn owner_from(owner: pb::QueueOwnerRecord) -> Result<QueueOwner, DecodeError> {
+    let address = (!owner.address.is_empty()).then(|| owner.address.parse());
+    Ok(QueueOwner {
+        user: owner
+            .user
+            .parse()
+            .map_err(|_| DecodeError::Field("queue's owner"))?,
+        address: address
+            .transpose()
+            .map_err(|_| DecodeError::Field("address of a queue's owner"))?,
     })
 }
 
@@ -186,6 +217,10 @@ mod tests {
 
     #[test]
     fn extras_round_trip() {
+        let owner = |address: &str| QueueOwner {
+            user: "ada".parse().unwrap(),
+            address: address.parse().ok(),
+        };
         let (queue_id, topic_id) = (
             QueueId::from_slice(&[7; 16]).unwrap(),
             TopicId::from_slice(&[8; 16]).unwrap(),
@@ -213,6 +248,7 @@ mod tests {
                 own_topic: Some(topic_id),
                 notes: notes.clone(),
                 moves: vec![task.clone()],
+                owner: Some(owner("::1")),
             },
         };
         assert_eq!(image_from(image_to(&queue)).unwrap(), queue);
@@ -234,6 +270,7 @@ mod tests {
             follows_members: false,
             extras: NewExtras {
                 topic: Some(Box::new(topic)),
+                owner: Some(Box::new(owner(""))),
                 notes: notes.clone(),
             },
         };
@@ -243,6 +280,7 @@ mod tests {
                 set_notes: notes,
                 remove_notes: vec!["tag.old".to_owned()],
                 move_task: Some(Box::new(task)),
+                owner: Some(Box::new(owner("192.0.2.1"))),
             },
             ..AlterQueue::of(queue_id)
         };

@@ -55,6 +55,7 @@ pub struct ShownHindrance<'a> {
 pub struct ShownDescription<'a> {
     #[serde(flatten)]
     queue: ShownQueue<'a>,
+    owner: Option<&'a str>,
     partitions: Vec<ShownPartition<'a>>,
     workers: Vec<ShownWorker<'a>>,
     /// The configs that the queue sets.
@@ -180,8 +181,8 @@ impl<'a> From<&'a Hindrance> for ShownHindrance<'a> {
     }
 }
 
-impl<'a> From<&'a QueueDescription> for ShownDescription<'a> {
-    fn from(queue: &'a QueueDescription) -> Self {
+impl<'a> ShownDescription<'a> {
+    pub fn new(queue: &'a QueueDescription, owner: Option<&'a str>) -> Self {
         let partitions = queue.partitions.iter().map(|partition| ShownPartition {
             topic: &partition.topic,
             partition: partition.partition,
@@ -205,6 +206,7 @@ impl<'a> From<&'a QueueDescription> for ShownDescription<'a> {
         };
         Self {
             queue: (&queue.summary).into(),
+            owner,
             partitions: partitions.collect(),
             workers: workers.collect(),
             configs: configs(false),

@@ -4,7 +4,16 @@ pub mod json;
 mod options;
 
 pub use options::QueueOptions;
-use tidelog_client::RecordPosition;
+use tidelog_client::{Hindrance, RecordPosition};
+
+/// Returns the code of a hindrance as a finding, and the words that follow the queue's name.
+pub fn condition(hindrance: &Hindrance) -> (&'static str, &'static str) {
+    match hindrance.kind.as_str() {
+        "dead_letters_unread" => ("DeadLettersUnread", "has unread dead letters"),
+        "no_owner" => ("QueueWithoutOwner", "has no owner"),
+        _ => ("QueueHeldUp", "is held up"),
+    }
+}
 
 /// Parses `PARTITION:OFFSET` or `TOPIC:PARTITION:OFFSET`.
 pub fn record_position(text: &str) -> Result<RecordPosition, String> {

@@ -78,11 +78,12 @@ fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
         .filter(|it| it.kind != "open_transaction")?;
     let (name, message) = (&queue.name, &hindrance.message);
     let (effect, action) = (message.split_once("; ")).unwrap_or((message, "look at the queue's partitions"));
-    let title = format!("Queue \"{name}\" is held up");
+    let (code, state) = crate::queue::condition(hindrance);
+    let title = format!("Queue \"{name}\" {state}");
     Some(HealthFinding {
-        brief: format!("queue \"{name}\" is held up: {message}"),
+        brief: format!("queue \"{name}\" {state}: {message}"),
         queue: Some(name.clone()),
-        ..HealthFinding::warning("QueueHeldUp", title, sentence(effect), sentence(action))
+        ..HealthFinding::warning(code, title, sentence(effect), sentence(action))
     })
 }
 

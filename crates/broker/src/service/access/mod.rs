@@ -10,11 +10,13 @@
 //!
 //! - [`caller`]: the caller's identity
 //! - [`authorizer`]: the rules and the state of quotas
+//! - `owner`: the rights of a queue's owner
 //! - `quota`: applies quotas to a caller
 //! - [`topic_ref`]: a request's reference to a topic, by name or id
 
 pub mod authorizer;
 pub mod caller;
+mod owner;
 mod quota;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 //! Counts the records of queues.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +11,11 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{QueueImage, configs};
 use tidelog_share::report::{Counts, Hindrance, PartitionReport, QueueReport, Totals, WorkerReport};
 use tidelog_share::{Place, Reply, Request, Span};
-use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicId, TopicIdPartition, TopicName};
 use tokio::time::{Instant, timeout};
 
-use super::{Obstacle, QueueService, dead_letter_queue, kept_topic, topics_of};
+use super::letter_state::owner_obstacle;
+use super::{Obstacle, QueueService, Readable, dead_letter_queue, kept_topic, topics_of};
 use crate::metrics::{QueueStat, QueueStats};
 use crate::service::Caller;
 use crate::service::access::Operation;
@@ -32,9 +32,6 @@ const OLDEST_TTL: Duration = Duration::from_secs(10);
 /// Number of calls that a description makes at once.
 const CONCURRENCY: usize = 200;
 
-/// The offsets that each partition's leader can return. For queues, they end at the stable offset.
-pub(super) type Readable = BTreeMap<TopicIdPartition, Range<Offset>>;
-
 /// A queue's state, as far as its caller may know it.
 #[derive(Debug, Clone)]
 pub struct QueueDescription {
@@ -47,7 +44,7 @@ pub struct QueueDescription {
     pub obstacle: Option<Obstacle>,
     /// `None` without one, or if the caller may not know it.
     pub dead_letter_topic: Option<TopicName>,
-    /// Number of unfinished records of the dead-letter queue.
+    /// Number of unfinished records of the dead-letter queue, or of a topic that nothing reads.
     pub dead_letters: Option<u64>,
     pub totals: Totals,
     pub worker_count: u32,
@@ -87,6 +84,13 @@ pub(super) fn unanswered(image: &ClusterImage, queue: &QueueImage, readable: &Re
     let mut partitions = topics.flat_map(|topic| topic.iter().map(move |(id, _)| (&topic.name, id)));
     let (topic, id) = partitions.find(|(_, id)| !readable.contains_key(id))?;
     Some(format!("{topic}-{}", id.partition))
+}
+
+fn topic_ids<'a>(queues: impl Iterator<Item = &'a Arc<QueueImage>>) -> BTreeSet<TopicId> {
+    queues
+        .flat_map(|queue| &queue.topics)
+        .map(|topic| topic.id)
+        .collect()
 }
 
 impl QueueService {
@@ -172,6 +176,7 @@ impl QueueService {
                 oldest_seconds: one
                     .oldest_ms
                     .map_or(0, |at_ms| (now_ms - at_ms).max(0) as u64 / 1000),
+                dead_letters: one.dead_letters.or(one.dead_letter_topic.is_none().then_some(0)),
                 workers: one.worker_count,
                 totals: one.totals,
                 is_list_full: one.partitions.iter().any(is_full),
@@ -195,7 +200,11 @@ impl QueueService {
         let letters = queues
             .iter()
             .filter_map(|queue| Some(dead_letter_queue(image, queue)?.0));
-        let all: Vec<_> = queues.iter().copied().chain(letters).collect();
+        let mut topics = topic_ids(queues.iter().copied().chain(letters));
+        let names = queues
+            .iter()
+            .filter_map(|queue| queue.settings.dead_letter_topic.as_ref());
+        topics.extend(names.filter_map(|name| Some(image.topic_by_name(name)?.id)));
         // Without transactions the two are the same. With them, the whole logs are asked for first,
         // so that they reach beyond a stable offset only if a transaction is open.
         let whole = match image.topic_by_name(&TopicName::transaction_state()) {
@@ -205,7 +214,9 @@ impl QueueService {
             }
             None => Readable::new(),
         };
-        let readable = self.readable(image, &all, TIMEOUT).await;
+        let readable = self
+            .readable_of(Isolation::Committed, image, topics, TIMEOUT)
+            .await;
         let describe = |queue| self.describe_one(caller, (image, &readable, &whole), queue, oldest_ttl);
         let descriptions: Vec<_> = queues.iter().copied().map(describe).collect();
         stream::iter(descriptions).buffered(CONCURRENCY).collect().await
@@ -219,14 +230,9 @@ impl QueueService {
         oldest_ttl: Duration,
     ) -> QueueDescription {
         let may_know = |topic: &TopicName| caller.is_none_or(|caller| caller.may_know(topic));
-        let letters = async {
-            let (letters, topic) = dead_letter_queue(image, queue)?;
-            (caller?.may_on_group(Operation::Describe, &letters.name) && may_know(&topic.name))
-                .then_some(())?;
-            let counts = self.counts(letters, readable, TIMEOUT).await.ok()?;
-            Some(counts.available + counts.acquired + counts.delayed)
-        };
-        let (report, dead_letters) = tokio::join!(self.report(queue, TIMEOUT), letters);
+        let letters = self.waiting_letters(caller, (image, readable), queue, TIMEOUT);
+        let (report, letters) = tokio::join!(self.report(queue, TIMEOUT), letters);
+        let (dead_letters, unread) = letters.unzip();
         let dead_letter_topic = queue.settings.dead_letter_topic.clone().filter(may_know);
         let error = report.as_ref().err().cloned();
         let report = report.unwrap_or_default();
@@ -285,7 +291,9 @@ impl QueueService {
             obstacle: error.map(Obstacle::unavailable).or_else(|| {
                 let all = partitions.iter().filter_map(|one| one.obstacle.clone());
                 let all = all.chain(Obstacle::of_lost_topic(image, queue));
+                let of_letters = || unread.flatten().or_else(|| owner_obstacle(caller?, image, queue));
                 all.min_by_key(|it| it.kind == Obstacle::OPEN_TRANSACTION)
+                    .or_else(of_letters)
             }),
             dead_letter_topic,
             dead_letters,
@@ -387,11 +395,21 @@ impl QueueService {
         queues: &[&Arc<QueueImage>],
         within: Duration,
     ) -> Readable {
-        let topics = queues.iter().flat_map(|queue| &queue.topics);
-        let topics: BTreeMap<_, _> = topics
-            .filter_map(|own| Some((own.id, Arc::clone(image.topic(own.id)?))))
+        self.readable_of(isolation, image, topic_ids(queues.iter().copied()), within)
+            .await
+    }
+
+    async fn readable_of(
+        &self,
+        isolation: Isolation,
+        image: &ClusterImage,
+        topics: BTreeSet<TopicId>,
+        within: Duration,
+    ) -> Readable {
+        let topics: Vec<_> = topics
+            .into_iter()
+            .filter_map(|id| image.topic(id).cloned())
             .collect();
-        let topics: Vec<_> = topics.into_values().collect();
         let found = self
             .shared
             .leaders

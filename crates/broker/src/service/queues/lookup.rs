@@ -9,8 +9,8 @@ use tidelog_share::report::Counts;
 use tidelog_share::{Reply, Request};
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId};
 
-use super::describe::{Readable, unanswered};
-use super::{Message, PATIENCE, QueueService, authorize_topics};
+use super::describe::unanswered;
+use super::{Message, PATIENCE, QueueService, Readable, authorize_topics};
 use crate::service::Caller;
 use crate::service::access::Operation;
 

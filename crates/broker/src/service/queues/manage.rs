@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_cluster::command::{AlterQueue, CreateQueue, NewExtras};
+use tidelog_cluster::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
 use tidelog_cluster::configs::MAX_MESSAGE_BYTES;
 use tidelog_cluster::decide::queue_exists;
 use tidelog_cluster::image::{MetadataIndex, TopicImage};
@@ -130,7 +130,10 @@ impl QueueService {
             topics: topics.iter().map(|topic| topic.id).collect(),
             configs: new.configs,
             follows_members: false,
-            extras: NewExtras::default(),
+            extras: NewExtras {
+                owner: caller.as_owner(),
+                ..NewExtras::default()
+            },
         };
         self.propose(caller, authorize, proposal::create_queue(command), deadline)
             .await?;
@@ -330,6 +333,10 @@ impl QueueService {
             set: changes.set,
             remove: changes.remove,
             checked_topics: topics.iter().map(|topic| topic.id).collect(),
+            extras: ExtrasChange {
+                owner: caller.as_owner(),
+                ..ExtrasChange::default()
+            },
             ..AlterQueue::of(queue.id)
         };
         self.propose(caller, authorize, proposal::alter_queue(command), deadline)

@@ -11,6 +11,7 @@
 //! - [`with_topic`], [`send`], [`moves`], `lookup`: the calls of SQS, whose clients know no topics
 //! - `share_groups`: the calls that only Kafka's clients make
 //! - `dead`: finds dead records, page by page
+//! - `letter_state`: counts dead letters, and finds those that go astray
 //! - `originals`: opens the originals of dead letters again
 //! - `move_step`: takes the records of a move task to their queues
 
@@ -18,6 +19,7 @@ mod acknowledge;
 mod dead;
 pub mod describe;
 pub mod inspect;
+mod letter_state;
 mod lookup;
 pub mod manage;
 mod move_step;
@@ -29,7 +31,8 @@ mod share_groups;
 pub mod with_topic;
 pub mod work;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,8 +43,8 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_metadata::Metadata;
 use tidelog_share::report::Hindrance;
 use tidelog_share::{Place, Reply, Request};
-use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId, TopicIdPartition, TopicName};
-use tokio::sync::Semaphore;
+use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition, TopicName};
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
@@ -78,7 +81,13 @@ struct Shared {
     metrics: Arc<Metrics>,
     /// The timestamps of partitions' oldest open records, and when they were read.
     oldest: Mutex<HashMap<Place, (Instant, Option<i64>)>>,
+    readers: Mutex<HashMap<TopicId, ReaderLookup>>,
 }
+
+/// The time of the question whether a dead-letter topic has a reader, and its answer.
+type ReaderLookup = (Instant, Arc<OnceCell<Option<bool>>>);
+/// The offsets that each partition's leader can return. For queues, they end at the stable offset.
+type Readable = BTreeMap<TopicIdPartition, Range<Offset>>;
 
 /// The reason why a queue is held up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,6 +164,7 @@ impl QueueService {
             moves: Arc::new(Semaphore::new(moves::MAX_MOVES)),
             metrics,
             oldest: Mutex::default(),
+            readers: Mutex::default(),
         };
         Self {
             shared: Arc::new(shared),

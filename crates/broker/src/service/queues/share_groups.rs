@@ -137,7 +137,10 @@ impl QueueService {
             topics: Vec::new(),
             configs,
             follows_members: true,
-            extras: NewExtras::default(),
+            extras: NewExtras {
+                owner: caller.as_owner(),
+                ..NewExtras::default()
+            },
         };
         let created = self
             .propose(caller, authorize, proposal::create_queue(command), deadline)

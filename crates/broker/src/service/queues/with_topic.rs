@@ -105,6 +105,7 @@ impl QueueService {
         let mut extras = NewExtras {
             topic: None,
             notes: new.notes,
+            owner: caller.as_owner(),
         };
         if let Some(topic) = existing {
             check_shared(topic, &new.required_topic_configs)?;
@@ -201,6 +202,7 @@ impl QueueService {
                 set_notes: changes.notes.set,
                 remove_notes: changes.notes.remove,
                 move_task: None,
+                owner: caller.as_owner(),
             },
             ..AlterQueue::of(queue.id)
         };

@@ -78,10 +78,8 @@ pub(super) fn counts(counts: Option<QueueCounts>) -> [String; 4] {
 /// Prints why a queue is held up, if it is.
 pub(super) fn report_hindrance(queue: &QueueSummary) {
     if let Some(hindrance) = &queue.hindrance {
-        crate::report!(
-            "tidelog: warning: queue \"{}\" is held up: {hindrance}",
-            queue.name
-        );
+        let (_, state) = tidelog_toolkit::queue::condition(hindrance);
+        crate::report!("tidelog: warning: queue \"{}\" {state}: {hindrance}", queue.name);
     }
 }
 

@@ -24,14 +24,24 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let queue = for_queue(&admin, &flags.queue, admin.describe_queue(&flags.queue).await).await?;
-    output::show_all(flags.output.output, &ShownDescription::from(&queue), |wide| {
-        let summary = cells::summaries(std::slice::from_ref(&queue.summary), wide);
-        let mut tables = vec![summary, partitions(&queue)];
-        tables.extend((!queue.workers.is_empty()).then(|| workers(&queue)));
-        tables.extend((!queue.configs.is_empty()).then(|| configs(&queue)));
-        tables
-    })?;
+    let (queue, owner) = for_queue(
+        &admin,
+        &flags.queue,
+        admin.describe_queue_and_owner(&flags.queue).await,
+    )
+    .await?;
+    output::show_all(
+        flags.output.output,
+        &ShownDescription::new(&queue, owner.as_deref()),
+        |wide| {
+            let summary = cells::summaries(std::slice::from_ref(&queue.summary), wide);
+            let mut tables = vec![summary, partitions(&queue)];
+            tables.extend((!queue.workers.is_empty()).then(|| workers(&queue)));
+            tables.extend((!queue.configs.is_empty()).then(|| configs(&queue)));
+            tables.extend(owner.clone().map(|owner| dead_letters(&queue, owner)));
+            tables
+        },
+    )?;
     cells::report_hindrance(&queue.summary);
     Ok(())
 }
@@ -65,6 +75,12 @@ fn partitions(queue: &QueueDescription) -> Columns {
         row.extend(is_held_up.then(|| or_dash(kind)));
         columns.row(row);
     }
+    columns
+}
+
+fn dead_letters(queue: &QueueDescription, owner: String) -> Columns {
+    let mut columns = Columns::new(&["DEAD-LETTER-TOPIC", "OWNER"]);
+    columns.row([or_dash(queue.summary.dead_letter_topic.as_ref()), owner]);
     columns
 }
 

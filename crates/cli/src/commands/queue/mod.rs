@@ -14,6 +14,7 @@ mod purge;
 mod receive;
 mod redrive;
 mod search;
+mod take_over;
 mod work;
 
 use anyhow::Result;
@@ -44,6 +45,8 @@ pub(crate) enum Command {
     DeadLetters(dead_letters::Flags),
     /// Give dead letters new attempts, or discard them; asks for confirmation on a terminal
     Redrive(redrive::Flags),
+    /// Copy a queue's dead records with your rights; asks for confirmation on a terminal
+    TakeOver(take_over::Flags),
     /// Finish all of a queue's records without delivering them; asks for confirmation on a terminal
     Purge(purge::Flags),
     /// Delete queues, but not their topics; asks for confirmation on a terminal
@@ -64,6 +67,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Inspect(flags) => run_interruptible(Reads, inspect::run(flags)),
         Command::DeadLetters(flags) => run_interruptible(Reads, dead_letters::run(flags)),
         Command::Redrive(flags) => run_interruptible(Changes, redrive::run(flags)),
+        Command::TakeOver(flags) => run_interruptible(Changes, take_over::run(flags)),
         Command::Purge(flags) => run_interruptible(Changes, purge::run(flags)),
         Command::Delete(flags) => {
             delete::confirm(flags)?;

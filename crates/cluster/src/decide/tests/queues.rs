@@ -8,7 +8,7 @@ use tidelog_types::QueueId;
 use super::*;
 use crate::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
 use crate::queue::configs::{DEAD_LETTER_TOPIC, LOCK_MS, RETENTION_HOLD};
-use crate::queue::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask};
+use crate::queue::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueOwner};
 
 fn queue_id(number: u32) -> QueueId {
     QueueId::from_slice(&uuid(number)).unwrap()
@@ -154,6 +154,7 @@ fn create_with_topic(number: u32, note_bytes: usize) -> Command {
         configs: BTreeMap::new(),
         follows_members: false,
         extras: NewExtras {
+            owner: None,
             topic: Some(Box::new(topic)),
             notes: pairs(&[("", &"x".repeat(note_bytes))]),
         },
@@ -221,4 +222,39 @@ fn queue_has_one_active_move_task_that_never_goes_back() {
         log.apply(report(id, Running, 0, id as i64 * 100_000)).unwrap();
     }
     assert_eq!(tasks(&log).len(), MAX_MOVE_TASKS);
+}
+
+#[test]
+fn owner_is_the_user_who_last_set_the_dead_letter_topic() {
+    let mut log = with_topic();
+    let letters = log.image.topic(topic_id(1)).unwrap().name.to_string();
+    let Command::CreateQueue(queue) = create(1, 1, &[]) else {
+        unreachable!()
+    };
+    log.apply(Command::CreateQueue(CreateQueue {
+        topics: Vec::new(),
+        follows_members: true,
+        ..queue
+    }))
+    .unwrap();
+    for (level, user, config, owner) in [
+        (4, "ada", (DEAD_LETTER_TOPIC, letters.as_str()), None),
+        (5, "ada", (DEAD_LETTER_TOPIC, &letters), Some("ada")),
+        (5, "bob", (LOCK_MS, "1"), Some("ada")),
+        (5, "bob", (DEAD_LETTER_TOPIC, &letters), Some("bob")),
+        (5, "bob", (DEAD_LETTER_TOPIC, ""), None),
+    ] {
+        log.image.feature_level = FeatureLevel(level);
+        let mut alter = AlterQueue {
+            set: pairs(&[config]),
+            ..AlterQueue::of(queue_id(1))
+        };
+        alter.extras.owner = Some(Box::new(QueueOwner {
+            user: user.parse().unwrap(),
+            address: None,
+        }));
+        log.apply(Command::AlterQueue(alter)).unwrap();
+        let found = log.image.queues[&queue_id(1)].extras.owner.as_ref();
+        assert_eq!(found.map(|found| found.user.as_str()), owner, "{user} {config:?}");
+    }
 }

@@ -59,8 +59,13 @@ pub(in crate::api) async fn describe(
     query: Query,
 ) -> Answer {
     query.allow(&[])?;
-    let queue = for_queue(&session, &name, session.admin().describe_queue(&name).await).await?;
-    Ok(Json(json!(ShownDescription::from(&queue))))
+    let (queue, owner) = for_queue(
+        &session,
+        &name,
+        session.admin().describe_queue_and_owner(&name).await,
+    )
+    .await?;
+    Ok(Json(json!(ShownDescription::new(&queue, owner.as_deref()))))
 }
 
 pub(in crate::api) async fn history(

@@ -1,0 +1,44 @@
+//! The rights with which a queue copies dead letters after its owner has left.
+
+use tidelog_cluster::queue::{QueueImage, QueueOwner};
+use tidelog_cluster::security::Operation;
+use tidelog_types::{ErrorCode, Refusal, TopicName};
+
+use super::authorizer::{Authorizer, Right, SecurityMode};
+use super::caller::Caller;
+use crate::share::dead_letters::CopyRights;
+
+impl Caller {
+    /// Returns this caller as the owner of a queue, if it is a user.
+    pub(in crate::service) fn as_owner(&self) -> Option<Box<QueueOwner>> {
+        let (user, address) = (self.user()?.clone(), self.address);
+        Some(Box::new(QueueOwner { user, address }))
+    }
+}
+
+impl CopyRights for Authorizer {
+    fn check(&self, queue: &QueueImage, from: &TopicName) -> Result<(), Refusal> {
+        let (SecurityMode::Secure, Some(owner), Some(to)) = (
+            self.settings.mode,
+            &queue.extras.owner,
+            &queue.settings.dead_letter_topic,
+        ) else {
+            return Ok(());
+        };
+        for (operation, topic) in [(Operation::Read, from), (Operation::Write, to)] {
+            if !self.grants(
+                Some(&owner.user),
+                owner.address,
+                Right::Topic(operation, topic.as_str()),
+            ) {
+                let text = format!(
+                    "the queue's owner, user {}, lacks the `{operation}` right on topic {topic}; grant that \
+                     right, or check who reads topic {to} and run `tidelog queue take-over` as another user",
+                    owner.user
+                );
+                return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, text));
+            }
+        }
+        Ok(())
+    }
+}

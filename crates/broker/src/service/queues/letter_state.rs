@@ -1,0 +1,103 @@
+//! Counts a queue's dead letters, and finds what is wrong with the way that they take.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::level::FIFTH;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_share::report::Hindrance;
+use tidelog_types::{TopicId, plural};
+use tokio::time::Instant;
+
+use super::{Obstacle, QueueService, Readable, dead_letter_queue, topics_of};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::share::dead_letters::CopyRights as _;
+
+/// Time for which the answer is used again whether a dead-letter topic has a reader.
+const READER_TTL: Duration = Duration::from_secs(10);
+
+impl QueueService {
+    /// Returns the number of dead letters that wait, and an obstacle if nothing reads them. The
+    /// number is unknown if only groups or other queues read them.
+    pub(super) async fn waiting_letters(
+        &self,
+        caller: Option<&Caller>,
+        (image, readable): (&ClusterImage, &Readable),
+        queue: &QueueImage,
+        patience: Duration,
+    ) -> Option<(u64, Option<Obstacle>)> {
+        let topic = image.topic_by_name(queue.settings.dead_letter_topic.as_ref()?)?;
+        caller
+            .is_none_or(|caller| caller.may_know(&topic.name))
+            .then_some(())?;
+        if let Some((letters, _)) = dead_letter_queue(image, queue) {
+            caller
+                .is_none_or(|caller| caller.may_on_group(Operation::Describe, &letters.name))
+                .then_some(())?;
+            let counts = self.counts(letters, readable, patience).await.ok()?;
+            return Some((counts.available + counts.acquired + counts.delayed, None));
+        }
+        let sizes = topic
+            .iter()
+            .map(|(id, _)| readable.get(&id).map(|log| log.end.0.saturating_sub(log.start.0)));
+        let stored = sizes.sum::<Option<u64>>()?;
+        if stored == 0 {
+            return Some((0, None));
+        }
+        let message = format!(
+            "its dead-letter topic {name} has {}, and no queue or group reads it; to keep and redrive them, \
+             run `tidelog queue alter` on this queue with `--dead-letters {name}`",
+            plural(stored, "record"),
+            name = topic.name
+        );
+        let obstacle = Obstacle {
+            kind: "dead_letters_unread",
+            message,
+        };
+        (!self.is_read(image, queue, topic.id).await?).then_some((stored, Some(obstacle)))
+    }
+
+    /// Queues that share a topic wait for one answer, because it takes a call to every coordinator.
+    async fn is_read(&self, image: &ClusterImage, queue: &QueueImage, topic: TopicId) -> Option<bool> {
+        let (_, answer) = {
+            let mut known = self.shared.readers.lock();
+            known.retain(|_, (at, _)| at.elapsed() < READER_TTL);
+            known
+                .entry(topic)
+                .or_insert_with(|| (Instant::now(), Arc::default()))
+                .clone()
+        };
+        *answer
+            .get_or_init(|| async { self.has_other_reader(image, queue.id, topic).await.ok() })
+            .await
+    }
+}
+
+/// Returns an obstacle if the queue's owner lacks a right, even before a record has died, or if the
+/// queue copies without any user's rights.
+pub(super) fn owner_obstacle(caller: &Caller, image: &ClusterImage, queue: &QueueImage) -> Option<Obstacle> {
+    let to = queue
+        .settings
+        .dead_letter_topic
+        .as_ref()
+        .filter(|to| caller.may_know(to))?;
+    if queue.extras.owner.is_none() {
+        return (caller.is_restricted() && image.feature_level >= FIFTH).then(|| Obstacle {
+            kind: "no_owner",
+            message: format!(
+                "no rule can stop it from copying dead records to topic {to}; check who reads that topic, and \
+                 run `tidelog queue take-over`"
+            ),
+        });
+    }
+    let rights = caller.listener.authorizer.as_ref()?;
+    let mut known = topics_of(image, queue).filter(|topic| caller.may_know(&topic.name));
+    let refusal = known.find_map(|topic| rights.check(queue, &topic.name).err())?;
+    let stuck = Hindrance::DeadLettersStuck(refusal.message.into());
+    Some(Obstacle {
+        kind: stuck.name(),
+        message: stuck.to_string(),
+    })
+}

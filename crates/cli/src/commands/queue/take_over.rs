@@ -1,0 +1,71 @@
+//! `tidelog queue take-over`
+
+use anyhow::Result;
+use clap::Args;
+use serde::Serialize;
+use tidelog_client::QueueChange;
+use tidelog_cluster::queue::configs::DEAD_LETTER_TOPIC;
+
+use crate::args::ConnectFlags;
+use crate::commands::confirm::{self, ConfirmFlag};
+use crate::exit::{Exit, Failure};
+use crate::output::{self, OutputFlag};
+use crate::suggest::for_queue;
+
+/// Flags of `tidelog queue take-over`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Queue name
+    queue: String,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+/// The JSON output.
+#[derive(Debug, Serialize)]
+struct TakeOverOutput<'a> {
+    name: &'a str,
+    owner: &'a str,
+    dead_letter_topic: &'a str,
+}
+
+/// Runs the command. Setting the dead-letter topic again makes the caller the owner.
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let (admin, name) = (flags.connect.admin().await?, &flags.queue);
+    let queue = for_queue(&admin, name, admin.describe_queue(name).await)
+        .await?
+        .summary;
+    let Some(topic) = &queue.dead_letter_topic else {
+        let text = format!(
+            "queue \"{name}\" has no dead-letter topic that you may describe, and only such a queue has an \
+             owner; set one with `tidelog queue alter --dead-letters`"
+        );
+        return Err(Failure::new(Exit::Failed, text).into());
+    };
+    let question = format!(
+        "Copy the dead records of {} to topic {topic} with your rights? Every reader of {topic} will see them.",
+        queue.topics.join(", ")
+    );
+    confirm::ask(flags.confirm, &question)?;
+    admin
+        .alter_queue(name, QueueChange::default().set(DEAD_LETTER_TOPIC, topic))
+        .await?;
+    let Some(owner) = admin.describe_queue_and_owner(name).await?.1 else {
+        let text = format!(
+            "queue \"{name}\" has no owner, because that needs a login and feature level 5; log in, or finalize \
+             the upgrade"
+        );
+        return Err(Failure::new(Exit::Failed, text).into());
+    };
+    let shown = TakeOverOutput {
+        name,
+        owner: &owner,
+        dead_letter_topic: topic,
+    };
+    let sentence = format!("queue {name} copies dead records to topic {topic} with the rights of {owner}");
+    output::done(flags.output.output, &shown, &sentence)
+}
