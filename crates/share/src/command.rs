@@ -35,6 +35,14 @@ pub enum Command {
         /// The last error, if any record was not copied.
         error: Option<Refusal>,
     },
+    /// The result of an [`Effect::Audit`].
+    EndAudit {
+        place: Place,
+        /// The number from the effect.
+        job: u64,
+        /// `None` if the read failed.
+        result: Option<AuditResult>,
+    },
     /// Work that the coordinator schedules itself.
     Tend(QueueId, Task),
 }
@@ -43,7 +51,9 @@ impl Command {
     pub const fn queue(&self) -> QueueId {
         match self {
             Self::Request { queue, .. } | Self::Tend(queue, _) => *queue,
-            Self::TakeOver { place, .. } | Self::DeadLettersWritten { place, .. } => place.queue,
+            Self::TakeOver { place, .. }
+            | Self::DeadLettersWritten { place, .. }
+            | Self::EndAudit { place, .. } => place.queue,
         }
     }
 }
@@ -168,6 +178,14 @@ pub enum CopyResult {
     Refused,
 }
 
+/// The leader's answer to an audit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuditResult {
+    pub log_start: Offset,
+    /// The offsets from the log start on that have no record.
+    pub missing: Vec<Offset>,
+}
+
 /// A step of a queue's own work. Each makes progress or ends the need for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Task {
@@ -183,6 +201,7 @@ pub enum Task {
     Grant,
     Scan(TopicIdPartition),
     CopyDeadLetters(TopicIdPartition),
+    Audit(TopicIdPartition),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -197,6 +216,12 @@ pub enum Effect {
     },
     /// Copies records, and submits [`Command::DeadLettersWritten`] whatever the result.
     CopyDeadLetters(DeadLetters),
+    /// Reads these offsets, which may be none, and submits [`Command::EndAudit`] in any case.
+    Audit {
+        place: Place,
+        job: u64,
+        offsets: Vec<Offset>,
+    },
     /// Cancels the running scan of a place.
     Forget(Place),
     /// Open records were deleted. The driver logs this.

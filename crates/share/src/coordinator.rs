@@ -171,14 +171,14 @@ impl Coordinator {
     }
 
     /// Puts a queue without a task to rest, and forgets what is gone.
-    fn rest(&mut self, id: QueueId, now: Now) {
+    fn rest(&mut self, id: QueueId, at: Circumstances) {
         let Some(queue) = self.queues.get_mut(&id) else {
             return;
         };
         queue.partitions.retain(|_, partition| {
             partition.source != Source::Absent || partition.bounds.is_some() || partition.entry_count() > 0
         });
-        let wake = queue.next_wake(now);
+        let wake = queue.next_wake(at);
         if let Some(old) = std::mem::replace(&mut queue.wake, wake) {
             self.wakes.remove(&(old, id));
         }
@@ -340,7 +340,7 @@ impl Machine for Coordinator {
                 }
             }
             self.changed.remove(&id);
-            self.rest(id, now);
+            self.rest(id, at);
         }
         None
     }
@@ -383,6 +383,14 @@ impl Machine for Coordinator {
                     }),
                 )
             }
+            Command::EndAudit { place, job, .. } => (
+                Vec::new(),
+                Some(Command::EndAudit {
+                    place,
+                    job,
+                    result: None,
+                }),
+            ),
             Command::Tend(..) => (Vec::new(), None),
         };
         RefusalOutcome { effects, then }

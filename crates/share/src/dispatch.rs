@@ -3,7 +3,7 @@
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, TopicIdPartition};
 
-use crate::command::{Acknowledgement, CopyResult, Handout, Outcome, Request};
+use crate::command::{Acknowledgement, AuditResult, CopyResult, Handout, Outcome, Request};
 use crate::ids::{Grant, Span};
 
 /// The extent of a leader's read, among the offsets that it was asked for.
@@ -20,6 +20,17 @@ impl Coverage {
     /// True if an offset that the read did not return has no record (S8).
     pub fn proves_missing(self, offset: Offset) -> bool {
         offset < self.until.max(self.log_start) || mutant::is_on(Mutant::AcceptUnread)
+    }
+
+    /// Compares the offsets that an audit asked for with those that the read returned, in order.
+    pub fn audit(self, mut asked: Vec<Offset>, found: &[Offset]) -> AuditResult {
+        asked.retain(|offset| {
+            *offset >= self.log_start && found.binary_search(offset).is_err() && self.proves_missing(*offset)
+        });
+        AuditResult {
+            log_start: self.log_start,
+            missing: asked,
+        }
     }
 }
 

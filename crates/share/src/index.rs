@@ -128,6 +128,12 @@ impl Index {
         within_key(&self.by_key, key)
     }
 
+    /// True if a later entry has the same key, and is not dead.
+    pub(crate) fn has_newer_of_key(&self, last: Offset, state: &State) -> bool {
+        let newer = |key| self.by_key.range((key, last.next())..=(key, Offset::MAX)).next();
+        self.key(last, state).and_then(newer).is_some()
+    }
+
     /// Returns the acquired entries of a key.
     pub(crate) fn locks_of_key(&self, key: u64) -> impl Iterator<Item = Offset> + use<'_> {
         within_key(&self.key_locks, key)

@@ -13,6 +13,7 @@
 //! - `index`, `line`, `tenants`: find entries by their state, and order them
 //! - `decide`: one file for each kind of decision, made on a `draft` of a list
 //! - `schedule`: the work that it starts by itself
+//! - `audit`: finds open records that the log no longer has
 //!
 //! The *leader* of a partition only reads.
 //!
@@ -42,6 +43,7 @@
 //! - S9: A repeated request for records gets the same ones.
 //! - S10: A partition that has no leader, or just failed a read, is passed over.
 //! - S11: An empty poll can first wait for the scans to reach the leaders' high watermarks.
+//! - S12: A record that the log no longer has leaves the list, even if it is delayed or dead.
 //!
 //! # Invariants
 //!
@@ -58,6 +60,7 @@
 //! - Q12: `retention.ms` deletes nothing that a holding queue has open.
 //! - Q13: No grant passes over a record that it could take and that ranks higher.
 
+mod audit;
 pub mod command;
 mod coordinator;
 mod decide;

@@ -8,6 +8,7 @@ use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset};
 
+use crate::audit::Audit;
 use crate::filters::Filters;
 use crate::limits::Limits;
 use crate::list::List;
@@ -21,6 +22,8 @@ pub(crate) struct Partition {
     pub(crate) list: List,
     pub(crate) finished: BTreeMap<Offset, FinishedEntry>,
     pub(crate) source: Source,
+    pub(crate) is_compacted: bool,
+    pub(crate) audit: Audit,
     pub(crate) scan: Job,
     /// True if the leader may hold back the running scan while no record matches.
     pub(crate) is_scan_lazy: bool,

@@ -62,6 +62,7 @@ impl Queue {
         for own in image.iter().flat_map(|image| &image.topics) {
             let topic = metadata.topic(own.id).or_else(|| metadata.deleted_topic(own.id));
             let Some(topic) = topic else { continue };
+            let is_compacted = topic.is_compacted();
             for (partition, registration) in topic.iter() {
                 let source = match topic.deletion {
                     Some(_) => Source::Deleted,
@@ -73,7 +74,8 @@ impl Queue {
                     },
                 };
                 sources.insert(partition, source);
-                self.partitions.entry(partition).or_default();
+                // A topic that was compacted keeps its gaps.
+                self.partitions.entry(partition).or_default().is_compacted |= is_compacted;
             }
         }
         let rules_of =
@@ -87,7 +89,7 @@ impl Queue {
             if source != partition.source || is_reconfigured {
                 // The running scan may hang at a frozen leader, or use old configs.
                 (partition.source, partition.scan) = (source, Job::default());
-                partition.unread_until = None;
+                (partition.unread_until, partition.audit.running) = (None, None);
                 partition.copy.error = None;
                 partition.retry_copies();
             }

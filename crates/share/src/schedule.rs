@@ -94,12 +94,18 @@ impl Queue {
         }
         let copies = settings.dead_letter_topic.is_some() && partition.copy.may_start(now);
         let has_dead = partition.list.index().counts.dead > 0;
-        (copies && has_dead && partition.uncopied().next().is_some()).then_some(Task::CopyDeadLetters(id))
+        if copies && has_dead && partition.uncopied().next().is_some() {
+            return Some(Task::CopyDeadLetters(id));
+        }
+        partition
+            .next_audit(at)
+            .is_some_and(|due| due <= now)
+            .then_some(Task::Audit(id))
     }
 
     /// Returns the time at which there may be a task again. Call it only when there is none.
-    pub(crate) fn next_wake(&self, now: Now) -> Option<Duration> {
-        let deadline = self.waiters.next_deadline();
+    pub(crate) fn next_wake(&self, at: Circumstances) -> Option<Duration> {
+        let (now, deadline) = (at.now, self.waiters.next_deadline());
         if let Some(until) = self.unwritable_until.filter(|until| *until > now.monotonic) {
             return Some(deadline.map_or(until, |deadline| deadline.min(until)));
         }
@@ -110,6 +116,7 @@ impl Queue {
                 partition.list.next_timer(),
                 expiry.map(|(at_ms, _)| monotonic_at(*at_ms, now)),
                 partition.unread_until,
+                partition.next_audit(at),
                 Some(partition.scan.not_before),
                 Some(partition.copy.not_before),
                 (!refused.is_empty()).then_some(*retry_at),
@@ -124,6 +131,11 @@ impl Queue {
 }
 
 impl Partition {
+    fn next_audit(&self, at: Circumstances) -> Option<Duration> {
+        self.audit
+            .due(&self.list, self.list.entries().len() >= at.max_entries)
+    }
+
     fn upkeep(
         &self,
         id: TopicIdPartition,

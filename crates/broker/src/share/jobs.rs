@@ -101,6 +101,13 @@ impl Replies<Coordinator> for Jobs {
                 let (leaders, rights) = (self.leaders.clone(), Arc::clone(&self.rights));
                 self.spawn(async move { dead_letters::copy(&leaders, &*rights, letters).await });
             }
+            Effect::Audit { place, job, offsets } => {
+                let leaders = self.leaders.clone();
+                self.spawn(async move {
+                    let result = leaders.audit(place.partition, offsets).await.ok();
+                    Command::EndAudit { place, job, result }
+                });
+            }
             Effect::Lost { place, records } => self.log_loss(place, records),
         }
         Ok(())

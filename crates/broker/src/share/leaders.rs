@@ -6,11 +6,12 @@ use std::time::Duration;
 use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_share::Span;
+use tidelog_share::command::AuditResult;
 use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::timeout;
 
-use super::calls::{Answer, Call, QueueRecord, Read, ReadResult, unexpected};
+use super::calls::{Answer, Call, Content, QueueRecord, Read, ReadResult, unexpected};
 use super::leader::{Leader, PUBLISH_TIMEOUT};
 use super::link::Links;
 use super::scans::MAX_SCAN_WAIT;
@@ -56,6 +57,22 @@ impl PartitionLeaders {
             }
         };
         within(Duration::ZERO, leader, reading).await
+    }
+
+    /// Finds the log start, and the offsets among these that have no record.
+    pub(super) async fn audit(
+        &self,
+        partition: TopicIdPartition,
+        offsets: Vec<Offset>,
+    ) -> Result<AuditResult, Refusal> {
+        let spans = offsets.iter().copied().map(Span::of).collect();
+        let read = Read {
+            content: Content::Nothing,
+            ..Read::new(partition, spans, usize::MAX)
+        };
+        let result = self.read(read).await?;
+        let found: Vec<_> = result.records.iter().map(|record| record.offset).collect();
+        Ok(result.coverage.audit(offsets, &found))
     }
 
     /// Makes a leader forget which records its queues allowed it to delete (Q12).

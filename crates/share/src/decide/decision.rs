@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{LeaderEpoch, Offset, QueueId, Refusal, TopicIdPartition};
 
+use crate::audit::Audit;
 use crate::command::{Effect, Reply};
 use crate::draft::Draft;
 use crate::ids::{Place, RequestId, SessionId, Span};
@@ -48,6 +49,7 @@ pub(crate) enum PartitionNote {
     ScanIsLazy(bool),
     CaughtUp(bool),
     Copy(Job),
+    Audit(Audit),
     /// These dead records are not copied again until this time.
     RefusedCopies(Vec<Offset>, Duration),
     UnreadUntil(Duration),
@@ -60,6 +62,7 @@ impl PartitionNote {
             Self::ScanIsLazy(is_lazy) => partition.is_scan_lazy = is_lazy,
             Self::CaughtUp(is_caught_up) => partition.is_caught_up = is_caught_up,
             Self::Copy(job) => partition.copy = job,
+            Self::Audit(audit) => partition.audit = audit,
             Self::RefusedCopies(offsets, until) => {
                 let (refused, retry_at) = &mut partition.refused_copies;
                 if refused.is_empty() {

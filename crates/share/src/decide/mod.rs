@@ -5,11 +5,13 @@
 //! - `acknowledge`: workers' verdicts, and the end of their sessions
 //! - `take_over`: scans and their results
 //! - `bounds`: purges, trims and new starts, and the cleaning after them
+//! - `audit`: records that the log no longer has
 //! - `dead`: records that get no further delivery
 //! - `describe`: reports
 //! - `decision`: what they all build
 
 mod acknowledge;
+mod audit;
 mod bounds;
 mod choose;
 mod dead;
@@ -54,11 +56,13 @@ pub(crate) fn decide(context: &Context<'_>, command: &Command) -> Decision {
         } => {
             builder.dead_letters_written(place.partition, *job, copies, error.as_ref());
         }
+        Command::EndAudit { place, job, result } => builder.end_audit(place.partition, *job, result.as_ref()),
         Command::Tend(_, task) => match *task {
             Task::Drop(partition) => builder.drop_partition(partition),
             Task::Clean(partition) => builder.clean(partition),
             Task::Expire(partition) => builder.expire(partition),
             Task::MakeRoom(partition) => builder.make_room(partition),
+            Task::Audit(partition) => builder.start_audit(partition),
             Task::Grant => builder.serve_waiters(),
             Task::Scan(partition) => builder.start_scan(partition),
             Task::CopyDeadLetters(partition) => builder.start_copy(partition),

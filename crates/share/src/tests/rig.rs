@@ -100,6 +100,7 @@ pub(super) struct Rig {
     pub(super) headers: BTreeMap<u64, (&'static str, String)>,
     pub(super) keys: BTreeMap<u64, String>,
     pub(super) scan: Option<(u64, Scan)>,
+    pub(super) audit: Option<(u64, Vec<Offset>)>,
     pub(super) copies: Option<DeadLetters>,
     replies: BTreeMap<RequestId, Result<Reply, Refusal>>,
     count: u64,
@@ -138,6 +139,7 @@ impl Rig {
             headers: BTreeMap::new(),
             keys: BTreeMap::new(),
             scan: None,
+            audit: None,
             copies: None,
             replies: BTreeMap::new(),
             count: 0,
@@ -214,6 +216,7 @@ impl Rig {
                 }
                 Some(Step::Send(Effect::Scan { job, scan, .. })) => self.scan = Some((job, scan)),
                 Some(Step::Send(Effect::CopyDeadLetters(job))) => self.copies = Some(job),
+                Some(Step::Send(Effect::Audit { job, offsets, .. })) => self.audit = Some((job, offsets)),
                 Some(Step::Send(Effect::Forget(_))) => self.scan = None,
                 Some(Step::Send(Effect::Lost { .. })) => {}
                 None if self.replicates && self.replicated < self.log.len() => {

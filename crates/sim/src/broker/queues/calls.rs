@@ -30,6 +30,7 @@ pub(super) enum Purpose {
     /// Holds the result of a scan that was replaced, until the deadline.
     Late(PartitionIndex, Command),
     ReadDead(PartitionIndex, DeadLetters),
+    Audit(PartitionIndex, Place, u64, Vec<Offset>),
     /// Holds the results so far, and the offsets of the records that are being published.
     Publish(
         PartitionIndex,

@@ -104,7 +104,28 @@ impl Kind for Queues {
                 }
                 process.start_scan(shard, place, job, scan, context);
             }
-            Effect::CopyDeadLetters(letters) => process.read_dead(shard, letters, context),
+            Effect::CopyDeadLetters(letters) => {
+                let spans = letters
+                    .letters
+                    .iter()
+                    .map(|letter| Span::of(letter.offset))
+                    .collect();
+                process.start_read(
+                    (shard, letters.place),
+                    spans,
+                    Purpose::ReadDead(shard, letters),
+                    context,
+                );
+            }
+            Effect::Audit { place, job, offsets } => {
+                let spans = offsets.iter().copied().map(Span::of).collect();
+                process.start_read(
+                    (shard, place),
+                    spans,
+                    Purpose::Audit(shard, place, job, offsets),
+                    context,
+                );
+            }
             Effect::Forget(place) => {
                 process.jobs(shard).map(|jobs| jobs.scans.remove(&place));
             }
@@ -211,6 +232,7 @@ impl Process {
         let answer = response.map_or_else(|| Err(no_leader()), ClientResponse::into_queue_answer);
         if let Purpose::Scan(shard, ..)
         | Purpose::ReadDead(shard, _)
+        | Purpose::Audit(shard, ..)
         | Purpose::Publish(shard, ..)
         | Purpose::Late(shard, _) = purpose
             && !self.jobs(shard).is_some_and(|jobs| jobs.calls.remove(&id))
@@ -241,6 +263,16 @@ impl Process {
                 }
             }
             (Purpose::Late(shard, command), _) => self.submit_to_shard::<Queues>(shard, command, context),
+            (Purpose::Audit(shard, place, job, offsets), answer) => {
+                let result = match answer {
+                    Ok(QueueAnswer::Read(read)) => {
+                        let found: Vec<_> = read.records.iter().map(|record| record.offset).collect();
+                        Some(read.coverage.audit(offsets, &found))
+                    }
+                    _ => None,
+                };
+                self.submit_to_shard::<Queues>(shard, Command::EndAudit { place, job, result }, context);
+            }
             (Purpose::ReadDead(shard, letters), Ok(QueueAnswer::Read(read))) => {
                 self.publish_dead(shard, letters, &read, context);
             }
@@ -291,20 +323,22 @@ impl Process {
         self.start_job((shard, scan.leader), QueueCall::Scan(scan), purpose, context);
     }
 
-    fn read_dead(&mut self, shard: PartitionIndex, letters: DeadLetters, context: &mut Context) {
-        let partition = letters.place.partition;
+    fn start_read(
+        &mut self,
+        (shard, place): (PartitionIndex, Place),
+        spans: Vec<Span>,
+        purpose: Purpose,
+        context: &mut Context,
+    ) {
+        let partition = place.partition;
         // Without a leader the call goes to this broker, which refuses it.
         let (leader, leader_epoch) = self.leader_of(partition).unwrap_or((self.broker, LeaderEpoch(0)));
         let read = QueueCall::Read {
             partition,
             leader_epoch,
-            spans: letters
-                .letters
-                .iter()
-                .map(|letter| Span::of(letter.offset))
-                .collect(),
+            spans,
         };
-        self.start_job((shard, leader), read, Purpose::ReadDead(shard, letters), context);
+        self.start_job((shard, leader), read, purpose, context);
     }
 
     fn publish_dead(
