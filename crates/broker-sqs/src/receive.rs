@@ -106,7 +106,7 @@ async fn message(call: &Call<'_>, queue: &Queue, delivered: &QueueMessage, reque
     let (record, is_fifo) = (&delivered.record, queue.is_fifo());
     let wanted = &request.system_attributes;
     let mut first_ms = None;
-    if delivered.delivery > 1 && wanted.includes(FIRST_RECEIVE) {
+    if wanted.includes(FIRST_RECEIVE) {
         first_ms = call.queues().first_delivery_ms(delivered).await;
     }
     let header = |name| as_text(record.header(name)?.as_bytes());

@@ -278,4 +278,6 @@ pub struct AcquiredRange {
     pub span: Span,
     /// The number of this delivery, from 1.
     pub delivery: u32,
+    /// Time of the first delivery in milliseconds since 1970, or 0 from an older coordinator.
+    pub first_delivery_ms: i64,
 }

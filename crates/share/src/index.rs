@@ -20,6 +20,8 @@ pub(crate) struct Rules {
     is_ordered: bool,
     pub(crate) is_fair: bool,
     max_priority: u8,
+    backoff: Duration,
+    max_backoff: Duration,
 }
 
 impl Rules {
@@ -29,7 +31,15 @@ impl Rules {
             is_ordered: settings.ranking.orders_by_key,
             is_fair: settings.ranking.tenant.is_some(),
             max_priority: settings.ranking.max_priority,
+            backoff: settings.backoff,
+            max_backoff: settings.max_backoff,
         }
+    }
+
+    /// Returns the queue's pause after this many deliveries. It doubles with each.
+    pub(crate) fn backoff(self, deliveries: u32) -> Duration {
+        let factor = 2_u32.saturating_pow(deliveries.saturating_sub(1));
+        self.backoff.saturating_mul(factor).min(self.max_backoff)
     }
 }
 
@@ -38,6 +48,8 @@ impl Rules {
 pub(crate) struct Index {
     pub(crate) now: Duration,
     pub(crate) rules: Rules,
+    /// The wall time at the monotonic time zero, for locks that ended before the list was loaded.
+    pub(crate) origin_ms: i64,
     /// Entries below this offset count as having no key. Only a mutant sets it.
     pub(crate) keyless_below: Offset,
     pub(crate) counts: Counts,
@@ -71,11 +83,13 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    pub(crate) fn new(now: Duration, rules: Rules, keyless_below: Offset) -> Self {
+    /// Returns an empty index for the same list.
+    pub(crate) fn emptied(&self, now: Duration, rules: Rules) -> Self {
         Self {
             now,
             rules,
-            keyless_below,
+            origin_ms: self.origin_ms,
+            keyless_below: self.keyless_below,
             ..Self::default()
         }
     }
@@ -107,10 +121,26 @@ impl Index {
         Some(limit.saturating_sub(state.deliveries))
     }
 
+    /// Returns the end of a record's lock or delay. A lock that has ended is followed by the
+    /// back-off, like a release. That takes no write, and the receipt stays good (S2).
+    pub(crate) fn hidden_until(&self, state: &State) -> Duration {
+        let visible = state.visible;
+        let has_lapsed = state.holder.is_some() && visible.at_ms > 0 && visible.monotonic <= self.now;
+        if !has_lapsed || self.deliveries_left(state) == Some(0) || self.rules.backoff.is_zero() {
+            return visible.monotonic;
+        }
+        let backoff = self.rules.backoff(state.deliveries);
+        if !visible.monotonic.is_zero() {
+            return visible.monotonic + backoff;
+        }
+        let end_ms = visible.at_ms.saturating_add(backoff.as_millis() as i64);
+        Duration::from_millis(end_ms.saturating_sub(self.origin_ms).max(0) as u64)
+    }
+
     /// Returns the delivery that a record can get now, its key aside.
     pub(crate) fn attempt(&self, state: &State) -> Option<Attempt> {
         match (state.deliveries, self.deliveries_left(state)) {
-            _ if state.dead.is_some() || state.visible.monotonic > self.now => None,
+            _ if state.dead.is_some() || self.hidden_until(state) > self.now => None,
             (0, _) => Some(Attempt::First),
             (_, Some(0)) => None,
             (_, Some(1)) if !mutant::is_on(Mutant::BatchLastDelivery) => Some(Attempt::Last),
@@ -154,8 +184,9 @@ impl Index {
             self.lane(state),
             state.is_acquired(self.now),
         );
-        if state.visible.monotonic > self.now {
-            put(&mut self.timers, (state.visible.monotonic, last), adds);
+        let hidden_until = self.hidden_until(state);
+        if hidden_until > self.now {
+            put(&mut self.timers, (hidden_until, last), adds);
             count(if is_acquired {
                 &mut self.counts.acquired
             } else {

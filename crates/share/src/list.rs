@@ -77,6 +77,7 @@ impl List {
                 .last()
                 .map_or(Offset::ZERO, |last| last.next());
         }
+        self.index.origin_ms = now.wall_ms.saturating_sub(now.monotonic.as_millis() as i64);
         self.rebuild(now.monotonic, self.index.rules);
     }
 
@@ -87,7 +88,7 @@ impl List {
     }
 
     fn rebuild(&mut self, now: Duration, rules: Rules) {
-        self.index = Index::new(now, rules, self.index.keyless_below);
+        self.index = self.index.emptied(now, rules);
         for (last, entry) in &self.entries {
             if let Some(key) = self.index.file(*last, entry, true) {
                 self.index.line_up(key, &self.entries);

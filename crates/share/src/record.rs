@@ -134,6 +134,15 @@ impl Visibility {
         }
     }
 
+    /// Returns the end of a lock that ends now.
+    pub(crate) const fn now(now: Now) -> Self {
+        Self {
+            at_ms: now.wall_ms,
+            wait_ms: 0,
+            monotonic: now.monotonic,
+        }
+    }
+
     /// Returns a time on the wall clock.
     pub(crate) fn at(at_ms: i64, now: Now) -> Self {
         if at_ms <= now.wall_ms {

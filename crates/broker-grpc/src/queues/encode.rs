@@ -28,6 +28,7 @@ pub(super) fn messages(
                        receipt,
                        delivery,
                        record,
+                       ..
                    }| {
         let topic = kept_topic(image, receipt.partition.topic_id);
         v1::QueueMessage {

@@ -139,6 +139,8 @@ pub struct Message {
     pub receipt: Receipt,
     /// The number of this delivery, from 1.
     pub delivery: u32,
+    /// Time of the first delivery in milliseconds since 1970, or 0 from an older coordinator.
+    pub first_delivery_ms: i64,
     pub record: QueueRecord,
 }
 
@@ -354,10 +356,11 @@ impl Session {
                 epoch: handout.epoch,
                 grant,
             };
-            let delivery = ranges.peek()?.delivery;
+            let range = ranges.peek()?;
             Some(Message {
                 receipt,
-                delivery,
+                delivery: range.delivery,
+                first_delivery_ms: range.first_delivery_ms,
                 record,
             })
         })

@@ -75,7 +75,7 @@ pub struct QueueSettings {
     /// Maximum number of acquired records of one partition.
     pub max_locks: u32,
     pub start: QueueStart,
-    /// Pause after a record's first release. It doubles with each delivery, up to `max_backoff`.
+    /// Pause after a record's first failure. It doubles with each delivery, up to `max_backoff`.
     pub backoff: Duration,
     pub max_backoff: Duration,
     /// Time from a record's timestamp until its first delivery.

@@ -11,6 +11,7 @@ use tidelog_types::{Offset, Refusal, TopicIdPartition};
 use super::decision::{Builder, Note, PartitionNote};
 use crate::command::{Acknowledgement, Outcome};
 use crate::ids::{SessionId, Span};
+use crate::index::Rules;
 use crate::limits::{MAX_ACKNOWLEDGED_RECORDS, MAX_HELD_RECEIPTS, UNREADABLE_PAUSE};
 use crate::record::{DeadCause, Fate, State, Visibility};
 use crate::refusals::{self, stale};
@@ -104,7 +105,7 @@ impl Builder<'_> {
                 {
                     state.dead = Some(DeadCause::DeliveryLimit);
                 } else {
-                    let delay = delay.unwrap_or_else(|| backoff(settings, state.deliveries));
+                    let delay = delay.unwrap_or_else(|| Rules::of(settings).backoff(state.deliveries));
                     state.visible = Visibility::after(delay, now);
                 }
             }
@@ -113,6 +114,10 @@ impl Builder<'_> {
                 give_back(&mut state, reason.as_ref());
                 state.dead = Some(DeadCause::Rejected);
             }
+            // The back-off counts from the end of the lock.
+            Outcome::Renew {
+                lock: Some(Duration::ZERO),
+            } if !settings.backoff.is_zero() => state.visible = Visibility::now(now),
             Outcome::Renew { lock } => state.visible = Visibility::after(lock.unwrap_or(settings.lock), now),
             Outcome::Unused | Outcome::Unread => {
                 give_back(&mut state, None);
@@ -239,10 +244,4 @@ fn give_back(state: &mut State, reason: Option<&Arc<str>>) {
     if let Some(reason) = reason {
         state.reason = Some(Arc::clone(reason));
     }
-}
-
-/// Returns the queue's pause after this many deliveries. It doubles with each.
-fn backoff(settings: &QueueSettings, deliveries: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(deliveries.saturating_sub(1));
-    settings.backoff.saturating_mul(factor).min(settings.max_backoff)
 }

@@ -86,14 +86,18 @@ pub(super) fn record(context: &Context<'_>, id: TopicIdPartition, offset: Offset
     let open = partition.list.within(Span::of(offset)).next();
     if let Some((_, state)) = open.filter(|_| offset >= bounds.start) {
         let now = context.at.now;
-        let left = state.visible.monotonic.saturating_sub(now.monotonic);
+        let left = partition
+            .list
+            .index()
+            .hidden_until(state)
+            .saturating_sub(now.monotonic);
         let phase = match state.dead {
             Some(cause) => Phase::Dead(cause),
             None if left.is_zero() => partition
                 .list
                 .blocker(offset)
                 .map_or(Phase::Available, Phase::Behind),
-            None if state.holder.is_some() => Phase::Acquired,
+            None if state.is_acquired(now.monotonic) => Phase::Acquired,
             None => Phase::Delayed,
         };
         let holder = state.holder.filter(|_| phase == Phase::Acquired);

@@ -77,6 +77,7 @@ impl Builder<'_> {
                     partition: *id,
                     span,
                     delivery: state.deliveries,
+                    first_delivery_ms: state.first_delivery_ms,
                 });
             }
         }
@@ -232,13 +233,14 @@ impl Builder<'_> {
             holder: Some(acquire.session),
             ..state.clone()
         };
-        let delivery = state.deliveries;
+        let (delivery, first_delivery_ms) = (state.deliveries, state.first_delivery_ms);
         self.list(partition).set(span, Some(state));
         self.totals.deliveries += span.count();
         AcquiredRange {
             partition,
             span,
             delivery,
+            first_delivery_ms,
         }
     }
 }

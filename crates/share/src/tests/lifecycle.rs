@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidelog_cluster::queue::QueueSettings;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
-use super::rig::{Rig, metadata, place};
+use super::rig::{LOCK, Rig, metadata, place};
 use super::{REJECT, RELEASE};
 use crate::command::{CopyResult, Outcome};
 use crate::record::{DeadCause, Fate};
@@ -282,4 +282,43 @@ fn second_copy_of_a_dead_letter_opens_no_accepted_record() {
     let reply = rig.call(reopen);
     assert!(matches!(&reply, Reply::Acknowledged(all) if all[0].1.code == ErrorCode::InvalidRecordState));
     assert_eq!(rig.phase(0), Phase::Done(Some(Fate::Accepted)));
+}
+
+#[test]
+fn backoff_follows_the_end_of_a_lock_and_keeps_the_receipt() {
+    let backoff = 200 * SECOND;
+    let mut rig = Rig::new(
+        QueueSettings {
+            backoff,
+            ..QueueSettings::default()
+        },
+        1,
+    );
+    let is_due_in = |rig: &mut Rig, seconds: u32| {
+        rig.pass((seconds - 1) * SECOND);
+        assert_eq!((rig.phase(0), rig.counts()), (Phase::Delayed, [0, 0, 1, 0]));
+        assert_eq!(rig.receive(2, 1).records(), []);
+        rig.pass(SECOND);
+        assert_eq!(rig.counts(), [1, 0, 0, 0]);
+    };
+    rig.receive(1, 1);
+    rig.pass(LOCK);
+    is_due_in(&mut rig, 200);
+    let got = rig.receive(1, 1);
+    assert!(rig.ack(
+        &got,
+        0,
+        Outcome::Renew {
+            lock: Some(Duration::ZERO)
+        }
+    ));
+    is_due_in(&mut rig, 400);
+    rig.receive(1, 1);
+    rig.pass(LOCK + backoff);
+    rig.fail_over(0);
+    is_due_in(&mut rig, 600);
+    let got = rig.receive(1, 1);
+    rig.pass(LOCK + SECOND);
+    assert!(rig.ack(&got, 0, Outcome::Accept));
+    assert_eq!(rig.counts(), [0; 4]);
 }

@@ -79,6 +79,9 @@ impl QueueService {
     /// Returns the time of a received record's first delivery, in milliseconds since 1970, if its
     /// coordinator reports it soon.
     pub async fn first_delivery_ms(&self, message: &Message) -> Option<i64> {
+        if message.first_delivery_ms > 0 {
+            return Some(message.first_delivery_ms);
+        }
         let receipt = message.receipt;
         let request = Request::Inspect(receipt.partition, receipt.offset);
         let coordinators = self.shared.dispatcher.coordinators();

@@ -62,6 +62,7 @@ fn handout_to(handout: Handout) -> peer::ShareHandout {
     let range = |one: AcquiredRange| peer::ShareAcquired {
         range: Some(range_to((one.partition, one.span))),
         delivery: one.delivery,
+        first_delivery_ms: one.first_delivery_ms,
     };
     let (hindered, hindrance) = handout.hindrance.unzip();
     peer::ShareHandout {
@@ -81,6 +82,7 @@ fn handout_from(handout: peer::ShareHandout) -> Option<Handout> {
             partition,
             span,
             delivery,
+            first_delivery_ms: one.first_delivery_ms,
         })
     };
     let hindered = handout.hindered.as_ref().and_then(partition_from);

@@ -185,6 +185,7 @@ fn replies() -> Vec<Reply> {
             epoch: LeaderEpoch(1),
             lock: SECOND,
             ranges: vec![AcquiredRange {
+                first_delivery_ms: 9,
                 partition: partition(),
                 span: SPAN,
                 delivery: 2,
