@@ -1,5 +1,6 @@
 //! A queue's entry in the cluster metadata. Its records' states are in its coordinator.
 
+pub mod changes;
 pub mod configs;
 mod extras;
 pub mod filter;

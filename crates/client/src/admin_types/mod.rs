@@ -156,7 +156,8 @@ impl NewPartitions {
     }
 
     /// Allows adding partitions to a compacted topic. If a key then maps to a different partition,
-    /// its last record stays in the old partition forever.
+    /// its last record stays in the old partition forever. A topic with message ids, or with a
+    /// queue that has order per key, needs this too.
     #[must_use]
     pub const fn force(mut self, force: bool) -> Self {
         self.force = force;

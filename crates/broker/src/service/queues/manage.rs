@@ -11,12 +11,13 @@ use tidelog_cluster::decide::queue_exists;
 use tidelog_cluster::image::{MetadataIndex, TopicImage};
 use tidelog_cluster::level;
 use tidelog_cluster::proposal::{self, Proposal};
+use tidelog_cluster::queue::changes::{prepare, prepare_new};
 use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, START, SUBJECTS};
 use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueSettings};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::printable::is_printable;
-use tidelog_types::{ErrorCode, GroupId, PartitionRegistration, QueueId, Refusal, TopicName};
+use tidelog_types::{ErrorCode, GroupId, Isolation, PartitionRegistration, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -99,7 +100,7 @@ impl QueueService {
         new.configs
             .entry(RETENTION_HOLD.to_owned())
             .or_insert_with(|| "true".to_owned());
-        let settings = QueueSettings::validated(&new.configs)?;
+        let settings = prepare_new(&mut new.configs)?;
         let find = |topic: &TopicRef| {
             if settings.holds_retention {
                 tolerate(
@@ -311,20 +312,18 @@ impl QueueService {
         &self,
         caller: &Caller,
         name: &GroupId,
-        (changes, creates_dead_letters): (ConfigChanges, bool),
+        (mut changes, creates_dead_letters): (ConfigChanges, bool),
         within: Duration,
     ) -> Result<(), Refusal> {
         let deadline = Instant::now() + within;
         let (image, queue) = self.find(caller, Operation::AlterConfigs, name)?;
         let topics: Vec<_> = topics_of(&image, &queue).cloned().collect();
+        let settings = prepare(&queue, &mut changes.set, &mut changes.remove)?;
         let set = QueueSettings::validated(&changes.set)?;
         let authorize = || authorize_settings(caller, name, &topics, &set);
         authorize()?;
         if creates_dead_letters {
-            let mut all = queue.configs.clone();
-            all.retain(|name, _| !changes.remove.contains(name));
-            all.extend(changes.set.clone());
-            self.create_dead_letters(caller, (name, &topics), &QueueSettings::trusted(&all), deadline)
+            self.create_dead_letters(caller, (name, &topics), &settings, deadline)
                 .await?;
         }
         let mut changed = changes.set.keys().chain(&changes.remove);
@@ -383,7 +382,10 @@ impl QueueService {
             );
             return Err(invalid(text));
         }
-        let readable = self.readable(&image, &[&queue], PATIENCE).await;
+        // Records that wait behind an open transaction must not come afterwards.
+        let readable = self
+            .readable_with(Isolation::Uncommitted, &image, &[&queue], PATIENCE)
+            .await;
         if let Some(partition) = unanswered(&image, &queue, &readable) {
             let text = format!(
                 "queue \"{name}\" was not purged, because the leader of {partition} did not answer; retry, \

@@ -8,8 +8,9 @@ use std::time::Duration;
 use tidelog_cluster::command::{AlterQueue, CreateQueue, NewExtras};
 use tidelog_cluster::configs::EffectiveConfig;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::queue::QueueImage;
+use tidelog_cluster::queue::changes::prepare_new;
 use tidelog_cluster::queue::configs;
-use tidelog_cluster::queue::{QueueImage, QueueSettings};
 use tidelog_cluster::{level, proposal};
 use tidelog_share::Request;
 use tidelog_types::{
@@ -164,7 +165,7 @@ impl QueueService {
             .remove
             .iter()
             .try_for_each(|name| configs::check_name(name))?;
-        let settings = QueueSettings::validated(&changes.set)?;
+        let settings = prepare_new(&mut changes.set.clone())?;
         let authorize = || authorize_settings(caller, name, &[], &settings);
         authorize()?;
         let is_missing = self.image().queue_by_name(name).is_none();

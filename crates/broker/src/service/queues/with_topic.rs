@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidelog_cluster::command::{AlterQueue, CreateQueue, ExtrasChange, NewExtras};
 use tidelog_cluster::decide::queue_exists;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::queue::changes::{prepare, prepare_new};
 use tidelog_cluster::queue::configs::START;
 use tidelog_cluster::queue::{QueueImage, QueueSettings};
 use tidelog_cluster::{level, proposal};
@@ -82,7 +83,7 @@ impl QueueService {
                 "the name {name} is reserved for the cluster itself; choose another"
             )));
         }
-        let settings = QueueSettings::validated(&configs)?;
+        let settings = prepare_new(&mut configs)?;
         let existing = image.topic_by_name(&topic_name);
         let authorize = || {
             caller.authorize_group(Operation::AlterConfigs, &name)?;
@@ -176,6 +177,7 @@ impl QueueService {
         let deadline = Instant::now() + within;
         let (image, queue) = self.find(caller, Operation::AlterConfigs, name)?;
         let topics: Vec<_> = topics_of(&image, &queue).cloned().collect();
+        prepare(&queue, &mut changes.configs.set, &mut changes.configs.remove)?;
         let set = QueueSettings::validated(&changes.configs.set)?;
         let authorize = || authorize_settings(caller, name, &topics, &set);
         authorize()?;

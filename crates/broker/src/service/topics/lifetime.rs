@@ -175,6 +175,37 @@ impl TopicService {
         Ok((topics, shown.next().is_some()))
     }
 
+    /// Refuses more partitions if order or deduplication relies on each key's partition.
+    fn check_keys_may_move(&self, caller: &Caller, topic: &TopicImage) -> Result<(), Refusal> {
+        let image = self.metadata.image();
+        let mut queues = image.queues.values();
+        let ordered = queues.find(|queue| queue.settings.ranking.orders_by_key && queue.has_topic(topic.id));
+        let (mut harms, mut waits) = (Vec::new(), Vec::new());
+        if let Some(queue) = ordered {
+            harms.push(if caller.may_on_group(Operation::Describe, &queue.name) {
+                format!("queue \"{}\" would lose their order", queue.name)
+            } else {
+                "a queue would lose their order".to_owned()
+            });
+            waits.push("the queue is empty");
+        }
+        if !topic.configs.message_id_window().is_zero() {
+            harms.push("repeated message ids would be stored again".to_owned());
+            waits.push("no send will be repeated");
+        }
+        if harms.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "adding partitions to topic {} is unsafe, because keys would move, so {}; stop its producers, wait \
+             until {}, and use --force on the command line",
+            topic.name,
+            harms.join(" and "),
+            waits.join(" and ")
+        );
+        Err(Refusal::new(ErrorCode::PolicyViolation, text))
+    }
+
     fn growth(
         &self,
         caller: &Caller,
@@ -189,6 +220,9 @@ impl TopicService {
                 found.name
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+        }
+        if !new.force {
+            self.check_keys_may_move(caller, &found)?;
         }
         let is_placed = !new.replicas.is_empty();
         let command = AddPartitions {

@@ -17,8 +17,8 @@ pub(crate) struct Flags {
     /// The new total number of partitions; must be higher than the current one
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     to: u32,
-    /// Allow this for a compacted topic: keys that move to another partition keep their last record
-    /// in the old one forever
+    /// Allow this although keys move to other partitions: a compacted topic then keeps their old
+    /// values, a queue loses their order, and their message ids are forgotten
     #[arg(long)]
     force: bool,
     /// Validate the request without changing anything

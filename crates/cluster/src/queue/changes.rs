@@ -1,0 +1,128 @@
+//! Completes and checks a request's configs before it becomes a command. Stored commands must be
+//! decided as they always were, so these rules apply only to new requests.
+
+use std::collections::BTreeMap;
+
+use tidelog_types::{ErrorCode, Refusal};
+
+use super::QueueImage;
+use super::configs::{BACKOFF_MS, DELAY_MS, MAX_BACKOFF_MS, QueueSettings, RETENTION_HOLD, TIME_TO_LIVE_MS};
+
+/// Prepares the configs of a new queue, and returns their meaning.
+pub fn prepare_new(configs: &mut BTreeMap<String, String>) -> Result<QueueSettings, Refusal> {
+    complete(BTreeMap::new(), configs)
+}
+
+/// Prepares a change, and returns the queue's settings after it.
+pub fn prepare(
+    queue: &QueueImage,
+    set: &mut BTreeMap<String, String>,
+    remove: &mut Vec<String>,
+) -> Result<QueueSettings, Refusal> {
+    // A queue of Kafka's or SQS's clients begins without a hold. Any other has it stored.
+    let holds_by_default = !queue.follows_members
+        && queue.extras.own_topic.is_none()
+        && queue.configs.contains_key(RETENTION_HOLD);
+    if holds_by_default
+        && !set.contains_key(RETENTION_HOLD)
+        && remove.iter().any(|name| name == RETENTION_HOLD)
+    {
+        remove.retain(|name| name != RETENTION_HOLD);
+        set.insert(RETENTION_HOLD.to_owned(), "true".to_owned());
+    }
+    let mut kept = queue.configs.clone();
+    kept.retain(|name, _| !remove.contains(name));
+    let settings = complete(kept, set)?;
+    remove.retain(|name| name != MAX_BACKOFF_MS || !set.contains_key(name));
+    Ok(settings)
+}
+
+fn complete(
+    mut all: BTreeMap<String, String>,
+    set: &mut BTreeMap<String, String>,
+) -> Result<QueueSettings, Refusal> {
+    QueueSettings::validated(set)?;
+    all.extend(set.clone());
+    let mut settings = QueueSettings::trusted(&all);
+    // The default maximum must not shorten the pause that was asked for.
+    if let Some(backoff) = set
+        .get(BACKOFF_MS)
+        .filter(|_| settings.backoff > settings.max_backoff && !all.contains_key(MAX_BACKOFF_MS))
+    {
+        set.insert(MAX_BACKOFF_MS.to_owned(), backoff.clone());
+        settings.max_backoff = settings.backoff;
+    }
+    let sets_times = set.contains_key(DELAY_MS) || set.contains_key(TIME_TO_LIVE_MS);
+    if let Some(time_to_live) = settings
+        .time_to_live
+        .filter(|time| sets_times && *time <= settings.delay)
+    {
+        let text = format!(
+            "every record would expire before its delivery, because {TIME_TO_LIVE_MS}={} is not above \
+             {DELAY_MS}={}, and both count from the record's timestamp; raise the time to live, or lower the delay",
+            time_to_live.as_millis(),
+            settings.delay.as_millis()
+        );
+        return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+    }
+    Ok(settings)
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_types::QueueId;
+
+    use super::*;
+    use crate::queue::QueueExtras;
+
+    fn one(name: &str, value: &str) -> BTreeMap<String, String> {
+        [(name.to_owned(), value.to_owned())].into()
+    }
+
+    fn queue(configs: BTreeMap<String, String>, follows_members: bool) -> QueueImage {
+        QueueImage {
+            id: QueueId::from_slice(&[1; 16]).unwrap(),
+            name: "payment".parse().unwrap(),
+            topics: Vec::new(),
+            follows_members,
+            settings: QueueSettings::trusted(&configs),
+            configs,
+            extras: QueueExtras::default(),
+        }
+    }
+
+    #[test]
+    fn deleted_hold_returns_to_the_default_of_its_queue() {
+        for (value, is_from_kafka) in [("true", false), ("false", false), ("true", true)] {
+            let (mut set, mut remove) = (BTreeMap::new(), vec![RETENTION_HOLD.to_owned()]);
+            let settings = prepare(
+                &queue(one(RETENTION_HOLD, value), is_from_kafka),
+                &mut set,
+                &mut remove,
+            );
+            assert_eq!(settings.unwrap().holds_retention, !is_from_kafka);
+            assert_eq!(
+                (set.is_empty(), remove.is_empty()),
+                (is_from_kafka, !is_from_kafka)
+            );
+        }
+    }
+
+    #[test]
+    fn time_to_live_must_outlast_the_delay() {
+        let mut stored = queue(one(DELAY_MS, "3000"), false);
+        let takes =
+            |queue: &QueueImage, name, value| prepare(queue, &mut one(name, value), &mut Vec::new()).is_ok();
+        assert!(!takes(&stored, TIME_TO_LIVE_MS, "3000") && takes(&stored, TIME_TO_LIVE_MS, "4000"));
+        stored.configs.extend(one(TIME_TO_LIVE_MS, "2000"));
+        assert!(takes(&stored, BACKOFF_MS, "1") && !takes(&stored, DELAY_MS, "2500"));
+        assert!(prepare_new(&mut stored.configs).is_err());
+    }
+
+    #[test]
+    fn long_backoff_raises_the_default_maximum() {
+        let mut configs = one(BACKOFF_MS, "3600000");
+        prepare_new(&mut configs).unwrap();
+        assert_eq!(configs[MAX_BACKOFF_MS], "3600000");
+    }
+}
