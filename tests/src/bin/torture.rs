@@ -85,6 +85,10 @@ fn print(report: &Report, took: Duration) {
         );
     }
     println!(
+        "  redriven through SQS {} of {} orders, and a group found none twice",
+        report.redrives.redriven, report.redrives.orders
+    );
+    println!(
         "{} schemas kept their ids, and their topic stored no bad record",
         report.schemas
     );

@@ -9,6 +9,7 @@
 //!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
 //!    trimmed, extended, deleted, restored and recreated. A queue's [`workers`] work off the first.
 //!    Two [`ordered`] queues have message ids, and one of them is used through SQS.
+//!    In [`redrives`], SQS moves dead letters back while a group reads their topic.
 //!    [`copiers`] in Rust, librdkafka and Java use transactions. The [`registrar`] adds schemas.
 //! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
@@ -35,6 +36,7 @@ pub mod nemesis;
 pub mod ordered;
 pub mod readers;
 pub mod recorder;
+pub mod redrives;
 pub mod registrar;
 mod reshape;
 mod rollback;
@@ -72,6 +74,7 @@ use nemesis::{Fault, Nemesis};
 use ordered::{OrderedCounts, OrderedQueues};
 use readers::Readers;
 use recorder::Recorder;
+use redrives::{RedriveCounts, Redrives};
 use security::{Churn, Security};
 use senders::Senders;
 use workers::{QueueCounts, Workers};
@@ -168,6 +171,7 @@ pub struct Report {
     pub queue: QueueCounts,
     /// The counts of each queue with order per key.
     pub ordered: Vec<(&'static str, OrderedCounts)>,
+    pub redrives: RedriveCounts,
     /// The results of the programs with transactions.
     pub copies: Vec<CopyCounts>,
     /// Number of schemas that were registered.
@@ -212,6 +216,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let workers = Workers::start(&client, &topic, &recorder, plan.seed).await?;
     let sqs = Arc::new(sqs::connect(&cluster, &client, plan.security).await?);
     let mut ordered = OrderedQueues::start(&client, Arc::clone(&sqs), &stop).await?;
+    let mut redrives = Redrives::start(&client, sqs, &stop).await?;
     let mut copiers = Copiers::start(&client, clients.libraries(plan.security)?, &stop).await?;
     let mut registrar = registrar::Registrar::start(&client, &stop).await?;
     let senders = Senders::start(&clients, &topic, &recorder, &stop);
@@ -234,6 +239,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 changes.failed().boxed_local(),
                 churn.failed().boxed_local(),
                 ordered.failed().boxed_local(),
+                redrives.failed().boxed_local(),
                 copiers.failed().boxed_local(),
                 registrar.failed().boxed_local(),
             ]) => {
@@ -261,6 +267,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         members,
         workers,
         ordered,
+        redrives,
         copiers,
         registrar,
         stop,

@@ -56,6 +56,7 @@ pub struct ActiveRun {
     /// Workers of the queue.
     pub workers: Workers,
     pub ordered: OrderedQueues,
+    pub redrives: super::redrives::Redrives,
     pub copiers: Copiers,
     pub registrar: super::registrar::Registrar,
     /// Stops the producers and readers.
@@ -112,6 +113,7 @@ impl ActiveRun {
         .await?;
         let queue = self.workers.settle().await?;
         let ordered = self.ordered.settle().await?;
+        let redrives = self.redrives.settle().await?;
         let copies = self.copiers.settle().await?;
         let schemas = self.registrar.settle().await?;
         self.members.leave().await?;
@@ -134,6 +136,7 @@ impl ActiveRun {
             delivered: self.members.delivered(),
             queue,
             ordered,
+            redrives,
             copies,
             schemas,
             keyed,
