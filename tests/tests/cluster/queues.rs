@@ -2,7 +2,9 @@
 //! each with a topic and a queue of its own.
 
 mod command_line;
+mod dead_letters;
 mod faults;
+mod following;
 mod library;
 mod orders;
 mod protocols;
@@ -12,6 +14,7 @@ mod sqs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::future::{LocalBoxFuture, join_all};
 use tidelog_client::{
     Acknowledgement, Admin, Client, NewQueue, NewTopic, Outcome, Producer, QueueMessage, ReceiveOptions,
     Record, RecordPosition, RecordStatus,
@@ -30,6 +33,15 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T> {
 
 async fn connect(cluster: &Cluster) -> Result<Client> {
     Ok(Client::builder(cluster.bootstrap()).connect().await?)
+}
+
+/// Runs stories side by side, and reports all that fail.
+async fn run_all<const N: usize>(stories: [(&'static str, LocalBoxFuture<'_, Result<()>>); N]) -> Result<()> {
+    let results = join_all(stories.map(async |(name, story)| story.await.context(name))).await;
+    let failures = results.into_iter().filter_map(Result::err);
+    let failures: Vec<String> = failures.map(|error| format!("{error:#}")).collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
 }
 
 /// A queue on a topic of one partition. Both have the same name.

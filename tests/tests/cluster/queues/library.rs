@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use futures::future::{FutureExt, join_all, try_join_all};
+use futures::future::{FutureExt, try_join_all};
 use tidelog_client::{
     Acknowledgement, Client, ConfigChange, ErrorCode, HistoryQuery, NewQueue, NewTopic, Outcome, QueueChange,
     ReceiveOptions, Record, RecordPosition, RecordState, Redrive,
@@ -13,7 +13,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
 use tidelog_tests::wait;
 
-use super::{HOUR, Queue, TIMEOUT, connect, release, within};
+use super::{HOUR, Queue, TIMEOUT, connect, release, run_all, within};
 
 const ATTEMPTS: &str = "share.delivery.count.limit";
 const HOUR_MS: i64 = 3_600_000;
@@ -48,11 +48,7 @@ async fn records_are_retried_delayed_and_put_aside() -> Result<()> {
         ("history", history(client, &cluster).boxed_local()),
         ("bad input", bad_input(client).boxed_local()),
     ];
-    let results = join_all(stories.map(async |(name, story)| story.await.context(name))).await;
-    let failures = results.into_iter().filter_map(Result::err);
-    let failures: Vec<String> = failures.map(|error| format!("{error:#}")).collect();
-    ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(())
+    run_all(stories).await
 }
 
 async fn life_cycle(client: &Client) -> Result<()> {

@@ -1,0 +1,307 @@
+//! A dead letter concerns only its queue, and gives no way round a right.
+
+use anyhow::{Context, Result, ensure};
+use futures::FutureExt;
+use serde_json::{Value, json};
+use tidelog_client::{Client, Compression, ConfigChange, NewQueue, Outcome, QueueChange, Record, Redrive};
+use tidelog_tests::cluster::{Cluster, http_get};
+use tidelog_tests::program::{Program, refused, stderr};
+use tidelog_tests::secure::{self, Mode};
+use tidelog_tests::sqs::client::{SqsClient, arn};
+use tidelog_tests::{sqs, wait};
+
+use super::{HOUR, Queue, TIMEOUT, connect, run_all};
+
+impl Queue {
+    /// Creates a queue whose dead letters go to `NAME-dead`.
+    async fn with_letters(client: &Client, name: &'static str, configs: &[(&str, &str)]) -> Result<Self> {
+        let queue = Self::create(client, name, configs).await?;
+        let change = QueueChange::default().dead_letters(format!("{name}-dead"));
+        queue.admin.alter_queue(name, change).await?;
+        Ok(queue)
+    }
+
+    fn record(&self, value: &'static str) -> Record {
+        Record::to(self.name).key(value).value(value)
+    }
+
+    /// Sends a record, and makes a dead letter of it.
+    async fn kill(&self, record: Record) -> Result<()> {
+        self.producer.send(record).await?;
+        let (message, reason) = (self.next(HOUR).await?, String::new());
+        self.acknowledge(&message.receipt, Outcome::Reject { reason })
+            .await?;
+        self.until_counts([0; 4]).await
+    }
+
+    async fn end_of(&self, topic: &str) -> Result<u64> {
+        let end = self.admin.describe_topic(topic).await?.partitions[0].high_watermark;
+        end.context("the leader did not answer")
+    }
+
+    /// Runs SQS's move task, and returns it once it has ended.
+    async fn move_back(&self, sqs: &SqsClient) -> Result<Value> {
+        let source = json!({"SourceArn": arn(&format!("{}-dead", self.name))});
+        sqs.call("StartMessageMoveTask", &source).await?;
+        wait::until("the move task's end", TIMEOUT, async || {
+            let task = sqs.call("ListMessageMoveTasks", &source).await?["Results"][0].take();
+            ensure!(task["Status"] != "RUNNING", "{task}");
+            Ok(task)
+        })
+        .await
+    }
+}
+
+async fn trim(client: &Client, topic: &str, to: u64) -> Result<()> {
+    let partition = client.partitions(topic).await?.remove(0);
+    client.admin().delete_records([(partition, to)]).await?;
+    Ok(())
+}
+
+async fn until_warning(tidelog: &Program, words: &str) -> Result<()> {
+    wait::until(words, TIMEOUT, async || {
+        let warnings = stderr(&tidelog.run(&["cluster", "health"])?);
+        ensure!(warnings.contains(words), "{warnings}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letter_reaches_only_its_own_queue() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &sqs::LISTEN)?;
+    cluster.start_all()?;
+    cluster.wait_ready(TIMEOUT).await?;
+    let (client, sqs) = (&connect(&cluster).await?, &SqsClient::of(&cluster)?);
+    run_all([
+        ("shared topic", move_on_a_shared_topic(client, sqs).boxed_local()),
+        ("old original", move_of_an_old_original(client, sqs).boxed_local()),
+        ("forgery", forged_letters(client, sqs).boxed_local()),
+    ])
+    .await?;
+    // These block while they run commands.
+    compacted_topic(client, &Program::of(&cluster), sqs).await?;
+    lost_dead_letter_queue(client, &cluster).await
+}
+
+async fn move_on_a_shared_topic(client: &Client, sqs: &SqsClient) -> Result<()> {
+    let queue = Queue::with_letters(client, "shared", &[]).await?;
+    queue
+        .admin
+        .create_queue(NewQueue::new("shipping", ["shared"]))
+        .await?;
+    for value in ["trimmed", "kept"] {
+        queue.kill(queue.record(value)).await?;
+    }
+    trim(client, "shared", 1).await?;
+    let elsewhere = json!({"SourceArn": arn("shared-dead"), "DestinationArn": arn("shipping")});
+    let started = sqs.call("StartMessageMoveTask", &elsewhere).await;
+    ensure!(started.is_err_and(|error| error.to_string().contains("has other readers")));
+    let task = queue.move_back(sqs).await?;
+    ensure!(
+        task["FailureReason"].to_string().contains("has other readers"),
+        "{task}"
+    );
+    assert_eq!(task["ApproximateNumberOfMessagesMoved"], 1);
+    assert_eq!(
+        (
+            queue.next(HOUR).await?.record.offset,
+            queue.end_of("shared").await?
+        ),
+        (1, 2)
+    );
+
+    queue.admin.delete_queue("shipping").await?;
+    assert_eq!(queue.move_back(sqs).await?["Status"], "COMPLETED");
+    let copy = queue.next(HOUR).await?.record;
+    assert_eq!((copy.offset, copy.value.as_deref()), (2, Some(&b"trimmed"[..])));
+    Ok(())
+}
+
+/// Without a hold, retention would delete an old original right after its return.
+async fn move_of_an_old_original(client: &Client, sqs: &SqsClient) -> Result<()> {
+    let queue = Queue::with_letters(client, "aged", &[("share.retention.hold", "false")]).await?;
+    queue.kill(queue.record("old").timestamp_ms(1)).await?;
+    queue.kill(queue.record("young")).await?;
+    assert_eq!(queue.move_back(sqs).await?["Status"], "COMPLETED");
+    for offset in [1, 2] {
+        assert_eq!(queue.next(HOUR).await?.record.offset, offset);
+    }
+    Ok(())
+}
+
+/// The forgeries are exact copies of a real dead letter that was discarded.
+async fn forged_letters(client: &Client, sqs: &SqsClient) -> Result<()> {
+    let queue = Queue::with_letters(client, "forged", &[]).await?;
+    queue.kill(queue.record("discarded")).await?;
+    let letters = Queue {
+        name: "forged-dead",
+        admin: client.admin(),
+        producer: queue.producer.clone(),
+    };
+    let real = letters.next(HOUR).await?;
+    letters.acknowledge(&real.receipt, Outcome::Accept).await?;
+    let headers = real
+        .record
+        .headers
+        .iter()
+        .map(|header| (header.key.clone(), header.value.clone()));
+    for codec in [Compression::None, Compression::Zstd] {
+        let copy = headers
+            .clone()
+            .fold(letters.record("discarded"), |copy, (key, value)| {
+                copy.header(key, value.unwrap_or_default())
+            });
+        client
+            .producer()
+            .compression(codec)
+            .build()
+            .await?
+            .send(copy)
+            .await?;
+    }
+    let republish = Redrive {
+        republish: true,
+        ..Redrive::default()
+    };
+    assert_eq!(queue.admin.redrive("forged", &republish, drop).await?.changed, 0);
+
+    queue.kill(queue.record("real")).await?;
+    assert_eq!(queue.move_back(sqs).await?["ApproximateNumberOfMessagesMoved"], 1);
+    assert_eq!(queue.next(HOUR).await?.record.offset, 1);
+    assert_eq!(queue.poll().await?, []);
+    letters.until_counts([2, 0, 0, 0]).await
+}
+
+async fn compacted_topic(client: &Client, tidelog: &Program, sqs: &SqsClient) -> Result<()> {
+    let queue = Queue::with_letters(client, "people", &[]).await?;
+    queue.kill(queue.record("old street")).await?;
+    trim(client, "people", 1).await?;
+    let redrive = ["queue", "redrive", "people", "--yes", "--republish"];
+    refused(&tidelog.run(&redrive[..4])?, 1, &["--republish"])?;
+    let compacted = ConfigChange::default().set("cleanup.policy", "compact");
+    queue.admin.alter_topic_configs("people", compacted).await?;
+    for words in [&redrive[..4], &redrive] {
+        let output = tidelog.run(words)?;
+        refused(&output, 1, &["compacted topic", "--discard"])?;
+        ensure!(!stderr(&output).contains("--republish"));
+    }
+    let task = queue.move_back(sqs).await?;
+    ensure!(
+        task["FailureReason"].to_string().contains("is compacted"),
+        "{task}"
+    );
+    assert_eq!(queue.end_of("people").await?, 1);
+    Ok(())
+}
+
+async fn lost_dead_letter_queue(client: &Client, cluster: &Cluster) -> Result<()> {
+    let (queue, tidelog) = (
+        Queue::with_letters(client, "pay", &[]).await?,
+        Program::of(cluster),
+    );
+    let until_metric = async |count| {
+        let line = format!("tidelog_sharegroup_dead_letters{{sharegroup=\"pay\"}} {count}\n");
+        wait::until(&line, TIMEOUT, async || {
+            ensure!(
+                http_get(&cluster.brokers()[0].http_address(), "/metrics")?
+                    .1
+                    .contains(&line)
+            );
+            Ok(())
+        })
+        .await
+    };
+    queue.kill(queue.record("first")).await?;
+    until_metric(1).await?;
+    refused(
+        &tidelog.run(&["queue", "redrive", "pay-dead", "--yes"])?,
+        1,
+        &["died: \"pay\""],
+    )?;
+    tidelog.ok(&["queue", "redrive", "pay", "--yes"])?;
+    queue
+        .acknowledge(&queue.next(HOUR).await?.receipt, Outcome::Accept)
+        .await?;
+
+    queue.admin.delete_queue("pay-dead").await?;
+    queue.kill(queue.record("second")).await?;
+    until_metric(2).await?;
+    until_warning(&tidelog, "queue \"pay\" has unread dead letters").await?;
+    tidelog.ok(&["queue", "alter", "pay", "--dead-letters", "pay-dead"])?;
+    tidelog.ok(&["queue", "redrive", "pay", "--yes"])?;
+    assert_eq!(
+        queue.next(HOUR).await?.record.offset,
+        1,
+        "the accepted record does not come again"
+    );
+    until_metric(0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_end_with_the_owners_right_until_a_take_over() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    secure::certify(&cluster)?;
+    cluster.start_all()?;
+    cluster.wait_ready(TIMEOUT).await?;
+    Queue::with_letters(&connect(&cluster).await?, "pay", &[("share.message.ttl.ms", "1")]).await?;
+    cluster.broker(1).stop().await?;
+    secure::set_mode(&mut cluster, 1, Mode::Secure);
+    cluster.start_all()?;
+    cluster.wait_ready(TIMEOUT).await?;
+    let (tidelog, client) = (
+        secure::admin(&cluster),
+        secure::client(&cluster, secure::ADMIN).connect().await?,
+    );
+    let queue = Queue {
+        name: "pay",
+        admin: client.admin(),
+        producer: client.producer().build().await?,
+    };
+    until_warning(&tidelog, "queue \"pay\" has no owner").await?;
+
+    let rules = [
+        ("read", "topic:pay"),
+        ("write", "topic:pay-dead"),
+        ("all", "group:pay"),
+    ];
+    secure::create_user(&cluster, "eve", &rules)?;
+    secure::cert(&cluster, &["--user=eve"])?;
+    let eve = Program::of(&cluster).with_env("TIDELOG_CERTS", secure::certs(&cluster).join("eve"));
+    let take_over = ["queue", "take-over", "pay", "--yes"];
+    eve.ok(&take_over)?;
+    let stays_dead = async |copied| {
+        queue.send(&["secret"]).await?;
+        wait::until("a refused copy", TIMEOUT, async || {
+            let partition = queue.admin.describe_queue("pay").await?.partitions.remove(0);
+            ensure!(
+                partition
+                    .hindrance
+                    .is_some_and(|it| it.kind == "dead_letters_stuck")
+            );
+            Ok(())
+        })
+        .await?;
+        assert_eq!(queue.end_of("pay-dead").await?, copied);
+        queue.until_counts([0, 0, 0, 1]).await
+    };
+    for (copied, (right, topic)) in (0..).zip(&rules[..2]) {
+        tidelog.ok(&["acl", "remove", "eve", right, topic])?;
+        until_warning(&tidelog, &format!("user eve, lacks the `{right}` right")).await?;
+        ensure!(!eve.run(&take_over)?.status.success());
+        stays_dead(copied).await?;
+        tidelog.ok(&["acl", "add", "eve", right, topic])?;
+        queue.until_counts([0; 4]).await?;
+    }
+    tidelog.ok(&["user", "delete", "eve", "--yes"])?;
+    tidelog.ok(&["queue", "alter", "pay", "--attempts", "9"])?;
+    stays_dead(2).await?;
+    tidelog.ok(&take_over)?;
+    queue.until_counts([0; 4]).await?;
+    assert_eq!(queue.end_of("pay-dead").await?, 3);
+    assert_eq!(
+        tidelog.json(&["queue", "describe", "pay", "-o", "json"])?["owner"],
+        secure::ADMIN
+    );
+    Ok(())
+}
