@@ -35,8 +35,9 @@ mod text;
 mod value;
 
 pub use error::{Mismatch, SchemaError};
+pub use json::with_local_references;
 pub use judge::{Direction, Incompatibility};
-pub use protobuf::{is_built_in, with_base64_descriptor};
+pub use protobuf::{is_base64_descriptor, is_built_in, with_base64_descriptor};
 pub use schema::{Encoding, Schema, StoredForm, needed_names, prepare};
 pub use source::Source;
 pub use steps::Steps;

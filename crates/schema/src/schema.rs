@@ -240,6 +240,25 @@ impl Schema {
         }
     }
 
+    /// Returns a digest that ignores more than [`StoredForm::digest`]: Avro's members without
+    /// effect, and the order of Protobuf's enum values. It is never stored, so it may change.
+    ///
+    /// `as_file` also undoes what code generators do to a schema's file. They add Java's hints to
+    /// Avro's strings, and put Protobuf's map entries between the nested messages.
+    pub fn essence(&self, as_file: bool) -> Option<[u8; 32]> {
+        let text = match &self.0 {
+            Model::Avro(model) => avro::essence(model, as_file)?,
+            Model::Protobuf(model) => protobuf::essence(model, as_file)?,
+            Model::Json(_) => return None,
+        };
+        Some(Sha256::digest(text).into())
+    }
+
+    /// True if a Protobuf message's indexes name another message in the schema's file.
+    pub fn is_misread_as_file(&self) -> bool {
+        matches!(&self.0, Model::Protobuf(model) if protobuf::entries_displace(model))
+    }
+
     /// Returns the reason why records cannot be checked against this schema, if there is one.
     pub fn unchecked(&self) -> Option<&str> {
         match &self.0 {

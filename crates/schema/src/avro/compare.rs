@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::defaults;
 use super::model::{Field, Kind, Model, Type, TypeId};
 use crate::error::short;
 use crate::judge::{Comparison, Judge};
@@ -161,7 +162,17 @@ impl<'a> Resolution<'a> {
                 (Some(_), Some(_)) => self.judge.find("Remove the alias", |_| {
                     format!("{} matches two fields by its name and aliases", named(place))
                 }),
-                (None, _) if field.default.is_some() => true,
+                (None, _) if defaults::is_usable(self.reader, field, self.judge, 0) => true,
+                (None, _) if field.default.is_some() => {
+                    let remedy = self.judge.direction.pick(
+                        "Correct the default",
+                        "Correct the default first, and remove the field in a later version",
+                    );
+                    self.judge.find(remedy, |_| {
+                        let default = short(field.default.as_deref().unwrap_or_default());
+                        format!("the default {default} of {} does not suit its type", named(place))
+                    })
+                }
                 (None, _) => {
                     let remedy = self.judge.direction.pick(
                         "Give it a default",

@@ -5,6 +5,8 @@
 
 mod canonical;
 mod compare;
+mod defaults;
+mod essence;
 mod logical;
 mod model;
 mod parse;
@@ -15,6 +17,7 @@ mod write;
 
 pub(crate) use canonical::canonical;
 pub(crate) use compare::compare;
+pub(crate) use essence::essence;
 pub(crate) use model::Model;
 pub(crate) use parse::{parse, undefined_names};
 pub(crate) use read::{check, to_json};

@@ -317,3 +317,60 @@ fn resolution_follows_the_specification() {
         assert_eq!(backward(&old, &new).split(". ").next(), Some(finding));
     }
 }
+
+fn with_fields(fields: &str) -> Schema {
+    load_with(
+        Avro,
+        &format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#),
+        &[],
+    )
+}
+
+#[test]
+fn default_of_a_new_field_must_suit_its_type() {
+    for (own, good, bad) in [
+        (r#"["null","int"]"#, "1", r#""null""#),
+        (r#""string""#, r#""""#, "null"),
+        (r#"{"type":"int","logicalType":"date"}"#, "0", r#""2020-01-01""#),
+        (r#"{"type":"array","items":"int"}"#, "[1]", "[4294967296]"),
+        (
+            r#"{"type":"enum","name":"E","symbols":["A"]}"#,
+            r#""A""#,
+            r#""B""#,
+        ),
+        (r#"["null","R"]"#, r#"{"a":null}"#, "{}"),
+    ] {
+        let [good, bad] = [good, bad]
+            .map(|default| with_fields(&format!(r#"{{"name":"a","type":{own},"default":{default}}}"#)));
+        assert_eq!(backward(&with_fields(""), &good), "");
+        assert!(
+            backward(&with_fields(""), &bad).contains("does not suit"),
+            "{own}"
+        );
+        assert_eq!(backward(&bad, &bad), "", "no reader needs the default");
+    }
+}
+
+#[test]
+fn essence_ignores_only_members_without_effect() {
+    let essence = |rest, as_file| with_fields(&format!(r#"{{"name":"a","type":{rest}}}"#)).essence(as_file);
+    let hinted = r#"{"type":"string","avro.java.string":"String"}"#;
+    for (rest, as_file, is_equal) in [
+        (
+            r#""string","order":"ascending","aliases":[],"doc":null"#,
+            false,
+            true,
+        ),
+        (r#"{"type":"string","doc":"a"}"#, false, true),
+        (r#""string","order":"descending""#, true, false),
+        (r#""string","doc":"a""#, true, false),
+        (hinted, false, false),
+        (hinted, true, true),
+    ] {
+        assert_eq!(
+            essence(rest, as_file) == essence(r#""string""#, false),
+            is_equal,
+            "{rest}"
+        );
+    }
+}

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use super::choices;
 use super::model::{
     ANYTHING, ArrayRules, Count, Model, NOTHING, Node, NodeId, NumberRules, ObjectRules, PatternId,
     StringRules, ValueType,
@@ -19,11 +20,19 @@ const ENTRY_BYTES: usize = 64;
 
 /// Compiles the last document. The others are its references.
 pub(crate) fn compile(documents: &[Document<'_>]) -> Result<Model, SchemaError> {
-    let mut compiler = Compiler::default();
-    match compiler.run(documents) {
-        Ok(()) => Ok(compiler.model),
-        Err(flaw) => Err(Document::explain(documents, &flaw)),
-    }
+    let attempt = |looks_ahead| {
+        let mut compiler = Compiler {
+            looks_ahead,
+            ..Compiler::default()
+        };
+        compiler.run(documents).map(|()| compiler.model)
+    };
+    // Earlier versions compiled no pattern after one with a look-ahead. A schema that they stored
+    // must load even if those patterns are invalid or too large.
+    let compiled = attempt(true).or_else(|_| attempt(false));
+    let mut model = compiled.map_err(|flaw| Document::explain(documents, &flaw))?;
+    choices::index(&mut model);
+    Ok(model)
 }
 
 #[derive(Default)]
@@ -35,6 +44,8 @@ struct Compiler<'j> {
     waiting: Vec<(NodeId, Location<'j>)>,
     pattern_ids: HashMap<&'j str, PatternId>,
     pattern_work: usize,
+    /// False to count patterns with a look-ahead among those that cannot run.
+    looks_ahead: bool,
 }
 
 /// The keywords of one subschema.
@@ -102,7 +113,6 @@ impl<'j> Compiler<'j> {
 
     fn rules(&mut self, own: Keywords<'j, '_>) -> Result<Node, Flaw<'j>> {
         let mut node = Node {
-            has_default: own.json.get("default").is_some(),
             is_connect_bytes: own.json.get("connect.type").and_then(Json::as_str) == Some("bytes"),
             ..Node::default()
         };
@@ -239,12 +249,12 @@ impl<'j> Compiler<'j> {
         if let Some(id) = self.pattern_ids.get(text) {
             return Ok(*id);
         }
-        let pattern = Pattern::new(text, &mut self.pattern_work)
+        let pattern = Pattern::new(text, self.looks_ahead, &mut self.pattern_work)
             .or_else(|cause| flaw(at, format!("the pattern {} is invalid: {cause}", short(text))))?;
         if !pattern.can_run() {
             self.model.unchecked.get_or_insert_with(|| {
                 format!(
-                    "its pattern {} has look-around, back-references or flags, or is too complex",
+                    "its pattern {} has look-behind, back-references or flags, or is too complex",
                     short(text)
                 )
             });
@@ -333,6 +343,7 @@ impl<'j> Keywords<'j, '_> {
                 .filter(|value| only.is_none_or(|only| only == *value));
             let mut allowed: Vec<_> = allowed.map(Json::to_owned).collect();
             allowed.sort();
+            allowed.dedup();
             allowed
         }))
     }

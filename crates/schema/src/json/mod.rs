@@ -3,6 +3,7 @@
 //! A `$ref` resolves only within the schema and its references; nothing is fetched. `format` is
 //! not checked.
 
+mod choices;
 mod compare;
 mod compile;
 mod model;
@@ -16,4 +17,5 @@ pub(crate) use compare::compare;
 pub(crate) use compile::compile;
 pub(crate) use model::Model;
 pub(crate) use resources::other_documents;
+pub use resources::with_local_references;
 pub(crate) use validate::validate;

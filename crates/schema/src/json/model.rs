@@ -18,6 +18,8 @@ pub(super) const NOTHING: NodeId = 1;
 pub(crate) struct Model {
     pub(super) nodes: Vec<Node>,
     pub(super) patterns: Vec<Pattern>,
+    /// The indexes of long `anyOf`s and `oneOf`s, by their node and keyword.
+    pub(super) choices: BTreeMap<(NodeId, Choice), ChoiceIndex>,
     pub(super) root: NodeId,
     /// The reason why records cannot be checked, if there is one.
     pub(crate) unchecked: Option<String>,
@@ -44,9 +46,50 @@ pub(super) struct Node {
     pub(super) condition: Option<[NodeId; 3]>,
     /// The text of a reference that cannot be followed.
     pub(super) opaque: Option<String>,
-    pub(super) has_default: bool,
     /// True if Kafka Connect's converter keeps bytes here, whatever the type.
     pub(super) is_connect_bytes: bool,
+}
+
+impl Node {
+    pub(super) fn alternatives(&self, choice: Choice) -> &[NodeId] {
+        match choice {
+            Choice::AnyOf => &self.any_of,
+            Choice::OneOf => &self.one_of,
+        }
+    }
+
+    /// Returns the types for which the node has rules. Like Confluent's registry, a comparison
+    /// takes them for the node's types if it states none.
+    pub(super) fn implied_types(&self) -> impl Iterator<Item = ValueType> {
+        let implied = [
+            (self.number.is_some(), ValueType::Number),
+            (self.string.is_some(), ValueType::String),
+            (self.array.is_some(), ValueType::Array),
+            (self.object.is_some(), ValueType::Object),
+        ];
+        implied
+            .into_iter()
+            .filter_map(|(has_rules, own)| has_rules.then_some(own))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Choice {
+    AnyOf,
+    OneOf,
+}
+
+/// Alternatives by the constants that they demand.
+#[derive(Debug, Default)]
+pub(super) struct ChoiceIndex {
+    /// The property that holds the constant. `None` means the value itself.
+    pub(super) property: Option<String>,
+    /// True if all alternatives with a constant take only objects.
+    pub(super) are_objects: bool,
+    /// Each constant with its alternative, sorted.
+    pub(super) by_constant: Vec<(Json<'static>, NodeId)>,
+    /// The alternatives that demand no constant.
+    pub(super) others: Vec<NodeId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use percent_encoding::percent_decode_str;
 
-use crate::text::{Document, Flaw, flaw};
+use crate::text::{Document, Flaw, flaw, string_length, without_comments};
 use crate::value::Json;
 
 /// Maximum length of a URI, in bytes. Every `$id` below another repeats it.
@@ -177,8 +177,45 @@ pub(crate) fn other_documents(json: &Json<'_>) -> Vec<String> {
         );
         open.extend(subschemas(json));
     }
-    names.retain(|name| !name.is_empty() && !ids.contains(name) && !is_metaschema(name));
+    let base = split(json.get("$id").and_then(Json::as_str).unwrap_or_default()).0;
+    let is_own = |name: &str| ids.contains(name) || (json.get("$ref").is_none() && join(base, name) == base);
+    names.retain(|name| !name.is_empty() && !is_own(name) && !is_metaschema(name));
     names.into_iter().map(str::to_owned).collect()
+}
+
+/// Rewrites a JSON Schema's `$ref`s to its own file `name` so that they begin with `#`. A registry
+/// and its clients know no file names. Returns `None` if an inner `$id` gives `#` another meaning.
+pub fn with_local_references(text: &str, name: &str) -> Option<String> {
+    let text = without_comments(text);
+    let json = Json::of_schema(&text).ok()?;
+    let mut open: Vec<_> = subschemas(&json).collect();
+    while let Some(inner) = open.pop() {
+        if inner
+            .get("$id")
+            .and_then(Json::as_str)
+            .is_some_and(|id| !id.starts_with('#'))
+        {
+            return None;
+        }
+        open.extend(subschemas(inner));
+    }
+    let (mut rest, mut local, mut follows_key) = (&*text, String::new(), false);
+    while let Some(start) = rest.find('"') {
+        let (before, literal) = (
+            &rest[..start],
+            &rest[start..start + string_length(&rest[start..])],
+        );
+        let string: String = serde_json::from_str(literal).ok()?;
+        local.push_str(before);
+        match split(&string) {
+            (file, fragment) if follows_key && before.trim() == ":" && file == name => {
+                local.push_str(&serde_json::to_string(&format!("#{fragment}")).ok()?);
+            }
+            _ => local.push_str(literal),
+        }
+        (follows_key, rest) = (string == "$ref", &rest[start + literal.len()..]);
+    }
+    Some(local + rest)
 }
 
 pub(super) fn is_metaschema(uri: &str) -> bool {

@@ -108,7 +108,7 @@ fn work_is_bounded_by_the_size_of_a_record() {
 
 #[test]
 fn pattern_that_cannot_be_run_leaves_records_unchecked() {
-    for pattern in ["^(?!a)", r"(a)\1", r"\p{L}{1000}"] {
+    for pattern in ["(?<!a)b", r"(a)\1", r"\p{L}{1000}"] {
         let schema = load(&json!({"pattern": pattern}));
         assert!(
             check(&schema, b"1").unwrap_err().contains("cannot be checked"),
@@ -254,4 +254,143 @@ fn constraints_may_only_loosen() {
     }
     let order = load_with(Json, ORDER, &[]);
     assert_eq!(backward(&order, &order), "");
+}
+
+#[test]
+fn look_ahead_is_checked() {
+    let decimal = r"^(?!^[-+.]*$)[+-]?0*(?:\d{0,3}|(?=[\d.]{1,6}0*$)\d{0,3}\.\d{0,2}0*)$";
+    for (pattern, good, bad) in [
+        (r"^(?!^[-+.]*$)[+-]?0*\d*\.?\d*$", "12.50", "-."),
+        (decimal, "0.5", "1.234"),
+        (r"^((?!a(?=b)).)*$", "aca", "cab"),
+        (r"(?!é|$)", "a", "é"),
+    ] {
+        let schema = load(&json!({"items": {"anyOf": [{"type": "number"}, {"pattern": pattern}]}}));
+        let checked = |text| check(&schema, json!(vec![text; 1000]).to_string().as_bytes());
+        assert_eq!(checked(good), Ok(()), "{pattern}");
+        assert!(checked(bad).unwrap_err().contains("does not match"), "{pattern}");
+    }
+    let stored_earlier = load(&json!({"pattern": "(?!a)", "items": {"pattern": "[a-"}}));
+    assert!(stored_earlier.unchecked().is_some());
+}
+
+#[test]
+fn long_choice_of_constants_or_tags_is_cheap() {
+    let code = |n| json!({"const": n, "title": "a country"});
+    let event = |n| json!({"type": "object", "required": ["k"], "properties": {"k": code(n)}});
+    for (alternative, good, bad) in [
+        (&code as &dyn Fn(u32) -> Value, json!(249), json!(250)),
+        (&event, json!({"k": 249}), json!({"k": 250})),
+    ] {
+        let list = |first| {
+            let all: Vec<_> = (first..250)
+                .map(alternative)
+                .chain([json!({"type": "null"})])
+                .collect();
+            load(&json!({"items": {"oneOf": all}}))
+        };
+        let checked = |value: &Value| check(&list(0), json!(vec![value; 500]).to_string().as_bytes());
+        assert_eq!([checked(&good), checked(&Value::Null)], [Ok(()), Ok(())]);
+        assert!(checked(&bad).unwrap_err().contains("matches none"));
+        assert_eq!(backward(&list(1), &list(0)), "");
+        assert_ne!(backward(&list(0), &list(1)), "");
+    }
+    let twice: Vec<_> = (0..10).chain([3]).map(code).collect();
+    assert!(
+        check(&load(&json!({"oneOf": twice})), b"3")
+            .unwrap_err()
+            .contains("more than one")
+    );
+}
+
+#[test]
+fn change_that_takes_all_old_records_is_accepted() {
+    let (text, codes) = (json!({"type": "string"}), json!({"enum": ["a", "b"]}));
+    let closed = |names: Value| json!({"type": "object", "properties": names, "additionalProperties": false});
+    let tagged = |tags: &[u8]| {
+        let all: Vec<_> = tags
+            .iter()
+            .map(|tag| json!({"properties": {"k": {"const": tag}}}))
+            .collect();
+        json!({"type": "object", "required": ["k"], "oneOf": all})
+    };
+    for (old, new) in [
+        (codes.clone(), json!({"type": "string", "enum": ["a", "b"]})),
+        (codes.clone(), json!({"type": "string", "maxLength": 1})),
+        (codes, json!({"oneOf": [{"const": "a"}, {"const": "b"}]})),
+        (text.clone(), json!({"oneOf": [{"type": "null"}, text]})),
+        (
+            json!({"oneOf": [text, closed(json!({}))]}),
+            json!({"oneOf": [closed(json!({"a": text})), text]}),
+        ),
+        (tagged(&[1, 2]), tagged(&[1, 2, 3])),
+    ] {
+        assert_eq!(backward(&load(&old), &load(&new)), "", "{new}");
+    }
+}
+
+/// The validator judges the comparison, for each pair of some hundred schemas.
+#[test]
+fn compatible_schema_takes_every_old_record() {
+    let object = |a: Value, required: &[&str]| json!({"type": "object", "properties": {"a": a}, "required": required, "additionalProperties": false});
+    let mut patterned = object(json!({}), &[]);
+    patterned["patternProperties"] = json!({"^a": {"type": "string"}});
+    let parts = [
+        json!({"type": "integer"}),
+        json!({"type": "number"}),
+        json!({"type": "number", "minimum": 2}),
+        json!({"type": "number", "maximum": 2}),
+        json!({"type": ["string", "null"]}),
+        json!({"enum": [1, "a"]}),
+        object(json!({"default": 1}), &["a"]),
+        object(json!({"const": 1}), &[]),
+        object(json!({"const": 2}), &["a"]),
+        patterned,
+    ];
+    let mut schemas = parts.to_vec();
+    for (index, one) in parts.iter().enumerate() {
+        for other in parts[index..].iter().take(3) {
+            schemas.extend([
+                json!({"oneOf": [one, other]}),
+                json!({"anyOf": [one, other]}),
+                json!({"oneOf": [one, parts[0], other]}),
+                json!({"oneOf": [parts[4], {"oneOf": [one, other]}]}),
+            ]);
+        }
+    }
+    let records = [
+        "1",
+        "2",
+        "3",
+        "1.5",
+        "2.5",
+        "null",
+        r#""a""#,
+        "{}",
+        r#"{"a":1}"#,
+        r#"{"a":2}"#,
+    ];
+    let loaded: Vec<_> = schemas.iter().map(|text| (text, load(text))).collect();
+    for (old_text, old) in &loaded {
+        assert_eq!(backward(old, old), "", "{old_text}");
+        for (new_text, new) in loaded.iter().filter(|(_, new)| backward(old, new).is_empty()) {
+            for record in records {
+                let [was_valid, is_valid] = [old, new].map(|one| check(one, record.as_bytes()).is_ok());
+                assert!(is_valid || !was_valid, "{old_text} to {new_text} loses {record}");
+            }
+        }
+    }
+}
+
+#[test]
+fn reference_to_the_own_file_becomes_local() {
+    let text = r#"{"title": "n.json", "type": "array", "items": {"$ref" : "n.json"}}"#;
+    let local = crate::with_local_references(text, "n.json").unwrap();
+    assert_eq!(local, text.replace(r#""n.json"}"#, r##""#"}"##));
+    let with_id = text.replacen('{', r#"{"$id": "https://shop.example/n.json","#, 1);
+    for text in [local, with_id] {
+        assert!(needed_names(Json, &text).is_empty());
+        let schema = load_with(Json, &text, &[]);
+        assert!(check(&schema, b"[[]]").is_ok() && check(&schema, b"[[1]]").is_err());
+    }
 }

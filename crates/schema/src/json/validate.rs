@@ -3,7 +3,7 @@
 use tidelog_types::plural;
 
 use super::model::{
-    ANYTHING, ArrayRules, Count, Model, NOTHING, Node, NodeId, NumberRules, ObjectRules, PatternId,
+    ANYTHING, ArrayRules, Choice, Count, Model, NOTHING, Node, NodeId, NumberRules, ObjectRules, PatternId,
     ValueType, is_multiple,
 };
 use crate::error::{Mismatch, short};
@@ -29,6 +29,18 @@ pub(crate) fn validate(model: &Model, value: &Json<'_>, steps: &mut Steps) -> Re
         is_trial: false,
     };
     validator.apply(model.root, value, &mut [])
+}
+
+/// True if a subschema accepts a value. Returns `None` if that cannot be decided.
+pub(super) fn accepts(model: &Model, id: NodeId, value: &Json<'_>, steps: &mut Steps) -> Option<bool> {
+    // A comparison has used a part of the stack already.
+    let mut validator = Validator {
+        model,
+        steps,
+        nesting: MAX_NESTING - 32,
+        is_trial: true,
+    };
+    validator.matches(id, value, &mut []).ok()
 }
 
 struct Validator<'a> {
@@ -78,9 +90,9 @@ impl Validator<'_> {
         };
         let result = match unevaluated {
             Some(unevaluated) => self
-                .with_unevaluated(node, value, unevaluated)
+                .with_unevaluated(id, value, unevaluated)
                 .map(|()| evaluated.fill(true)),
-            None => self.keywords(node, value, evaluated),
+            None => self.keywords(id, value, evaluated),
         };
         self.nesting -= 1;
         result
@@ -88,14 +100,14 @@ impl Validator<'_> {
 
     fn with_unevaluated(
         &mut self,
-        node: &Node,
+        id: NodeId,
         value: &Json<'_>,
         unevaluated: NodeId,
     ) -> Result<(), Mismatch> {
         let (items, members) = (value.as_array().unwrap_or_default(), value.members());
         let mut evaluated = vec![false; items.len() + members.len()];
         self.steps.spend(evaluated.len())?;
-        self.keywords(node, value, &mut evaluated)?;
+        self.keywords(id, value, &mut evaluated)?;
         for (index, item) in items.iter().enumerate().filter(|(index, _)| !evaluated[*index]) {
             self.apply(unevaluated, item, &mut [])
                 .map_err(|error| error.in_item(index))?;
@@ -107,7 +119,11 @@ impl Validator<'_> {
         Ok(())
     }
 
-    fn keywords(&mut self, node: &Node, value: &Json<'_>, evaluated: &mut Coverage) -> Result<(), Mismatch> {
+    fn keywords(&mut self, id: NodeId, value: &Json<'_>, evaluated: &mut Coverage) -> Result<(), Mismatch> {
+        let node = &self.model.nodes[id];
+        if node.opaque.is_some() {
+            return Err(Mismatch::over_limit("meets a reference that cannot be followed"));
+        }
         self.scalar(node, value)?;
         match (value, &node.array, &node.object) {
             (Json::Array(items), Some(rules), _) => self.array(rules, items, evaluated)?,
@@ -119,10 +135,10 @@ impl Validator<'_> {
         }
         if !node.any_of.is_empty() {
             let enough = if evaluated.is_empty() { 1 } else { usize::MAX };
-            self.alternatives(&node.any_of, enough, value, evaluated)?;
+            self.alternatives((id, Choice::AnyOf), enough, value, evaluated)?;
         }
         if !node.one_of.is_empty() {
-            let matches = self.alternatives(&node.one_of, 2, value, evaluated)?;
+            let matches = self.alternatives((id, Choice::OneOf), 2, value, evaluated)?;
             self.require(matches == 1, || {
                 "matches more than one schema of its oneOf".to_owned()
             })?;
@@ -141,19 +157,25 @@ impl Validator<'_> {
     /// Returns how many alternatives match, up to `enough`. Fails if none does.
     fn alternatives(
         &mut self,
-        ids: &[NodeId],
+        (owner, choice): (NodeId, Choice),
         enough: usize,
         value: &Json<'_>,
         evaluated: &mut Coverage,
     ) -> Result<usize, Mismatch> {
         let mut count = 0;
-        for id in ids {
-            count += usize::from(self.matches(*id, value, evaluated)?);
+        let ids = self.model.nodes[owner].alternatives(choice);
+        let index = self.model.choices.get(&(owner, choice));
+        let tagged = index.and_then(|index| Some((index, index.tag(value)?)));
+        self.steps.spend(tagged.map_or(0, |(_, tag)| 3 + tag.weight()))?;
+        let all = if tagged.is_some() { &[] } else { ids };
+        let candidates = tagged.into_iter().flat_map(|(index, tag)| index.candidates(tag));
+        for id in candidates.chain(all.iter().copied()) {
+            count += usize::from(self.matches(id, value, evaluated)?);
             if count == enough {
                 break;
             }
         }
-        if count == 0 && !self.is_trial {
+        if count == 0 && !self.is_trial && tagged.is_none() {
             // If only one alternative has the value's type, as beside null, its error says more.
             let (nodes, own) = (&self.model.nodes, ValueType::of(value));
             let allows =

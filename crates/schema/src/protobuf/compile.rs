@@ -18,6 +18,8 @@ use crate::text::{string_length, without_comments, without_mark};
 
 /// The file name of the schema itself, as in Confluent's registry.
 pub(super) const OWN_NAME: &str = "default";
+/// The file with Confluent's options. Kafka Connect's converter uses them without an import.
+const META: &str = "confluent/meta.proto";
 /// Maximum nesting of messages in a schema. A descriptor must stay below the depth of 100 that
 /// parsers accept.
 const MAX_NESTING: usize = 32;
@@ -44,7 +46,19 @@ pub(crate) fn compile(
     // The parser sets the option of a hidden entry itself. That of a declared one is still text.
     let mut hidden = HashSet::new();
     find_entries(&parsed.file_descriptor_proto().message_type, "", &mut hidden);
-    let linked = link(parsed, references)?;
+    let lacks_meta = text.contains("confluent.")
+        && !parsed
+            .file_descriptor_proto()
+            .dependency
+            .iter()
+            .any(|name| name == META);
+    let linked = match link(parsed, references) {
+        Err(_) if lacks_meta => {
+            let completed = File::from_source(OWN_NAME, &format!("{text}\nimport \"{META}\";"));
+            link(completed.map_err(explain)?, references)?
+        }
+        linked => linked?,
+    };
     let mut entries = HashSet::new();
     find_entries(&linked.file_descriptor_proto().message_type, "", &mut entries);
     let descriptor = reordered(&linked, if normalize { &entries } else { &hidden })?;
@@ -65,6 +79,13 @@ pub(crate) fn compile(
 /// Returns a stored descriptor as the text that Confluent's API serves with `format=serialized`.
 pub fn with_base64_descriptor(descriptor: &[u8]) -> String {
     BASE64_STANDARD.encode(descriptor)
+}
+
+/// True if a Protobuf schema is given as a descriptor. No declaration is valid base64.
+pub fn is_base64_descriptor(text: &str) -> bool {
+    BASE64_STANDARD
+        .decode(text.trim())
+        .is_ok_and(|bytes| !bytes.is_empty())
 }
 
 /// Returns the imports of a text without comments, except those that are built in.
@@ -211,7 +232,7 @@ fn find_entries(messages: &[DescriptorProto], outer: &str, found: &mut HashSet<S
 }
 
 /// Returns a file's descriptor as a message that keeps custom options.
-fn reflected(file: &FileDescriptor) -> Result<DynamicMessage, SchemaError> {
+pub(super) fn reflected(file: &FileDescriptor) -> Result<DynamicMessage, SchemaError> {
     let plain = FileDescriptorProto::default().descriptor();
     let own = file.parent_pool().get_message_by_name(plain.full_name());
     // A user's file may define a message of that name.

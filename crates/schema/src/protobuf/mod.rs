@@ -13,6 +13,7 @@ mod built_in;
 mod compare;
 mod compile;
 mod convert;
+mod essence;
 mod model;
 mod print;
 #[cfg(test)]
@@ -21,8 +22,9 @@ mod walk;
 
 pub use built_in::is_built_in;
 pub(crate) use compare::compare;
-pub use compile::with_base64_descriptor;
 pub(crate) use compile::{compile, imports};
+pub use compile::{is_base64_descriptor, with_base64_descriptor};
 pub(crate) use convert::{encode, to_json};
+pub(crate) use essence::{entries_displace, essence};
 pub(crate) use model::Model;
 pub(crate) use walk::check;

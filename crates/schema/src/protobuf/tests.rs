@@ -257,3 +257,26 @@ fn fields_match_by_number_and_encoding() {
         assert_eq!(backward(&old, &new).split(". ").next(), Some(finding));
     }
 }
+
+#[test]
+fn confluent_options_need_no_import() {
+    let sale = r#"message Sale {
+        int32 items = 1 [(confluent.field_meta) = { params: [{ key: "connect.type", value: "int16" }] }];
+    } // the end"#;
+    assert!(round_trip(&load(&proto3(sale)), r#"{"items":1}"#).is_ok());
+    let importing = proto3(&format!(r#"import "confluent/meta.proto"; {sale}"#));
+    assert_eq!(digest(Protobuf, &proto3(sale)), digest(Protobuf, &importing));
+}
+
+#[test]
+fn essence_ignores_the_order_of_enum_values_and_maps() {
+    let essence = |body| load(&proto3(&format!("message M {{ {body} }}"))).essence(false);
+    assert_eq!(
+        essence("map<bool, E> a = 1; map<bool, E> b = 2; enum E { N = 0; A = 1; B = 2; }"),
+        essence("map<bool, E> b = 2; map<bool, E> a = 1; enum E { N = 0; B = 2; A = 1; }")
+    );
+    assert_ne!(
+        essence("message A {} message B {}"),
+        essence("message B {} message A {}")
+    );
+}

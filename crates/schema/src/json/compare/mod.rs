@@ -1,8 +1,11 @@
 //! Decides whether a reader accepts all values that a writer allows. Keyword by keyword, the
 //! reader's constraints may only be looser. A change that these rules cannot judge is refused.
 //!
-//! This file compares combinations of schemas, and `typed` the rules of one type.
+//! This file compares combinations of schemas, and `typed` the rules of one type. `constants`
+//! tries the values of a writer that lists them, and `one_of` looks for alternatives that overlap.
 
+mod constants;
+mod one_of;
 mod shape;
 mod typed;
 
@@ -102,6 +105,9 @@ impl<'a> Coverage<'a> {
         match (reader, writer) {
             (Shape::Node(own), Shape::Node(other)) => {
                 self.once((2 * own + usize::from(self.is_reversed), *other), |this| {
+                    if let Some(covers) = this.covers_constants(*own, *other) {
+                        return covers;
+                    }
                     let (reader, writer) = (
                         this.opened(this.reader(), *own),
                         this.opened(this.writer(), *other),
@@ -115,7 +121,7 @@ impl<'a> Coverage<'a> {
 
     fn combinations(&mut self, reader: &Shape, writer: &Shape) -> bool {
         match (reader, writer) {
-            (Shape::Node(id), _) if !matches!(writer, Shape::Any(_) | Shape::One(_) | Shape::All(_)) => {
+            (Shape::Node(id), _) if !matches!(writer, Shape::Any(_) | Shape::All(_)) => {
                 let reader = self.opened(self.reader(), *id);
                 self.covers(&reader, writer)
             }
@@ -123,21 +129,24 @@ impl<'a> Coverage<'a> {
                 .iter()
                 .fold(true, |all, member| self.covers(member, writer) & all),
             // Values that match two alternatives are allowed by anyOf alone.
-            (Shape::One(_), Shape::Any(members))
+            (Shape::One(..), Shape::Any(members))
                 if members.iter().any(|member| matches!(member, Shape::Node(_))) =>
             {
                 self.changes(reader, writer)
             }
-            (_, Shape::Any(members) | Shape::One(members)) => members
-                .iter()
-                .fold(true, |all, member| self.covers(reader, member) & all),
-            (Shape::Any(members) | Shape::One(members), _)
-                if members
-                    .iter()
-                    .any(|member| self.trial(|this| this.covers(member, writer))) =>
+            (Shape::One(own, _), Shape::One(other, _)) => self.one_ofs(reader, *own, *other),
+            (Shape::Any(members), _)
+                if !matches!(writer, Shape::Any(_))
+                    && members
+                        .iter()
+                        .any(|member| self.trial(|this| this.covers(member, writer))) =>
             {
                 true
             }
+            (Shape::One(own, _), _) if self.trial(|this| this.exactly_one(*own, writer)) => true,
+            (_, Shape::Any(members) | Shape::One(_, members)) => members
+                .iter()
+                .fold(true, |all, member| self.covers(reader, member) & all),
             (_, Shape::All(members))
                 if members
                     .iter()
@@ -153,7 +162,7 @@ impl<'a> Coverage<'a> {
                 let writer = self.opened(self.writer(), *id);
                 self.covers(reader, &writer)
             }
-            (Shape::Any(_) | Shape::One(_), _) | (_, Shape::All(_)) => self.explain(reader, writer),
+            (Shape::Any(_) | Shape::One(..), _) | (_, Shape::All(_)) => self.explain(reader, writer),
             _ => self.pieces(reader, writer),
         }
     }
@@ -166,13 +175,20 @@ impl<'a> Coverage<'a> {
         let [own, other] = [self.reader(), self.writer()];
         let (own_kind, other_kind) = (reader.describe(own), writer.describe(other));
         match (reader, writer) {
+            (Shape::One(_, members), _)
+                if members
+                    .iter()
+                    .any(|member| self.trial(|this| this.covers(member, writer))) =>
+            {
+                self.overlaps()
+            }
             (_, Shape::All(members)) => {
                 match members.iter().find(|member| member.describe(other) == own_kind) {
                     Some(member) => self.covers(reader, member),
                     None => self.changes(reader, writer),
                 }
             }
-            (Shape::Any(members) | Shape::One(members), _) if !members.is_empty() => {
+            (Shape::Any(members) | Shape::One(_, members), _) if !members.is_empty() => {
                 match members.iter().find(|member| member.describe(own) == other_kind) {
                     Some(member) => self.covers(member, writer),
                     None => {
@@ -212,20 +228,11 @@ impl<'a> Coverage<'a> {
                 let mut written = other[*writer].values.iter().flatten();
                 let unknown = written
                     .find(|value| !self.judge.spend(value.weight()) || known.binary_search(value).is_err());
-                let remedy = self
-                    .judge
-                    .direction
-                    .pick("Keep that value", "Add a new property instead");
-                unknown.is_none_or(|value| {
-                    self.find(remedy, |direction| {
-                        format!(
-                            "{} {}",
-                            direction.pick("no longer allows", "newly allows"),
-                            short(&value.to_string())
-                        )
-                    })
-                })
+                unknown.is_none_or(|value| self.lacks(value))
             }
+            (Shape::Typed(own, _), Shape::Values(other)) => self
+                .covers_constants(*own, *other)
+                .unwrap_or_else(|| self.changes(reader, writer)),
             (Shape::Not(reader), Shape::Not(writer)) => {
                 self.reversed(*reader, *writer) || self.stricter("not")
             }

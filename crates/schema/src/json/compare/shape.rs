@@ -20,8 +20,8 @@ pub(super) enum Shape {
     All(Vec<Shape>),
     /// At least one member holds. Without members, no value does.
     Any(Vec<Shape>),
-    /// Exactly one member holds.
-    One(Vec<Shape>),
+    /// Exactly one member of the node's `oneOf` holds.
+    One(NodeId, Vec<Shape>),
 }
 
 impl Shape {
@@ -34,15 +34,7 @@ impl Shape {
         let mut parts = nodes(&node.all_of);
         parts.retain(|part| !matches!(part, Self::Node(ANYTHING)));
         if node.types.is_empty() {
-            // Like Confluent, take the rules for a type as a statement of that type.
-            let implied = [
-                (node.number.is_some(), ValueType::Number),
-                (node.string.is_some(), ValueType::String),
-                (node.array.is_some(), ValueType::Array),
-                (node.object.is_some(), ValueType::Object),
-            ];
-            let implied = implied.into_iter().filter(|(has_rules, _)| *has_rules);
-            parts.extend(implied.map(|(_, own)| Self::Typed(id, own)));
+            parts.extend(node.implied_types().map(|own| Self::Typed(id, own)));
         } else {
             parts.push(grouped(
                 node.types.iter().map(|own| Self::Typed(id, *own)).collect(),
@@ -51,7 +43,9 @@ impl Shape {
         }
         parts.extend(node.values.as_ref().map(|_| Self::Values(id)));
         parts.extend((!node.any_of.is_empty()).then(|| grouped(nodes(&node.any_of), Self::Any)));
-        parts.extend((!node.one_of.is_empty()).then(|| grouped(nodes(&node.one_of), Self::One)));
+        parts.extend(
+            (!node.one_of.is_empty()).then(|| grouped(nodes(&node.one_of), |all| Self::One(id, all))),
+        );
         parts.extend(node.not.map(Self::Not));
         parts.extend(node.condition.map(Self::Condition));
         parts.extend(node.opaque.as_ref().map(|_| Self::Opaque(id)));
@@ -61,7 +55,7 @@ impl Shape {
     /// Returns the steps that building this shape took.
     pub(super) fn weight(&self) -> usize {
         match self {
-            Self::All(members) | Self::Any(members) | Self::One(members) => {
+            Self::All(members) | Self::Any(members) | Self::One(_, members) => {
                 members.iter().map(Self::weight).sum()
             }
             _ => 1,
@@ -84,13 +78,13 @@ impl Shape {
             Self::Any(members) if members.is_empty() => "no value",
             Self::All(_) => "a combination of schemas",
             Self::Any(_) => "a choice of schemas",
-            Self::One(_) => "a oneOf",
+            Self::One(..) => "a oneOf",
         };
         words.to_owned()
     }
 }
 
-fn grouped(mut members: Vec<Shape>, group: fn(Vec<Shape>) -> Shape) -> Shape {
+fn grouped(mut members: Vec<Shape>, group: impl FnOnce(Vec<Shape>) -> Shape) -> Shape {
     if members.len() == 1 {
         members.remove(0)
     } else {

@@ -96,17 +96,17 @@ impl<'a> Coverage<'a> {
             }
             (Some(_), None) => false,
         };
+        let matches = |rules: &ArrayRules| Count {
+            min: rules.contains_count.min.or(rules.contains.and(Some(1))),
+            ..rules.contains_count
+        };
         let idle = reader
             .idle
             .is_none_or(|own| self.trial(|this| this.nodes(own, writer.idle.unwrap_or(ANYTHING))));
         items
             & (idle || self.stricter("additionalItems"))
             & (contains || self.stricter("contains"))
-            & self.counts(
-                ["minContains", "maxContains"],
-                reader.contains_count,
-                writer.contains_count,
-            )
+            & self.counts(["minContains", "maxContains"], matches(reader), matches(writer))
             & self.counts(["minItems", "maxItems"], reader.length, writer.length)
             & (!reader.is_unique || writer.is_unique || self.stricter("uniqueItems"))
     }
@@ -125,18 +125,14 @@ impl<'a> Coverage<'a> {
             .filter(|name| !reader.properties.contains_key(*name));
         let mut covers = true;
         for name in reader.properties.keys().chain(removed) {
-            covers &= self.below(name, |this| this.property(name, reader, writer));
+            covers &= self.below(name, |this| {
+                this.property(name, reader, writer) && this.patterns_allow(name, reader, writer)
+            });
         }
         for name in &reader.required {
-            let has_default = reader
-                .properties
-                .get(name)
-                .is_some_and(|id| self.reader().nodes[*id].has_default);
-            if !has_default && writer.required.binary_search(name).is_err() {
-                let remedy = self
-                    .judge
-                    .direction
-                    .pick("Give it a default, or leave it optional", "Keep it required");
+            // A default does not help, because validators do not fill it in.
+            if writer.required.binary_search(name).is_err() {
+                let remedy = self.judge.direction.pick("Leave it optional", "Keep it required");
                 covers &= self.below(name, |this| {
                     this.find(remedy, |direction| {
                         direction
@@ -187,6 +183,19 @@ impl<'a> Coverage<'a> {
         }
     }
 
+    /// Compares a property that the writer declares with the reader's patterns, which apply too.
+    fn patterns_allow(&mut self, name: &str, reader: &ObjectRules, writer: &ObjectRules) -> bool {
+        let Some(declared) = writer.properties.get(name) else {
+            return true;
+        };
+        let written: Vec<_> = matching(self.writer(), writer, name).chain([*declared]).collect();
+        matching(self.reader(), reader, name).all(|own| {
+            written
+                .iter()
+                .any(|other| self.trial(|this| this.nodes(own, *other)))
+        }) || self.stricter("patternProperties")
+    }
+
     /// Compares the schemas of the properties that neither side declares.
     fn undeclared(&mut self, reader: &ObjectRules, writer: &ObjectRules) -> bool {
         if !self.judge.spend(reader.patterns.len() * writer.patterns.len()) {
@@ -233,10 +242,14 @@ fn rest(rules: &ObjectRules) -> NodeId {
 }
 
 /// Returns the schema of a property that an object does not declare.
-fn for_undeclared(model: &Model, rules: &ObjectRules, name: &str) -> NodeId {
-    let mut patterns = rules.patterns.iter();
-    let matching = patterns.find(|(pattern, _)| {
+pub(super) fn for_undeclared(model: &Model, rules: &ObjectRules, name: &str) -> NodeId {
+    matching(model, rules, name).next().unwrap_or_else(|| rest(rules))
+}
+
+/// Returns the schemas of the patterns that match a property's name.
+fn matching(model: &Model, rules: &ObjectRules, name: &str) -> impl Iterator<Item = NodeId> {
+    let found = rules.patterns.iter().filter(move |(pattern, _)| {
         model.patterns[*pattern].is_match(name, &mut Steps::for_record(name.len())) == Ok(true)
     });
-    matching.map_or_else(|| rest(rules), |(_, id)| *id)
+    found.map(|(_, id)| *id)
 }
