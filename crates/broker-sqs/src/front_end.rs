@@ -136,7 +136,8 @@ impl FrontEnd {
         let envelope = Envelope::open(text_of(head, TARGET), &bytes)?;
         drop(bytes);
         let action = *known.insert(envelope.action);
-        let request = envelope.decode(head.uri.path())?;
+        let mut request = envelope.decode(head.uri.path())?;
+        request.trace(text_of(head, "x-amzn-trace-id"));
         // Old metadata must not pass for the truth about a queue.
         self.services.queues.check_current().map_err(refused)?;
         let call = Call {

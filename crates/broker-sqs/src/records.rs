@@ -63,6 +63,7 @@ pub(crate) fn record_of(mut message: NewMessage, own: Vec<(&str, String)>) -> Re
     let types: BTreeMap<_, _> = typed.map(|(name, one)| (name, &one.data_type)).collect();
     let types = serde_json::to_vec(&types).ok().filter(|_| !types.is_empty());
     let trace = message.system_attributes.remove(TRACE_HEADER);
+    let trace = trace.or(message.request_trace.map(MessageAttribute::text));
     let attributes = message
         .attributes
         .into_iter()

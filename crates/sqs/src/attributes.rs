@@ -171,8 +171,12 @@ fn word(text: &str, words: [&'static str; 2]) -> Result<Value, String> {
     found.ok_or_else(|| format!("use {}", words.join(" or ")))
 }
 
+/// Leaves out null members, which templates write for those that they do not set.
 fn object(text: &str) -> Option<Map<String, Json>> {
-    (text.len() <= MAX_POLICY_BYTES).then(|| serde_json::from_str(text).ok())?
+    let text = Some(text).filter(|text| text.len() <= MAX_POLICY_BYTES)?;
+    let mut members: Map<_, _> = serde_json::from_str(text).ok()?;
+    members.retain(|_, value| !value.is_null());
+    Some(members)
 }
 
 fn queue_of(arn: &Json) -> Option<String> {

@@ -177,6 +177,7 @@ fn new_message(params: &mut Params) -> Result<NewMessage, Error> {
         delay_seconds: params.number("DelaySeconds", 0..=MAX_DELAY_SECONDS)?,
         attributes: message_attributes(params, "MessageAttributes", "MessageAttribute")?,
         system_attributes: message_attributes(params, "MessageSystemAttributes", "MessageSystemAttribute")?,
+        request_trace: None,
         group_id: token(params, "MessageGroupId")?,
         deduplication_id: token(params, "MessageDeduplicationId")?,
     };

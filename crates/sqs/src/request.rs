@@ -71,8 +71,26 @@ pub struct NewMessage {
     pub attributes: MessageAttributes,
     /// Empty, or only [`crate::message::TRACE_HEADER`].
     pub system_attributes: MessageAttributes,
+    /// The request's trace. It counts unless the message has its own, and is in no checksum.
+    pub request_trace: Option<String>,
     pub group_id: Option<String>,
     pub deduplication_id: Option<String>,
+}
+
+impl Request {
+    /// Gives the messages of a send the request's header `X-Amzn-Trace-Id`.
+    pub fn trace(&mut self, header: Option<&str>) {
+        let trace = || header.filter(|header| !header.is_empty()).map(str::to_owned);
+        match self {
+            Self::OnQueue(_, QueueAction::SendMessage(message)) => message.request_trace = trace(),
+            Self::OnQueue(_, QueueAction::SendMessageBatch(entries)) => {
+                for message in entries.iter_mut().flat_map(|entry| &mut entry.content) {
+                    message.request_trace = trace();
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 impl NewMessage {

@@ -23,6 +23,31 @@ def bodies(messages):
     return [message["Body"] for message in messages]
 
 
+def trace_of_a_request_reaches_its_messages(shared):
+    def trace(request, **_):
+        request.headers["X-Amzn-Trace-Id"] = "Root=request"
+
+    sqs = connect(shared.meta.endpoint_url, attempts=3)
+    sqs.meta.events.register("before-sign.sqs", trace)
+    queue = Queue(sqs, f"{PREFIX}-traced")
+    own = {"AWSTraceHeader": {"DataType": "String", "StringValue": "Root=own"}}
+    for name, more in [("request", {}), ("own", {"MessageSystemAttributes": own})]:
+        sent = queue.send("a", **more)
+        assert ("MD5OfMessageSystemAttributes" in sent) == bool(more)
+        entries = [{"Id": "b", "MessageBody": "b", **more}]
+        sqs.send_message_batch(QueueUrl=queue.url, Entries=entries)
+        for _ in range(2):
+            [message] = queue.receive(MaxNumberOfMessages=1)
+            assert message["Attributes"]["AWSTraceHeader"] == f"Root={name}"
+            queue.delete(message)
+
+
+def policy_may_have_null_members(sqs):
+    policy = json.dumps({"redrivePermission": "denyAll", "sourceQueueArns": None})
+    found = Queue(sqs, f"{PREFIX}-null", RedriveAllowPolicy=policy).attributes("All")
+    assert json.loads(found["RedriveAllowPolicy"]) == {"redrivePermission": "denyAll"}
+
+
 def message_is_hidden_until_deleted_or_released(sqs):
     queue = Queue(sqs, f"{PREFIX}-life")
     body = "</Body> &amp; ]]> \r\n\t+%20 é \U0001f30a "
@@ -301,6 +326,8 @@ STORIES = [
     kcat_shares_the_topic,
     queue_on_shared_topic_protects_it,
     bad_request_fails_alone,
+    trace_of_a_request_reaches_its_messages,
+    policy_may_have_null_members,
 ]
 
 if __name__ == "__main__":
