@@ -7,17 +7,22 @@ from pathlib import Path
 
 from celery import Celery
 
-app = Celery(
-    "with_celery", broker=os.environ["AWS_ENDPOINT_URL"].replace("http://", "sqs://")
-)
-app.conf.update(
-    broker_transport_options={"visibility_timeout": 10},
-    # A FIFO queue keeps its order only if a message is deleted after its task.
-    task_acks_late=True,
-)
+scheme, address = os.environ["AWS_ENDPOINT_URL"].split("://")
+if scheme == "https":
+    # The page's own lines set Celery up.
+    page = (Path(__file__).parents[4] / "docs/security.md").read_text()
+    lines = page.split("### Celery")[1].split("```")[1].split("\n", 1)[1]
+    names = {"__name__": __name__}
+    exec(lines.replace("localhost:9324", address), names)
+    app = names["app"]
+else:
+    app = Celery("with_celery", broker=f"sqs://{address}")
+app.conf.broker_transport_options["visibility_timeout"] = 10
+# A FIFO queue keeps its order only if a message is deleted after its task.
+app.conf.task_acks_late = True
 
 
-@app.task
+@app.task(name="charge")
 def charge(queue: str, order: str) -> None:
     # Celery turns sys.stdout into its log.
     os.write(1, f"{queue} {order}\n".encode())

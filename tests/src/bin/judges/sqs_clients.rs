@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use balancer::Balancer;
 use run::Plan;
 
-const PARTS: [&str; 8] = [
+const PARTS: [&str; 9] = [
     "boto3",
     "awscli",
     "celery",
@@ -31,6 +31,7 @@ const PARTS: [&str; 8] = [
     "go",
     "spring",
     "boto3-secure",
+    "celery-secure",
     "boto3-fifo",
 ];
 const STANDARD: &str = "orders";
@@ -74,7 +75,7 @@ async fn judge_part(folder: &Path, part: &str) -> Result<String> {
     let plan = if part == "boto3-fifo" { MANY_GROUPS } else { USUAL };
     let mut program = programs::build(folder, part).await?;
     program.args(plan.queues);
-    let is_secure = part == "boto3-secure";
+    let is_secure = part.ends_with("-secure");
     let mut cluster = Cluster::prepare(3, false, &sqs::LISTEN)?;
     if is_secure {
         secure::configure(&mut cluster)?;
@@ -83,8 +84,16 @@ async fn judge_part(folder: &Path, part: &str) -> Result<String> {
     cluster.wait_ready(READY).await?;
     let balancer = Balancer::start(&cluster).await?;
     let client = if is_secure {
-        check_signatures_and_rights(&cluster).await?;
-        let rules = [("all", "topic:orders*"), ("all", "group:orders*")];
+        let rules = if part == "boto3-secure" {
+            check_signatures_and_rights(&cluster).await?;
+            [("all", "topic:orders*"), ("all", "group:orders*")]
+        } else {
+            // These are the rights of docs/security.md.
+            [
+                ("create,read,write", "topic:orders*"),
+                ("read,alter-configs", "group:orders*"),
+            ]
+        };
         log_in(&mut program, &cluster, "shop", &rules)?;
         program.env("AWS_ENDPOINT_URL", with_tls(&balancer.address()));
         secure::client(&cluster, secure::ADMIN)

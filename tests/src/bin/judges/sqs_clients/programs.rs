@@ -23,7 +23,7 @@ pub(super) async fn build(folder: &Path, part: &str) -> Result<Command> {
             command = python(sqs::JSON, "orders/with_boto3.py")?;
             command.args([workers, sends]);
         }
-        "celery" => {
+        "celery" | "celery-secure" => {
             command = python("requirements-celery.txt", "orders/with_celery.py")?;
             // Otherwise Celery warns if it is run as root, as it is in a container.
             command.env("PYTHONWARNINGS", "ignore");
