@@ -30,6 +30,13 @@ await visit('brokers/1');
 await sees(page, 'You may not see its rack');
 assert.deepEqual(JSON.parse(tidelog('acl refused -o json')), []);
 
+tidelog(['queue', 'create', 'a;b', '--topic', 'prices']);
+tidelog('acl add ada describe group:a;b');
+await visit('queues/a%3Bb/configs');
+await sees(page, 'tidelog acl add USER describe-configs group:NAME');
+tidelog(['queue', 'delete', 'a;b']);
+tidelog('acl remove ada describe group:a;b');
+
 // A button appears with its right, and only the ones that destroy look so.
 for (const [path, text, name, right, isDanger] of [
   ['groups/mailer', 'Reset offsets', 'Delete group', 'delete group:mailer', true],

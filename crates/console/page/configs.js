@@ -100,7 +100,9 @@ const change = (page, path, config) => {
 export const configTable = (page, kind, name, configs) => {
   const resource = kind === 'topic' ? 'topic' : 'group';
   if (!configs.length) {
-    const grant = h('code', {}, `tidelog acl add USER describe-configs ${resource}:${name}`);
+    // Pasted into a shell, an unusual name could run a command or widen the rule.
+    const shown = /^[\w.@/:-]+$/.test(name) ? name : 'NAME';
+    const grant = h('code', {}, `tidelog acl add USER describe-configs ${resource}:${shown}`);
     return h('p', { class: 'bar' }, 'You may not see the configs. An administrator can allow it: ', grant);
   }
   const columns = [['Config'], ['Value'], ['Source', 'wide']];

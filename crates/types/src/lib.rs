@@ -16,6 +16,7 @@
 //! - [`schema`]: subjects, schema ids and the registry's settings
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
+//! - [`shell`]: quoting for suggested commands
 //! - [`plural()`], [`advice`]: counts and advice in messages
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
@@ -51,6 +52,7 @@ pub mod partition;
 mod plural;
 pub mod printable;
 pub mod schema;
+pub mod shell;
 mod topic_id_check;
 pub mod transaction;
 

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use tidelog_storage::create_dir_durably;
 use tidelog_storage::rocks::READ_ONLY_REMEDY;
+use tidelog_types::shell::ShellWord;
 
 use super::StartError;
 
@@ -56,7 +57,7 @@ fn not_writable(data_dir: &Path, owner: u32, user: u32) -> io::Error {
     let text = format!(
         "it is owned by uid {owner} and is not writable by the broker, which runs as uid {user}; run \
          `chown -R {user} {}`, or in Kubernetes give the pod `fsGroup: {user}`",
-        data_dir.display()
+        ShellWord(data_dir.display())
     );
     io::Error::new(io::ErrorKind::PermissionDenied, text)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::Arg;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use tidelog_client::{Client, Result as ClientResult};
+use tidelog_types::shell::is_plain;
 
 use super::DEFAULT_BOOTSTRAP;
 use super::login::{CERTS, with_login};
@@ -124,7 +125,14 @@ fn candidates(
     runtime.shutdown_background();
     let typed = typed.to_string_lossy();
     let names = names.ok().and_then(Result::ok).unwrap_or_default();
-    let fitting = names.into_iter().filter(|name| name.starts_with(&*typed));
+    offers(names, &typed)
+}
+
+/// Leaves out names that need quotes, because bash puts an offer on the command line as it is.
+fn offers(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
+    let fitting = names
+        .into_iter()
+        .filter(|name| name.starts_with(typed) && is_plain(name) && !name.starts_with('-'));
     fitting.take(MAX_NAMES).map(CompletionCandidate::new).collect()
 }
 
@@ -161,6 +169,12 @@ mod tests {
             let found = found.unwrap_or_else(|| panic!("{path} has no argument {id}"));
             assert!(found.get::<ArgValueCompleter>().is_some(), "{path} {id}");
         }
+    }
+
+    #[test]
+    fn name_that_a_shell_would_interpret_is_not_offered() {
+        let names = ["a;b", "$(a)", "a\nb", "--yes", "billing"].map(str::to_owned);
+        assert_eq!(offers(names.into(), ""), [CompletionCandidate::new("billing")]);
     }
 
     #[test]

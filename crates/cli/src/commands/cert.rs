@@ -11,6 +11,7 @@ use serde::Serialize;
 use tidelog_tls::{
     Authority, CA_FILE, CA_KEY_FILE, CERTIFICATE_FILE, Certificate, CertsError, Holder, Validity,
 };
+use tidelog_types::shell::ShellWord;
 use tidelog_types::{BrokerId, UserName, plural};
 
 use super::confirm::ConfirmFlag;
@@ -178,8 +179,9 @@ fn list(folder: &Path) -> Result<Vec<ShownCertificate>> {
     if !folder.join(CA_FILE).exists() {
         let folder = folder.display();
         let text = format!(
-            "the folder `{folder}` has no {CA_FILE}; create certificates with `tidelog cert {folder} \
-             --broker 1=HOST --user admin`"
+            "the folder `{folder}` has no {CA_FILE}; create certificates with `tidelog cert {} \
+             --broker 1=HOST --user admin`",
+            ShellWord(&folder)
         );
         return Err(Failure::usage(text).into());
     }

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 
 use anyhow::Result;
 use clap::Args;
+use tidelog_types::Printable;
 
 use crate::exit::{Exit, Failure};
 
@@ -30,7 +31,7 @@ pub(crate) fn ask(flag: ConfirmFlag, question: &str) -> Result<()> {
 }
 
 fn ask_on(question: &str, terminal: &mut impl Write, answers: &mut impl BufRead) -> Result<()> {
-    write!(terminal, "{question} [y/N] ")?;
+    write!(terminal, "{} [y/N] ", Printable(question))?;
     terminal.flush()?;
     let mut answer = String::new();
     answers.read_line(&mut answer)?;

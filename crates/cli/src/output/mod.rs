@@ -4,6 +4,7 @@ mod columns;
 mod flag;
 mod format;
 mod stdout;
+mod terminal;
 
 use std::io::{self, BufWriter, Write};
 
@@ -74,10 +75,9 @@ pub(crate) fn line(text: &str) -> Result<()> {
     print(format!("{text}\n").as_bytes())
 }
 
-/// Prints raw bytes and flushes them.
+/// Prints bytes and flushes them. Only a terminal gets them escaped.
 pub(crate) fn print(bytes: &[u8]) -> Result<()> {
-    let mut out = io::stdout().lock();
-    printed(out.write_all(bytes).and_then(|()| out.flush()))
+    printed(terminal::write(bytes))
 }
 
 /// Adds the context "cannot write to standard output" to an error.
@@ -88,25 +88,22 @@ pub(crate) fn printed(outcome: io::Result<()>) -> Result<()> {
 /// Returns a buffered writer to standard output, for streamed results. Its error messages name
 /// standard output as the failed destination.
 pub(crate) fn pieces() -> impl Write {
-    BufWriter::new(StdoutWriter(io::stdout().lock()))
+    BufWriter::new(StdoutWriter)
 }
 
-struct StdoutWriter<W>(W);
+struct StdoutWriter;
 
-impl<W: Write> Write for StdoutWriter<W> {
+impl Write for StdoutWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes).map_err(named)
+        terminal::write(bytes).map(|()| bytes.len()).map_err(named)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush().map_err(named)
+        Ok(())
     }
 }
 
 fn named(error: io::Error) -> io::Error {
-    if error.kind() == io::ErrorKind::Interrupted {
-        return error;
-    }
     io::Error::new(error.kind(), format!("cannot write to standard output: {error}"))
 }
 

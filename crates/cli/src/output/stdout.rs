@@ -1,12 +1,12 @@
 //! Standard output for commands that must react to signals even if the output is not being read. A
 //! separate thread does the writing.
 
-use std::io::{self, Write};
+use std::io;
 
 use anyhow::Result;
 use tokio::sync::{mpsc, oneshot};
 
-use super::printed;
+use super::{printed, terminal};
 
 /// A handle to the writer thread. Dropping the future of a write does not cancel the write.
 #[derive(Debug)]
@@ -26,8 +26,7 @@ impl Stdout {
         let (jobs, mut receiver) = mpsc::channel::<Job>(1);
         std::thread::spawn(move || {
             while let Some(Job { mut bytes, done }) = receiver.blocking_recv() {
-                let mut out = io::stdout().lock();
-                let outcome = out.write_all(&bytes).and_then(|()| out.flush());
+                let outcome = terminal::write(&bytes);
                 bytes.clear();
                 // This fails only if the caller has stopped waiting.
                 let _ = done.send(outcome.map(|()| bytes));

@@ -9,6 +9,7 @@ use rustls::server::ParsedCertificate;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error};
 use tidelog_types::BrokerId;
+use tidelog_types::shell::ShellWord;
 
 use crate::certificate::{Certificate, Holder};
 use crate::failure::foreign_fault;
@@ -27,7 +28,7 @@ pub(super) fn key_permissions(folder: &Path) -> Result<(), CertsError> {
     let problem = format!(
         "other users have access to this key; run `chmod 600 {}`, or in Kubernetes give the secret's volume \
          `defaultMode: 0440` and the pod an `fsGroup`",
-        file.display()
+        ShellWord(file.display())
     );
     Err(CertsError::new(&file, problem))
 }

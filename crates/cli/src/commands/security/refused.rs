@@ -7,6 +7,7 @@ use anyhow::Result;
 use futures::StreamExt as _;
 use serde::Serialize;
 use tidelog_client::MissingRight;
+use tidelog_types::shell::is_plain;
 
 use super::common::CommonFlags;
 use crate::output::{self, Columns, moment, or_dash};
@@ -116,12 +117,11 @@ fn command(user: &str, user_exists: bool, operation: &str, resource: &str) -> St
     if !user_exists {
         return format!("tidelog user create {user} --no-password");
     }
-    let is_plain = |text: &str| {
-        text.chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-@/:".contains(c))
-    };
+    // Only a subscription asks for a pattern. In another call, the star is part of a subject.
     let argument = match (resource.split_once(':'), resource.strip_suffix('*')) {
-        (Some(("topic", _)), Some(prefix)) if is_plain(prefix) => format!("'{resource}'"),
+        (Some(("topic", _)), Some(prefix)) if operation == "describe" && is_plain(prefix) => {
+            format!("'{resource}'")
+        }
         (Some((kind, name)), _) if !is_plain(name) => format!("{kind}:NAME"),
         _ => resource.to_owned(),
     };
@@ -186,7 +186,7 @@ mod tests {
     fn suggested_command_never_repeats_unusual_name() {
         for (resource, argument) in [
             ("topic:orders", "topic:orders"),
-            ("topic:eu-*", "'topic:eu-*'"),
+            ("topic:eu-*", "topic:NAME"),
             ("cluster", "cluster"),
             ("group:*", "group:NAME"),
             ("group:a'; id #", "group:NAME"),
@@ -194,6 +194,7 @@ mod tests {
             let expected = format!("tidelog acl add ada read {argument}");
             assert_eq!(command("ada", true, "read", resource), expected);
         }
+        assert!(command("ada", true, "describe", "topic:eu-*").contains(" 'topic:eu-*' "));
         assert!(command("ada", false, "read", "cluster").starts_with("tidelog user create ada"));
     }
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use tidelog_cluster::security::{Operation, Resource, SecurityImage};
 use tidelog_types::printable::Printable;
+use tidelog_types::shell::is_plain;
 use tidelog_types::{ErrorCode, Refusal, UserName};
 
 /// A right that a call needs. `N` is a borrowed or an owned name.
@@ -109,11 +110,10 @@ impl Right<&str> {
     /// Returns the resource as an argument that is safe to paste into a shell. A client chooses its
     /// ids and subjects, so one with unusual characters is replaced by a placeholder.
     fn argument(self) -> String {
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@/:".contains(c);
         match self {
-            Self::Topic(_, name) if !name.chars().all(is_plain) => "topic:NAME".to_owned(),
-            Self::Group(_, group) if !group.chars().all(is_plain) => "group:NAME".to_owned(),
-            Self::TransactionalId(_, id) if !id.chars().all(is_plain) => "transactional-id:NAME".to_owned(),
+            Self::Topic(_, name) | Self::Pattern(name) if !is_plain(name) => "topic:NAME".to_owned(),
+            Self::Group(_, group) if !is_plain(group) => "group:NAME".to_owned(),
+            Self::TransactionalId(_, id) if !is_plain(id) => "transactional-id:NAME".to_owned(),
             Self::Pattern(_) => format!("'{}'", self.resource()),
             _ => self.resource(),
         }
