@@ -97,7 +97,7 @@ impl AdminApi {
             wait: unless_zero(request.timeout_ms).map(|ms| Duration::from_millis(ms.into())),
         };
         if request.validate_only {
-            let would_be = self.service.validate(caller, topic)?;
+            let would_be = self.service.validate(caller, topic).await?;
             return Ok(v1::CreateTopicResponse {
                 partitions: would_be.partitions,
                 replication_factor: would_be.replication_factor,
@@ -126,7 +126,7 @@ impl AdminApi {
             remove: request.remove,
         };
         if request.validate_only {
-            return self.service.validate_configs(caller, &topic, changes);
+            return self.service.validate_configs(caller, &topic, changes).await;
         }
         self.service.alter_configs(caller, &topic, changes, within).await
     }

@@ -122,6 +122,9 @@ impl Schemas for SchemasApi {
             let (subject, draft) = draft(request.schema.unwrap_or_default())?;
             let origin = Origin {
                 id: SchemaId(request.id),
+                guid: (!request.guid.is_empty())
+                    .then(|| guid(&request.guid))
+                    .transpose()?,
                 version: (request.version != 0).then_some(SchemaVersion(request.version)),
                 is_deleted: request.deleted,
                 needs_mode: false,
@@ -173,6 +176,7 @@ impl Schemas for SchemasApi {
                     resets_compatibility: request.reset,
                     resets_mode: request.reset,
                     set,
+                    ..SettingsEdit::default()
                 };
                 calls.configure(edit, true).await?;
             }
@@ -246,10 +250,7 @@ async fn get(calls: &Calls, request: v1::GetSchemaRequest) -> Result<v1::GetSche
         .ok_or_else(|| invalid("the request needs an id, a GUID or a subject"))?
     {
         Key::Id(id) => calls.schema(SchemaKey::Id(SchemaId(id))).await?,
-        Key::Guid(bytes) => {
-            let guid = SchemaGuid::from_slice(&bytes).ok_or_else(|| invalid("a GUID must have 16 bytes"))?;
-            calls.schema(SchemaKey::Guid(guid)).await?
-        }
+        Key::Guid(bytes) => calls.schema(SchemaKey::Guid(guid(&bytes)?)).await?,
         Key::Subject(name) => {
             let (subject, is_named) = (subject(&name)?, request.version != 0);
             let which = if is_named {
@@ -365,6 +366,10 @@ fn settings(settings: SchemaSettings) -> v1::SchemaSettings {
         policy,
         mode,
     }
+}
+
+fn guid(bytes: &[u8]) -> Result<SchemaGuid, Refusal> {
+    SchemaGuid::from_slice(bytes).ok_or_else(|| invalid("a GUID must have 16 bytes"))
 }
 
 fn subject(name: &str) -> Result<Subject, Refusal> {

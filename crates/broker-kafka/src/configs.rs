@@ -439,7 +439,7 @@ async fn alter_one(
     let found = topics.with_configs(&call.caller, &topic, Operation::AlterConfigs)?;
     let changes = changes(&found)?;
     if validate_only {
-        topics.validate_configs(&call.caller, &topic, changes)?;
+        topics.validate_configs(&call.caller, &topic, changes).await?;
     } else {
         topics
             .alter_configs(&call.caller, &topic, changes, MAX_CHANGE_WAIT)

@@ -102,7 +102,7 @@ async fn create_one(
     };
     let topics = &call.api.topics;
     if validate_only {
-        let would_be = topics.validate(&call.caller, new)?;
+        let would_be = topics.validate(&call.caller, new).await?;
         let configs = TopicConfigs::validated(configs, false, topics.image().feature_level)?;
         return Ok(CreatedTopicInfo {
             id: uuid::Uuid::nil(),

@@ -144,6 +144,7 @@ impl FrontEnd {
             Route::Versions(subject) => call.versions(&subject).await,
             Route::Version(subject, which, part) => call.version(&subject, which, part).await,
             Route::Schema(key, part) => call.schema(key, part).await,
+            Route::LatestWithMetadata(subject) => call.latest_with_metadata(&subject).await,
             Route::Register(subject) => call.register(&subject).await,
             Route::LookUp(subject) => call.look_up(&subject).await,
             Route::Check(subject, against) => call.check(&subject, against).await,

@@ -15,13 +15,17 @@ pub(crate) struct Query<'a>(pub(crate) &'a str);
 
 impl Query<'_> {
     pub(crate) fn text(&self, name: &str) -> Option<String> {
+        self.texts(name).next_back()
+    }
+
+    /// Returns all values of a parameter that may be repeated.
+    pub(crate) fn texts(&self, name: &str) -> impl DoubleEndedIterator<Item = String> {
         let pairs = self.0.split('&').filter_map(|pair| pair.split_once('='));
-        let (_, value) = pairs.rev().find(|(key, _)| *key == name)?;
-        Some(
+        pairs.filter(move |(key, _)| *key == name).map(|(_, value)| {
             percent_decode_str(&value.replace('+', " "))
                 .decode_utf8_lossy()
-                .into_owned(),
-        )
+                .into_owned()
+        })
     }
 
     /// Python writes `True`.

@@ -17,6 +17,7 @@ pub(crate) enum Route {
     Versions(Subject),
     Version(Subject, Which, VersionPart),
     Schema(SchemaKey, SchemaPart),
+    LatestWithMetadata(Subject),
     Register(Subject),
     LookUp(Subject),
     Check(Subject, Option<Which>),
@@ -116,6 +117,7 @@ impl Route {
                 };
                 Self::Version(subject(name)?, which(version)?, part)
             }
+            ("GET", ["subjects", name, "metadata"]) => Self::LatestWithMetadata(subject(name)?),
             ("POST", ["subjects", name]) => Self::LookUp(subject(name)?),
             ("POST", ["subjects", name, "versions"]) => Self::Register(subject(name)?),
             ("POST", ["compatibility", "subjects", name, "versions"]) => Self::Check(subject(name)?, None),
@@ -153,7 +155,7 @@ impl Route {
         match self {
             Self::Constant(_) | Self::ClusterId => "About",
             Self::Subjects | Self::Schemas | Self::Versions(_) => "List",
-            Self::Version(..) | Self::Schema(..) => "Get",
+            Self::Version(..) | Self::Schema(..) | Self::LatestWithMetadata(_) => "Get",
             Self::Register(_) => "Register",
             Self::LookUp(_) => "LookUp",
             Self::Check(..) => "Check",

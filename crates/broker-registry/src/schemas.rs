@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use serde_json::json;
-use tidelog_registry::{Calls, Origin, SchemaKey, Which};
+use tidelog_registry::{Calls, Origin, SchemaKey, Which, is_base64_descriptor};
 use tidelog_types::{ErrorCode, SchemaId, Subject};
 
 use crate::errors::Error;
@@ -26,8 +26,11 @@ impl Call<'_> {
 
     /// Confluent's serializer for JavaScript sends map entries in their places, but does not count
     /// them in message indexes. Those are right only once the entries are last.
-    fn normalizes(&self) -> bool {
-        self.query.flag("normalize") || self.client.starts_with("javascript/")
+    fn normalizes(&self, subject: &Subject) -> bool {
+        let (_, switches) = self.calls.switches(Some(subject));
+        switches.normalize == Some(true)
+            || self.query.flag("normalize")
+            || self.client.starts_with("javascript/")
     }
 
     fn is_serialized(&self) -> bool {
@@ -133,12 +136,13 @@ impl Call<'_> {
 
     pub(crate) async fn register(&self, subject: &Subject) -> Result<Body, Error> {
         let body: SchemaBody = input::json(self.body)?;
-        let (place, draft) = (body.place(), body.into_draft(self.normalizes())?);
+        let (place, draft) = (body.place(), body.into_draft(self.normalizes(subject))?);
         let version = match place {
             (None, None) => self.calls.register(subject, &draft).await?.version,
             (Some(id), version) => {
                 let origin = Origin {
                     id,
+                    guid: None,
                     version,
                     is_deleted: false,
                     needs_mode: true,
@@ -152,17 +156,28 @@ impl Call<'_> {
                 ));
             }
         };
+        // Python's client keeps this schema for its deserializer, which reads only descriptors.
+        let is_serialized = self.is_serialized() || is_base64_descriptor(&draft.text);
+        Ok(output::json(&ShownSchema::of(&version, is_serialized)))
+    }
+
+    pub(crate) async fn latest_with_metadata(&self, subject: &Subject) -> Result<Body, Error> {
+        let properties: Vec<_> = self.query.texts("key").zip(self.query.texts("value")).collect();
+        let version = self
+            .calls
+            .latest_with(subject, &properties, self.with_deleted())
+            .await?;
         Ok(output::json(&ShownSchema::of(&version, self.is_serialized())))
     }
 
     pub(crate) async fn look_up(&self, subject: &Subject) -> Result<Body, Error> {
-        let draft = input::json::<SchemaBody>(self.body)?.into_draft(self.normalizes())?;
+        let draft = input::json::<SchemaBody>(self.body)?.into_draft(self.normalizes(subject))?;
         let version = self.calls.look_up(subject, &draft, self.with_deleted()).await?;
         Ok(output::json(&ShownSchema::of(&version, self.is_serialized())))
     }
 
     pub(crate) async fn check(&self, subject: &Subject, against: Option<Which>) -> Result<Body, Error> {
-        let draft = input::json::<SchemaBody>(self.body)?.into_draft(self.normalizes())?;
+        let draft = input::json::<SchemaBody>(self.body)?.into_draft(self.normalizes(subject))?;
         let is_verbose = self.query.flag("verbose");
         let reasons = match self.calls.check(subject, &draft, against).await {
             Err(invalid) if is_verbose && invalid.code == ErrorCode::InvalidSchema => vec![invalid.message],

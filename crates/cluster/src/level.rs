@@ -25,6 +25,7 @@ use crate::configs::{
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
+use crate::schemas::{SchemaEdit, Switches};
 use crate::security::Edit;
 
 /// Time for which all brokers must run a new Tidelog version before the feature level is raised.
@@ -209,6 +210,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
             return Some((FOURTH, "removing a broker".to_owned()));
         }
         Command::SetVoters(_) => return Some((FOURTH, "changing the voters".to_owned())),
+        Command::AlterSchemas(SchemaEdit::Configure(edit)) if edit.switches != Switches::default() => {
+            return Some((FIFTH, "the setting normalize or READONLY_OVERRIDE".to_owned()));
+        }
         Command::AlterSchemas(_) => return Some((FOURTH, REGISTRY.to_owned())),
         Command::SetRack { .. } => return Some((FOURTH, "a rack".to_owned())),
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {

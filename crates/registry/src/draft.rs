@@ -51,6 +51,16 @@ impl SchemaMetadata {
         tags.chain(properties).chain(self.sensitive.iter().flatten())
     }
 
+    /// True if a stored schema has all of these properties.
+    pub(crate) fn has_properties(content: &SchemaContent, wanted: &[(String, String)]) -> bool {
+        let stored = content
+            .metadata
+            .as_deref()
+            .and_then(|json| serde_json::from_str::<Self>(json).ok());
+        let own = stored.and_then(|stored| stored.properties);
+        own.is_some_and(|own| wanted.iter().all(|(key, value)| own.get(key) == Some(value)))
+    }
+
     /// Returns `None` if there are no notes.
     fn to_json(&self) -> Option<String> {
         let own = Self {

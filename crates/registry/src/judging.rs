@@ -125,10 +125,10 @@ impl Registry {
         Ok(stored)
     }
 
-    /// Returns the reasons why a schema does not meet a subject's level against these versions.
+    /// Returns the reasons why a schema does not meet a level against these versions.
     pub(crate) async fn objections(
         self: &Arc<Self>,
-        (image, subject): (&Arc<SchemaImage>, &Subject),
+        (image, settings): (&Arc<SchemaImage>, SchemaSettings),
         content: &Arc<SchemaContent>,
         versions: Vec<(SchemaVersion, SchemaId)>,
         deadline: Instant,
@@ -136,7 +136,6 @@ impl Registry {
         if versions.is_empty() {
             return Ok(Vec::new());
         }
-        let settings = image.settings(Some(subject));
         let (registry, image, content) = (Arc::clone(self), Arc::clone(image), Arc::clone(content));
         let turn = self.turn(deadline).await?;
         let time_left = deadline.saturating_duration_since(Instant::now());
@@ -167,9 +166,13 @@ impl Registry {
     }
 }
 
-/// Returns the live versions that a subject's level compares a new one with, newest first.
-pub(crate) fn versions_that_count(image: &SchemaImage, subject: &Subject) -> Vec<(SchemaVersion, SchemaId)> {
-    let level = image.settings(Some(subject)).compatibility.unwrap_or_default();
+/// Returns the live versions that a level compares a new one with, newest first.
+pub(crate) fn versions_that_count(
+    image: &SchemaImage,
+    subject: &Subject,
+    settings: SchemaSettings,
+) -> Vec<(SchemaVersion, SchemaId)> {
+    let level = settings.compatibility.unwrap_or_default();
     let count = match level.is_backward() || level.is_forward() {
         true if level.is_transitive() => usize::MAX,
         compares => compares.into(),

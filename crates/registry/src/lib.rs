@@ -17,6 +17,8 @@
 //! | `registry` | the state that all callers share, and catching up |
 //! | `reads`, `writes` | one caller's calls |
 //! | `draft`, `judging` | a schema from a request: parsing it, and comparing it |
+//! | `finding` | the version that a client means by a schema |
+//! | `guard` | the schemas that a checking topic takes, and from whom |
 //! | `compiler` | the child process that compiles Protobuf |
 //! | `models`, `cache` | loaded schemas |
 //! | `check` | the check of produced records |
@@ -25,6 +27,8 @@ mod cache;
 mod check;
 mod compiler;
 mod draft;
+mod finding;
+mod guard;
 mod host;
 mod judging;
 mod models;
@@ -41,5 +45,5 @@ pub use host::{Host, Need, Rights};
 pub use reads::{Bundle, Calls, Catalog, Version, Which};
 pub use registry::Registry;
 pub use tidelog_record::SchemaKey;
-pub use tidelog_schema::with_base64_descriptor;
+pub use tidelog_schema::{is_base64_descriptor, with_base64_descriptor};
 pub use writes::{Origin, Registration};

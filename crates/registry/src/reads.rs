@@ -1,10 +1,11 @@
 //! One caller's lookups. A lookup that misses catches up, and looks again (S3).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::schemas::refusals::{invalid, no_schema, no_subject, no_version};
-use tidelog_cluster::schemas::{SchemaContent, SchemaImage, VersionEntry};
+use tidelog_cluster::schemas::{SchemaContent, SchemaImage, Switches, VersionEntry};
 use tidelog_record::SchemaKey;
 use tidelog_schema::Schema;
 use tidelog_types::{
@@ -12,6 +13,7 @@ use tidelog_types::{
 };
 use tokio::time::Instant;
 
+use crate::draft::SchemaMetadata;
 use crate::host::{Need, Rights};
 use crate::registry::{Registry, blocking};
 
@@ -109,11 +111,12 @@ impl Catalog<'_> {
         settings_in(&self.image, Some(subject))
     }
 
-    /// Returns the live schemas that refer to a version.
+    /// Returns the live schemas that refer to a version. Those of hidden subjects count too,
+    /// because they keep it from being deleted.
     pub fn referrers(&self, of: &Version) -> Vec<SchemaId> {
         let referrers = self.image.referrers(&of.subject, |version| version == of.version);
         referrers
-            .filter(|id| self.uses(*id, false).next().is_some())
+            .filter(|id| self.image.uses(*id).any(|(.., is_deleted)| !is_deleted))
             .collect()
     }
 }
@@ -161,6 +164,21 @@ impl Calls {
     pub(crate) fn require_read(&self, subject: &Subject) -> Result<(), Refusal> {
         self.rights
             .require(Need::Subject(AclOperation::Describe, subject))
+    }
+
+    pub(crate) fn may_read_references(&self, image: &SchemaImage, content: &SchemaContent) -> bool {
+        let references = image.resolve(content.format, &content.references);
+        references
+            .iter()
+            .flatten()
+            .all(|(one, ..)| self.rights.may_read(&one.subject))
+    }
+
+    /// Returns the switches that a subject or the whole registry has itself, and those that hold.
+    /// Only a caller that may see the [settings](Self::settings) may be shown them.
+    pub fn switches(&self, subject: Option<&Subject>) -> (Switches, Switches) {
+        let image = self.registry.schemas();
+        (image.own_settings(subject).1, image.switches(subject))
     }
 
     /// Looks something up. If that fails, catches up and looks again.
@@ -225,6 +243,42 @@ impl Calls {
         self.require_read(subject)?;
         self.find(|image| version_in(image, subject, which, with_deleted))
             .await
+    }
+
+    /// Returns the newest version whose metadata has all of these properties.
+    pub async fn latest_with(
+        &self,
+        subject: &Subject,
+        properties: &[(String, String)],
+        with_deleted: bool,
+    ) -> Result<Version, Refusal> {
+        self.require_read(subject)?;
+        let look = async || {
+            let (image, subject, properties) =
+                (self.registry.schemas(), subject.clone(), properties.to_vec());
+            let search = move || {
+                version_in(&image, &subject, Which::Latest, with_deleted)?;
+                let versions = image
+                    .subject(&subject)
+                    .into_iter()
+                    .flat_map(|own| own.iter(with_deleted).rev());
+                let mut versions = versions.filter_map(|one| Version::of(&image, &subject, one));
+                let mut seen = HashSet::new();
+                let found = versions.find(|one| {
+                    seen.insert(one.id) && SchemaMetadata::has_properties(&one.content, &properties)
+                });
+                found.ok_or_else(|| {
+                    let text = format!("subject {subject} has no version with this metadata; register one");
+                    Refusal::new(ErrorCode::UnknownSchema, text)
+                })
+            };
+            blocking(self.registry.turn(self.deadline()).await?, search).await?
+        };
+        if let Ok(found) = look().await {
+            return Ok(found);
+        }
+        self.registry.catch_up(self.began).await?;
+        look().await
     }
 
     /// Returns a schema, if the caller may read one of the subjects that have it.
@@ -299,10 +353,7 @@ impl Calls {
 }
 
 fn settings_in(image: &SchemaImage, subject: Option<&Subject>) -> (SchemaSettings, SchemaSettings) {
-    let own = subject.map_or(Some(image.state.settings), |subject| {
-        Some(image.subject(subject)?.settings)
-    });
-    (own.unwrap_or_default(), image.settings(subject))
+    (image.own_settings(subject).0, image.settings(subject))
 }
 
 pub(crate) fn version_in(

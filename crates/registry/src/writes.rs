@@ -10,11 +10,13 @@ use tidelog_cluster::schemas::{
 };
 use tidelog_cluster::{ClusterImage, Command, decide, level};
 use tidelog_types::{
-    AclOperation, ErrorCode, Refusal, SchemaId, SchemaMode, SchemaSettings, SchemaVersion, Subject,
+    AclOperation, ErrorCode, Refusal, SchemaGuid, SchemaId, SchemaMode, SchemaSettings, SchemaVersion,
+    Subject,
 };
 use tokio::time::Instant;
 
 use crate::draft::Draft;
+use crate::finding::Search;
 use crate::host::Need;
 use crate::judging::versions_that_count;
 use crate::reads::{Calls, Version, Which, version_in};
@@ -30,6 +32,8 @@ pub struct Registration {
 #[derive(Debug, Clone, Copy)]
 pub struct Origin {
     pub id: SchemaId,
+    /// `None` means the one that its text gives.
+    pub guid: Option<SchemaGuid>,
     /// `None` means the next one.
     pub version: Option<SchemaVersion>,
     pub is_deleted: bool,
@@ -56,14 +60,11 @@ impl Calls {
             let image = &image.schemas;
             version_in(image, subject, Which::Latest, with_deleted)?;
             let content = self.parse(image, draft, false).await?;
-            let found = image.find(subject, &content, with_deleted);
-            found
-                .and_then(|found| Version::of(image, subject, found))
-                .ok_or_else(|| {
-                    let text =
-                        format!("subject {subject} has no version with this schema; register it first");
-                    Refusal::new(ErrorCode::UnknownSchema, text)
-                })
+            let found = self.version_with((image, subject), &content, Search::Lookup { with_deleted });
+            found.await?.ok_or_else(|| {
+                let text = format!("subject {subject} has no version with this schema; register it first");
+                Refusal::new(ErrorCode::UnknownSchema, text)
+            })
         };
         self.judged(look).await
     }
@@ -82,14 +83,18 @@ impl Calls {
         let image = &self.registry.schemas();
         let content = self.parse(image, draft, false).await?;
         let versions = match against.map(|which| (which, version_in(image, subject, which, false))) {
-            None if image.find(subject, &content, false).is_some() => Vec::new(),
-            None => versions_that_count(image, subject),
+            None => match self
+                .version_with((image, subject), &content, Search::Registration)
+                .await?
+            {
+                Some(_) => return Ok(Vec::new()),
+                None => versions_that_count(image, subject, image.settings(Some(subject))),
+            },
             Some((Which::Latest, Err(_))) => Vec::new(),
             Some((_, version)) => version.map(|version| vec![(version.version, version.id)])?,
         };
-        self.registry
-            .objections((image, subject), &content, versions, self.deadline())
-            .await
+        self.require_checkable((image, subject), &content).await?;
+        self.objections((image, subject), &content, versions).await
     }
 
     /// Registers schemas in order on a copy of the registry, and fails as the first refused one
@@ -121,10 +126,16 @@ impl Calls {
                 .parse(&copy.schemas, &draft, false)
                 .await
                 .map_err(|refusal| about(&subject, refusal))?;
-            let is_new = copy.schemas.find(&subject, &content, false).is_none();
-            if is_new {
-                self.require_compatible(&copy.schemas, &subject, &content).await?;
+            let known = self.version_with((&copy.schemas, &subject), &content, Search::Registration);
+            if let Some(version) = known.await? {
+                versions.insert(subject, version.version);
+                last = Some(Registration {
+                    version,
+                    is_new: false,
+                });
+                continue;
             }
+            self.require_compatible(&copy.schemas, &subject, &content).await?;
             let new = VersionToAdd {
                 subject: subject.clone(),
                 content: Arc::clone(&content),
@@ -140,7 +151,10 @@ impl Calls {
             let found = copy.schemas.find(&subject, &content, false);
             let version = found.and_then(|found| Version::of(&copy.schemas, &subject, found));
             versions.extend(version.as_ref().map(|version| (subject, version.version)));
-            last = version.map(|version| Registration { version, is_new });
+            last = version.map(|version| Registration {
+                version,
+                is_new: true,
+            });
         }
         Ok(last)
     }
@@ -161,7 +175,18 @@ impl Calls {
                 is_deleted,
                 ..
             } = origin;
-            let content = self.parse(&image.schemas, draft, true).await?;
+            let mut content = self.parse(&image.schemas, draft, true).await?;
+            if let Some(guid) = origin.guid {
+                Arc::make_mut(&mut content).guid = guid;
+            }
+            // A schema that parses only now keeps its flaw until the command can mend it.
+            let flawed = image
+                .schemas
+                .schema(id)
+                .filter(|stored| stored.is_flawed_form_of(&content));
+            if let Some(flawed) = flawed.filter(|_| image.feature_level < level::FIFTH) {
+                content = Arc::clone(flawed);
+            }
             let new = VersionToAdd {
                 subject: subject.clone(),
                 content: Arc::clone(&content),
@@ -252,10 +277,8 @@ impl Calls {
         level::check_schemas(&cluster)?;
         let image = &cluster.schemas;
         let content = self.parse(image, draft, false).await?;
-        if let Some(version) = image
-            .find(subject, &content, false)
-            .and_then(|found| Version::of(image, subject, found))
-        {
+        let known = self.version_with((image, subject), &content, Search::Registration);
+        if let Some(version) = known.await? {
             return Ok(Registration {
                 version,
                 is_new: false,
@@ -264,6 +287,7 @@ impl Calls {
         let need = Need::Subject(AclOperation::Write, subject);
         self.rights.require(need)?;
         self.require_compatible(image, subject, &content).await?;
+        self.require_right_to_loosen((image, subject), &content).await?;
         let new = VersionToAdd {
             subject: subject.clone(),
             content: Arc::clone(&content),
@@ -287,11 +311,9 @@ impl Calls {
         if settings.mode.unwrap_or_default() != SchemaMode::ReadWrite {
             return Ok(());
         }
-        let versions = versions_that_count(image, subject);
-        let reasons = self
-            .registry
-            .objections((image, subject), content, versions, self.deadline())
-            .await?;
+        self.require_checkable((image, subject), content).await?;
+        let versions = versions_that_count(image, subject, settings);
+        let reasons = self.objections((image, subject), content, versions).await?;
         if reasons.is_empty() {
             return Ok(());
         }
@@ -301,6 +323,29 @@ impl Calls {
             reasons.join(" ")
         );
         Err(Refusal::new(ErrorCode::IncompatibleSchema, text))
+    }
+
+    /// Compares a schema with versions. The reasons name fields, so they are only for a caller who
+    /// may read all that those versions refer to.
+    async fn objections(
+        &self,
+        (image, subject): (&Arc<SchemaImage>, &Subject),
+        content: &Arc<SchemaContent>,
+        versions: Vec<(SchemaVersion, SchemaId)>,
+    ) -> Result<Vec<String>, Refusal> {
+        let settings = image.settings(Some(subject));
+        let reasons = self
+            .registry
+            .objections((image, settings), content, versions.clone(), self.deadline())
+            .await?;
+        let mut compared = versions.iter().filter_map(|(_, id)| image.schema(*id));
+        if reasons.is_empty() || compared.all(|old| self.may_read_references(image, old)) {
+            return Ok(reasons);
+        }
+        Ok(vec![format!(
+            "This schema is not compatible. To see why, ask for the `describe` right on all that {subject} \
+             refers to."
+        )])
     }
 
     /// Runs a call on this broker's metadata. It runs again after a conflict, and after a refusal
@@ -340,6 +385,10 @@ impl Calls {
     ) -> Result<Arc<SchemaContent>, Refusal> {
         draft.check_limits()?;
         for reference in &draft.references {
+            self.require_read(&reference.subject)?;
+        }
+        // A schema can use the types that its references have from theirs.
+        for (reference, ..) in image.resolve(draft.format, &draft.pinned_references(image))? {
             self.require_read(&reference.subject)?;
         }
         self.registry
@@ -389,7 +438,7 @@ fn sets_level_in_force(image: &SchemaImage, edit: &SettingsEdit) -> bool {
         compatibility,
         ..SchemaSettings::default()
     };
-    edit.set == same && !edit.resets_compatibility && !edit.resets_mode
+    edit.set == same && edit.switches.normalize.is_none() && !edit.resets_compatibility && !edit.resets_mode
 }
 
 fn about(subject: &Subject, refusal: Refusal) -> Refusal {

@@ -19,6 +19,8 @@ pub const MAX_SCHEMA_BYTES: usize = 1024 * 1024;
 pub const MAX_REFERENCES: usize = 100;
 /// Maximum size of a schema together with all that it refers to, in bytes.
 pub const MAX_REFERENCED_BYTES: usize = 4 * 1024 * 1024;
+/// The ids that a recovery skips, because the lost metadata may have handed them out (S1).
+pub const RECOVERY_ID_JUMP: u32 = 1_000_000;
 
 /// A schema's id in one registry, from 1 to 2,147,483,647. It is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -54,10 +54,13 @@ def write():
         "protobuf": (ProtobufSerializer(Order, registry), Order(**order)),
         "line": (ProtobufSerializer(Order.Line, registry), Order.Line(sku="theirs")),
     }
-    return {
-        kind: base64.b64encode(serialize(value, context(kind))).decode()
+    written = {
+        kind: serialize(value, context(kind))
         for kind, (serialize, value) in writers.items()
     }
+    # The deserializers now use the schemas that the registrations returned.
+    read({kind: value.hex() for kind, value in written.items()})
+    return {kind: base64.b64encode(value).decode() for kind, value in written.items()}
 
 
 def read(given):

@@ -3,6 +3,7 @@
 mod checks;
 mod command_line;
 mod failures;
+mod guards;
 mod http;
 
 use anyhow::{Result, ensure};

@@ -117,7 +117,12 @@ impl Components<'_> {
         };
         let is_caught_up = self.watch_catching_up();
         let images = metadata.clone();
-        let topics = TopicService::new(metadata.clone(), leaders.clone(), settings.clone());
+        let topics = TopicService::new(
+            metadata.clone(),
+            leaders.clone(),
+            schemas.clone(),
+            settings.clone(),
+        );
         let queues = QueueService::new(
             metadata.clone(),
             Arc::clone(replicas),

@@ -20,6 +20,8 @@ pub struct NewSchema {
     pub references: Vec<SchemaReference>,
     /// Confluent's tags and properties, as JSON.
     pub metadata: Option<String>,
+    /// Its GUID in another registry. Only an import uses it.
+    pub guid: Option<SchemaGuid>,
 }
 
 impl NewSchema {
@@ -31,6 +33,7 @@ impl NewSchema {
             text: text.into(),
             references: Vec::new(),
             metadata: None,
+            guid: None,
         }
     }
 }

@@ -151,6 +151,10 @@ pub(crate) async fn import(
         id: id.0,
         version: version.0,
         deleted,
+        guid: new
+            .guid
+            .map(|guid| guid.as_bytes().to_vec().into())
+            .unwrap_or_default(),
     };
     registration(received(client(channel).import(request(message, timeout)).await)?)
 }

@@ -88,7 +88,8 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::SetVoters(voters) => retirement::set_voters(image, voters),
         Command::SetRack { broker, rack } => brokers::set_rack(image, *broker, rack),
         Command::AlterSchemas(edit) => {
-            let (changes, result) = schemas::decide(&image.schemas, index, edit)?;
+            let mends_flaws = image.feature_level >= level::FIFTH;
+            let (changes, result) = schemas::decide(&image.schemas, index, edit, mends_flaws)?;
             Ok((
                 changes.into_iter().map(Change::Schemas).collect(),
                 CommandOutput::SchemasAltered(result),

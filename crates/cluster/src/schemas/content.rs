@@ -27,13 +27,28 @@ impl SchemaContent {
         self.digest == other.digest && self.metadata == other.metadata && self.has_references_of(other)
     }
 
-    /// True if a client that sends `wanted` means this schema. Serializers send no metadata, and
-    /// Java's inlines the references of an Avro schema.
+    /// True if a client that sends `wanted` means this schema.
     pub fn answers(&self, wanted: &Self) -> bool {
-        let is_inlined = wanted.format == SchemaFormat::Avro && wanted.references.is_empty();
         self.digest == wanted.digest
-            && (wanted.metadata.is_none() || self.metadata == wanted.metadata)
-            && (is_inlined || self.has_references_of(wanted))
+            && self.has_metadata_of(wanted)
+            && (wanted.may_be_inlined() || self.has_references_of(wanted))
+    }
+
+    /// True unless a request asks for other metadata. Serializers send none.
+    pub fn has_metadata_of(&self, wanted: &Self) -> bool {
+        wanted.metadata.is_none() || self.metadata == wanted.metadata
+    }
+
+    /// True if this schema may stand for one with references. Java's serializer inlines Avro's.
+    pub fn may_be_inlined(&self) -> bool {
+        self.format == SchemaFormat::Avro && self.references.is_empty()
+    }
+
+    /// True if this schema was imported with a flaw, and `other` was made from the same input.
+    pub fn is_flawed_form_of(&self, other: &Self) -> bool {
+        self.flaw.is_some()
+            && (self.format, &self.text, &self.metadata) == (other.format, &other.text, &other.metadata)
+            && self.has_references_of(other)
     }
 
     fn has_references_of(&self, other: &Self) -> bool {

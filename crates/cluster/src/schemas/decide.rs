@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::schema::RECOVERY_ID_JUMP;
 use tidelog_types::{
     ErrorCode, Refusal, SchemaGuid, SchemaId, SchemaMode, SchemaSettings, SchemaVersion, Subject,
 };
@@ -12,18 +13,27 @@ use super::content::SchemaContent;
 use super::edit::{SchemaEdit, SchemaResult, SettingsEdit, VersionToAdd};
 use super::image::{RegistryState, SchemaChange, SchemaImage, VersionEntry};
 use super::refusals::{forbidden, invalid, no_subject, no_version};
+use super::switches::Switches;
 use super::{MAX_NUMBER, MAX_REGISTRY_BYTES, MAX_SCHEMAS, MAX_VERSIONS};
 use crate::ids::{MetadataIndex, RECOVERY_JUMP};
 
-/// The ids that a recovery skips, because the lost metadata may have handed them out (S1).
-const ID_JUMP: u32 = 1_000_000;
 /// An imported id above this does not raise the next id, or it could leave none.
 const MAX_COUNTED_ID: u32 = 2_000_000_000;
 
 type Decision = Result<(Vec<SchemaChange>, SchemaResult), Refusal>;
 
-pub(crate) fn decide(image: &SchemaImage, index: MetadataIndex, edit: &SchemaEdit) -> Decision {
-    let registry = Registry { image, index };
+/// With `mends_flaws`, an import replaces a schema that did not parse at an earlier import.
+pub(crate) fn decide(
+    image: &SchemaImage,
+    index: MetadataIndex,
+    edit: &SchemaEdit,
+    mends_flaws: bool,
+) -> Decision {
+    let registry = Registry {
+        image,
+        index,
+        mends_flaws,
+    };
     match edit {
         SchemaEdit::CatchUp => Ok(Default::default()),
         SchemaEdit::Register(new) => registry.register(new),
@@ -45,7 +55,11 @@ pub(crate) fn decide(image: &SchemaImage, index: MetadataIndex, edit: &SchemaEdi
 /// Returns the change that a recovery makes.
 pub(crate) fn after_recovery(image: &SchemaImage) -> SchemaChange {
     SchemaChange::State(RegistryState {
-        last_id: image.state.last_id.saturating_add(ID_JUMP).min(MAX_NUMBER),
+        last_id: image
+            .state
+            .last_id
+            .saturating_add(RECOVERY_ID_JUMP)
+            .min(MAX_NUMBER),
         ..image.state
     })
 }
@@ -53,6 +67,7 @@ pub(crate) fn after_recovery(image: &SchemaImage) -> SchemaChange {
 struct Registry<'a> {
     image: &'a SchemaImage,
     index: MetadataIndex,
+    mends_flaws: bool,
 }
 
 impl Registry<'_> {
@@ -79,11 +94,10 @@ impl Registry<'_> {
 
     fn import(&self, new: &VersionToAdd, version: Option<SchemaVersion>, entry: VersionEntry) -> Decision {
         let (VersionToAdd { subject, content, .. }, id) = (new, entry.id);
-        if self
-            .image
-            .schema(id)
-            .is_some_and(|stored| !stored.equals(content))
-        {
+        let stored = self.image.schema(id);
+        let flawed = stored
+            .filter(|stored| self.mends_flaws && content.flaw.is_none() && stored.is_flawed_form_of(content));
+        if flawed.is_none() && stored.is_some_and(|stored| !stored.equals(content)) {
             return Err(forbidden(format!(
                 "the id {id} belongs to another schema here; import before the first registration, or delete that \
                  schema permanently"
@@ -92,10 +106,11 @@ impl Registry<'_> {
         let version = version.or_else(|| self.image.live_version(subject, id));
         let version = version.unwrap_or_else(|| self.next_version(subject));
         match self.image.entry(subject, version) {
-            Some(known) if known == entry => return Ok((Vec::new(), added(id, version))),
+            Some(known) if known == entry && flawed.is_none() => return Ok((Vec::new(), added(id, version))),
             Some(known) if known.id != id => {
                 let text = format!(
-                    "version {version} of {subject} has another schema here; delete it permanently first"
+                    "version {version} of {subject} has the id {} here; import the id {id} as another version",
+                    known.id
                 );
                 return Err(forbidden(text));
             }
@@ -103,7 +118,23 @@ impl Registry<'_> {
         }
         self.check_mode(subject, &[SchemaMode::ReadWrite, SchemaMode::Import])?;
         self.check_judgement(new)?;
-        self.add(new, version, entry)
+        let (mut changes, result) = self.add(new, version, entry)?;
+        if let Some(flawed) = flawed {
+            self.check_bytes(content.size_bytes().saturating_sub(flawed.size_bytes()))?;
+            let mended = SchemaContent {
+                guid: flawed.guid,
+                ..SchemaContent::clone(content)
+            };
+            changes.push(SchemaChange::Schema(id, Some(Arc::new(mended))));
+        }
+        Ok((changes, result))
+    }
+
+    fn check_bytes(&self, more_bytes: usize) -> Result<(), Refusal> {
+        check_room(
+            self.image.size_bytes() + more_bytes <= MAX_REGISTRY_BYTES,
+            "64 MiB of schemas",
+        )
     }
 
     fn add(&self, new: &VersionToAdd, version: SchemaVersion, entry: VersionEntry) -> Decision {
@@ -121,10 +152,7 @@ impl Registry<'_> {
         let mut changes = vec![self.touch(&new.subject)?];
         if image.schema(id).is_none() {
             check_room(image.schemas().len() < MAX_SCHEMAS, "20,000 schemas")?;
-            check_room(
-                image.size_bytes() + new.content.size_bytes() <= MAX_REGISTRY_BYTES,
-                "64 MiB of schemas",
-            )?;
+            self.check_bytes(new.content.size_bytes())?;
             changes.push(SchemaChange::Schema(
                 id,
                 Some(self.with_own_guid(&new.content, id)),
@@ -146,7 +174,11 @@ impl Registry<'_> {
         }
         // A recovery below feature level 4 could not store its jump, but the index shows it.
         let recoveries = u32::try_from(self.index.0 / RECOVERY_JUMP).unwrap_or(u32::MAX);
-        let last = self.image.state.last_id.max(recoveries.saturating_mul(ID_JUMP));
+        let last = self
+            .image
+            .state
+            .last_id
+            .max(recoveries.saturating_mul(RECOVERY_ID_JUMP));
         let mut free = (last.saturating_add(1)..u32::MAX).map(SchemaId);
         free.find(|id| self.image.schema(*id).is_none())
             .unwrap_or(SchemaId(u32::MAX))
@@ -201,6 +233,9 @@ impl Registry<'_> {
     fn check_mode(&self, subject: &Subject, allowed: &[SchemaMode]) -> Result<(), Refusal> {
         match self.image.settings(Some(subject)).mode.unwrap_or_default() {
             mode if allowed.contains(&mode) => Ok(()),
+            _ if self.image.state.switches.overrides => Err(forbidden(
+                "the registry is in the mode READONLY_OVERRIDE; set the registry's mode to READWRITE first",
+            )),
             mode => Err(forbidden(format!(
                 "subject {subject} is in the mode {mode}; set its mode to READWRITE first"
             ))),
@@ -214,10 +249,10 @@ impl Registry<'_> {
             own.is_some() || self.image.subject_count() < MAX_VERSIONS,
             "100,000 subjects",
         )?;
-        let settings = own.map(|own| own.settings).unwrap_or_default();
+        let (settings, switches) = self.image.own_settings(Some(subject));
         Ok(SchemaChange::Subject(
             subject.clone(),
-            Some((settings, self.index)),
+            Some((settings, switches, self.index)),
         ))
     }
 
@@ -287,7 +322,7 @@ impl Registry<'_> {
             Some(id) => {
                 let text = format!(
                     "the schema with the id {id} refers to {subject}; list all versions to find those with that id, and \
-                     delete them first"
+                     delete them first. If you see none, ask an administrator"
                 );
                 Err(Refusal::new(ErrorCode::SchemaReferenced, text))
             }
@@ -297,26 +332,38 @@ impl Registry<'_> {
 
     fn configure(&self, edit: &SettingsEdit) -> Decision {
         let own = edit.subject.as_ref().map(|subject| self.image.subject(subject));
-        let old = own.map_or(self.image.state.settings, |own| {
-            own.map(|own| own.settings).unwrap_or_default()
-        });
+        let (old, old_switches) = self.image.own_settings(edit.subject.as_ref());
+        let kept = old_switches.normalize.filter(|_| !edit.resets_compatibility);
+        let keeps_mode = edit.set.mode.is_none() && !edit.resets_mode;
+        let switches = Switches {
+            normalize: edit.switches.normalize.or(kept),
+            overrides: if keeps_mode {
+                old_switches.overrides
+            } else {
+                edit.switches.overrides
+            },
+        };
         let settings = edit.set.or(SchemaSettings {
             compatibility: old.compatibility.filter(|_| !edit.resets_compatibility),
             policy: old.policy.filter(|_| !edit.resets_compatibility),
             mode: old.mode.filter(|_| !edit.resets_mode),
         });
         let change = match &edit.subject {
-            _ if settings == old => return Ok(Default::default()),
+            _ if (settings, switches) == (old, old_switches) => return Ok(Default::default()),
             None => SchemaChange::State(RegistryState {
                 settings,
+                switches,
                 revision: self.index,
                 ..self.image.state
             }),
             Some(subject) => {
                 self.touch(subject)?;
                 let has_versions = own.flatten().is_some_and(|own| !own.versions.is_empty());
-                let exists = has_versions || settings != SchemaSettings::default();
-                SchemaChange::Subject(subject.clone(), exists.then_some((settings, self.index)))
+                let exists = has_versions || (settings, switches) != Default::default();
+                SchemaChange::Subject(
+                    subject.clone(),
+                    exists.then_some((settings, switches, self.index)),
+                )
             }
         };
         Ok((vec![change], SchemaResult::default()))

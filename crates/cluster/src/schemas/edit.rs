@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidelog_types::{SchemaId, SchemaSettings, SchemaVersion, Subject};
 
 use super::content::SchemaContent;
+use super::switches::Switches;
 use crate::ids::MetadataIndex;
 
 /// See [`crate::Command::AlterSchemas`].
@@ -46,11 +47,12 @@ pub struct VersionToAdd {
 pub struct SettingsEdit {
     /// `None` means the whole registry.
     pub subject: Option<Subject>,
-    /// True to drop the level and the policy before `set` applies.
+    /// True to drop the level, the policy and `normalize` before `set` applies.
     pub resets_compatibility: bool,
     /// True to drop the mode before `set` applies.
     pub resets_mode: bool,
     pub set: SchemaSettings,
+    pub switches: Switches,
 }
 
 /// The result of an accepted [`SchemaEdit`].

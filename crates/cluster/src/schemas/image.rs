@@ -12,6 +12,7 @@ use tidelog_types::{
 
 use super::content::SchemaContent;
 use super::refusals::invalid;
+use super::switches::Switches;
 use crate::ids::MetadataIndex;
 
 /// A reference, and the schema that it means.
@@ -35,6 +36,7 @@ pub struct SchemaImage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RegistryState {
     pub settings: SchemaSettings,
+    pub switches: Switches,
     /// The log index that last changed the settings.
     pub revision: MetadataIndex,
     /// The highest id that may have been handed out.
@@ -46,6 +48,7 @@ pub struct RegistryState {
 pub struct SubjectImage {
     pub versions: BTreeMap<SchemaVersion, VersionEntry>,
     pub settings: SchemaSettings,
+    pub switches: Switches,
     /// The log index that last changed the subject.
     pub revision: MetadataIndex,
 }
@@ -62,7 +65,7 @@ pub enum SchemaChange {
     State(RegistryState),
     Schema(SchemaId, Option<Arc<SchemaContent>>),
     /// A subject's settings and revision. A subject is removed only after its versions.
-    Subject(Subject, Option<(SchemaSettings, MetadataIndex)>),
+    Subject(Subject, Option<(SchemaSettings, Switches, MetadataIndex)>),
     Version(Subject, SchemaVersion, Option<VersionEntry>),
 }
 
@@ -185,10 +188,26 @@ impl SchemaImage {
 
     /// Returns the settings that hold for a subject, or for the whole registry.
     pub fn settings(&self, subject: Option<&Subject>) -> SchemaSettings {
-        let own = subject.and_then(|subject| self.subject(subject));
-        own.map(|own| own.settings)
-            .unwrap_or_default()
-            .or(self.state.settings)
+        let (mut own, _) = self.own_settings(subject);
+        own.mode = own.mode.filter(|_| !self.state.switches.overrides);
+        own.or(self.state.settings)
+    }
+
+    /// Returns the switches that hold for a subject, or for the whole registry.
+    pub fn switches(&self, subject: Option<&Subject>) -> Switches {
+        let ((_, own), all) = (self.own_settings(subject), self.state.switches);
+        Switches {
+            normalize: own.normalize.or(all.normalize),
+            overrides: own.overrides || all.overrides,
+        }
+    }
+
+    /// Returns the settings that a subject, or the whole registry, has without inheriting.
+    pub fn own_settings(&self, subject: Option<&Subject>) -> (SchemaSettings, Switches) {
+        match subject.map(|subject| self.subject(subject)) {
+            None => (self.state.settings, self.state.switches),
+            Some(own) => own.map(|own| (own.settings, own.switches)).unwrap_or_default(),
+        }
     }
 
     /// Returns all that these references lead to, each after those that it refers to itself. Of two
@@ -267,9 +286,9 @@ impl SchemaImage {
                     self.schemas.insert(*id, Arc::clone(content));
                 }
             }
-            SchemaChange::Subject(name, Some((settings, revision))) => {
+            SchemaChange::Subject(name, Some((settings, switches, revision))) => {
                 let subject = Arc::make_mut(self.subjects.entry(name.clone()).or_default());
-                (subject.settings, subject.revision) = (*settings, *revision);
+                (subject.settings, subject.switches, subject.revision) = (*settings, *switches, *revision);
             }
             SchemaChange::Subject(name, None) => drop(self.subjects.remove(name)),
             SchemaChange::Version(name, version, entry) => self.replay_version(name, *version, *entry),
@@ -306,7 +325,7 @@ impl SchemaImage {
                 .map(|(version, entry)| SchemaChange::Version(name.clone(), version, Some(entry)));
             std::iter::once(SchemaChange::Subject(
                 name.clone(),
-                Some((subject.settings, subject.revision)),
+                Some((subject.settings, subject.switches, subject.revision)),
             ))
             .chain(versions)
         });

@@ -6,6 +6,7 @@
 //!
 //! - `content`: one schema
 //! - `image`: the state, its changes and its lookups
+//! - `switches`: the settings that only Confluent's API has
 //! - `edit`: the command
 //! - `decide`: its rules
 //! - [`refusals`]: the errors that lookups and commands share
@@ -15,6 +16,7 @@ mod decide;
 mod edit;
 mod image;
 pub mod refusals;
+mod switches;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +24,7 @@ pub use content::SchemaContent;
 pub(crate) use decide::{after_recovery, decide};
 pub use edit::{SchemaEdit, SchemaResult, SettingsEdit, VersionToAdd};
 pub use image::{RegistryState, SchemaChange, SchemaImage, SubjectImage, VersionEntry};
+pub use switches::Switches;
 
 /// Maximum size of all schemas, in bytes. Every broker keeps them in memory.
 pub const MAX_REGISTRY_BYTES: usize = 64 * 1024 * 1024;

@@ -312,3 +312,25 @@ fn full_registry_refuses_new_schemas_only() {
     );
     assert_eq!(registry.register("b", large(1)), Ok((1, vec![1])));
 }
+
+#[test]
+fn level_5_mends_flaws_and_takes_switches() {
+    for (level, is_served) in [(FeatureLevel(4), false), (FeatureLevel(5), true)] {
+        let mut registry = Registry::new();
+        registry.0.feature_level = level;
+        let flawed = SchemaContent {
+            flaw: Some("flaw".to_owned()),
+            digest: [0; 32],
+            ..content(1, &[])
+        };
+        registry.register("a", flawed).unwrap();
+        assert_eq!(registry.import("a", 1, 1, 1).is_ok(), is_served);
+        assert_eq!(
+            registry.0.schemas.schema(SchemaId(1)).unwrap().flaw.is_none(),
+            is_served
+        );
+        let mut edit = SettingsEdit::default();
+        edit.switches.normalize = Some(true);
+        assert_eq!(registry.apply(SchemaEdit::Configure(edit)).is_ok(), is_served);
+    }
+}

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::schemas::{
-    RegistryState, SchemaChange, SchemaContent, SchemaEdit, SettingsEdit, VersionEntry, VersionToAdd,
+    RegistryState, SchemaChange, SchemaContent, SchemaEdit, SettingsEdit, Switches, VersionEntry,
+    VersionToAdd,
 };
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::alter_schemas_command::{self as command, Edit};
@@ -18,7 +19,7 @@ use super::{DecodeError, uuid};
 pub(super) fn change_to(change: &SchemaChange) -> Option<pb::RegistryRecord> {
     let record = match change {
         SchemaChange::State(state) => Record::State(record::State {
-            settings: Some(settings_to(state.settings)),
+            settings: Some(settings_to(state.settings, state.switches)),
             revision: state.revision.0,
             last_id: state.last_id,
         }),
@@ -27,10 +28,10 @@ pub(super) fn change_to(change: &SchemaChange) -> Option<pb::RegistryRecord> {
             content: Some(content_to(content.as_ref()?)),
         }),
         SchemaChange::Subject(name, subject) => {
-            let (settings, revision) = (*subject)?;
+            let (settings, switches, revision) = (*subject)?;
             Record::Subject(record::Subject {
                 name: name.to_string(),
-                settings: Some(settings_to(settings)),
+                settings: Some(settings_to(settings, switches)),
                 revision: revision.0,
             })
         }
@@ -48,7 +49,8 @@ pub(super) fn change_from(message: pb::RegistryRecord) -> Result<SchemaChange, D
     Ok(
         match message.record.ok_or(DecodeError::Field("registry record"))? {
             Record::State(state) => SchemaChange::State(RegistryState {
-                settings: settings_from(state.settings)?,
+                settings: settings_from(state.settings.as_ref())?,
+                switches: switches_from(state.settings.as_ref()),
                 revision: MetadataIndex(state.revision),
                 last_id: state.last_id,
             }),
@@ -57,7 +59,11 @@ pub(super) fn change_from(message: pb::RegistryRecord) -> Result<SchemaChange, D
             }
             Record::Subject(own) => SchemaChange::Subject(
                 subject(&own.name)?,
-                Some((settings_from(own.settings)?, MetadataIndex(own.revision))),
+                Some((
+                    settings_from(own.settings.as_ref())?,
+                    switches_from(own.settings.as_ref()),
+                    MetadataIndex(own.revision),
+                )),
             ),
             Record::Version(own) => {
                 let entry = VersionEntry {
@@ -103,7 +109,7 @@ pub(super) fn command_to(edit: &SchemaEdit) -> pb::AlterSchemasCommand {
             subject: edit.subject.as_ref().map(Subject::to_string),
             resets_compatibility: edit.resets_compatibility,
             resets_mode: edit.resets_mode,
-            set: Some(settings_to(edit.set)),
+            set: Some(settings_to(edit.set, edit.switches)),
         })),
     };
     pb::AlterSchemasCommand { edit }
@@ -135,7 +141,8 @@ pub(super) fn command_from(message: pb::AlterSchemasCommand) -> Result<SchemaEdi
             subject: edit.subject.as_deref().map(subject).transpose()?,
             resets_compatibility: edit.resets_compatibility,
             resets_mode: edit.resets_mode,
-            set: settings_from(edit.set)?,
+            set: settings_from(edit.set.as_ref())?,
+            switches: switches_from(edit.set.as_ref()),
         }),
     })
 }
@@ -187,17 +194,26 @@ fn content_from(message: Option<pb::SchemaContent>) -> Result<Arc<SchemaContent>
     }))
 }
 
-fn settings_to(settings: SchemaSettings) -> pb::RegistrySettings {
+fn settings_to(settings: SchemaSettings, switches: Switches) -> pb::RegistrySettings {
     let [compatibility, policy, mode] = settings.words().map(str::to_owned);
     pb::RegistrySettings {
         compatibility,
         policy,
         mode,
+        normalize: switches.normalize,
+        overrides: switches.overrides,
     }
 }
 
-fn settings_from(message: Option<pb::RegistrySettings>) -> Result<SchemaSettings, DecodeError> {
-    let message = message.unwrap_or_default();
+fn switches_from(message: Option<&pb::RegistrySettings>) -> Switches {
+    Switches {
+        normalize: message.and_then(|message| message.normalize),
+        overrides: message.is_some_and(|message| message.overrides),
+    }
+}
+
+fn settings_from(message: Option<&pb::RegistrySettings>) -> Result<SchemaSettings, DecodeError> {
+    let message = message.cloned().unwrap_or_default();
     SchemaSettings::from_words(&message.compatibility, &message.policy, &message.mode)
         .map_err(|_| DecodeError::Field("registry setting"))
 }
@@ -241,6 +257,18 @@ mod tests {
     }
 
     #[test]
+    fn stored_switches_are_read() {
+        let switches = Switches {
+            normalize: Some(false),
+            overrides: true,
+        };
+        let stored = pb::RegistrySettings::decode(&[0x20, 0, 0x28, 1][..]).unwrap();
+        assert_eq!(settings_to(SchemaSettings::default(), switches), stored);
+        let change = SchemaChange::Subject(subject(), Some((SETTINGS, switches, MetadataIndex(9))));
+        assert_eq!(change_from(change_to(&change).unwrap()).unwrap(), change);
+    }
+
+    #[test]
     fn stored_commands_and_records_are_read() {
         let new = VersionToAdd {
             subject: subject(),
@@ -267,16 +295,18 @@ mod tests {
                 resets_compatibility: true,
                 resets_mode: false,
                 set: SETTINGS,
+                switches: Switches::default(),
             }),
         ];
         let changes = [
             SchemaChange::State(RegistryState {
                 settings: SETTINGS,
+                switches: Switches::default(),
                 revision,
                 last_id: 10,
             }),
             SchemaChange::Schema(id, Some(content())),
-            SchemaChange::Subject(subject(), Some((SETTINGS, revision))),
+            SchemaChange::Subject(subject(), Some((SETTINGS, Switches::default(), revision))),
             SchemaChange::Version(subject(), version, Some(VersionEntry { id, is_deleted: true })),
         ];
         let mut lines = include_str!("../../fixtures/schemas-v1.hex")

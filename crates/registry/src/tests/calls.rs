@@ -260,6 +260,7 @@ async fn import_keeps_a_schema_that_does_not_parse() {
     let (name, broken) = (subject("a"), record(&["id:integer"]));
     let origin = Origin {
         id: SchemaId(9),
+        guid: None,
         version: None,
         is_deleted: false,
         needs_mode: true,
@@ -330,6 +331,7 @@ async fn each_call_needs_its_own_right() {
     );
     let origin = Origin {
         id: SchemaId(9),
+        guid: None,
         version: None,
         is_deleted: false,
         needs_mode: false,

@@ -2,5 +2,6 @@
 //! function that says whether it held, so that its mutant can be seen to break it.
 
 mod calls;
+mod finding;
 mod records;
 mod rig;

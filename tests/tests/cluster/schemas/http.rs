@@ -133,3 +133,37 @@ async fn subjects_take_the_rights_of_their_topics() -> Result<()> {
         .is_refusal(403, "topic:secret")?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metadata_normalize_and_override_are_served() -> Result<()> {
+    let cluster = start(1, &[]).await?;
+    let api = Api::of_registry(&cluster.brokers()[0])?;
+    let body = |major| {
+        json!({"schema": r#""int""#, "metadata": {"properties": {"major": major, "a": "b"}}}).to_string()
+    };
+    for (method, path, body, expected) in [
+        ("POST", "subjects/s/versions", &*body("1"), r#""version":1"#),
+        ("PUT", "mode/s", r#"{"mode":"READWRITE"}"#, "READWRITE"),
+        ("PUT", "mode", r#"{"mode":"READONLY_OVERRIDE"}"#, "_OVERRIDE"),
+        ("GET", "mode/s", "", "_OVERRIDE"),
+        ("POST", "subjects/s/versions", &body("2"), "42205"),
+        ("PUT", "mode", r#"{"mode":"READONLY"}"#, "READONLY"),
+        ("POST", "subjects/s/versions", &body("2"), r#""version":2"#),
+        ("GET", "subjects/s/metadata?key=a&value=b", "", r#""version":2"#),
+        (
+            "GET",
+            "subjects/s/metadata?key=major&value=1&key=a&value=b",
+            "",
+            r#""version":1"#,
+        ),
+        ("GET", "subjects/s/metadata?key=a&value=c", "", "40403"),
+        ("PUT", "config", r#"{"normalize":true}"#, "true"),
+        ("GET", "config/s?defaultToGlobal=true", "", r#""normalize":true"#),
+        ("PUT", "config/s", r#"{"normalize":false}"#, "false"),
+        ("GET", "config/s", "", r#""normalize":false"#),
+    ] {
+        let response = api.call(method, path, body)?;
+        assert!(response.text().contains(expected), "{path}: {}", response.text());
+    }
+    Ok(())
+}

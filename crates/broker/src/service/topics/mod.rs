@@ -27,6 +27,7 @@ use crate::clock::WallClock;
 use crate::service::access::Operation;
 use crate::service::change::change;
 use crate::service::log::leaders::{Leaders, LogBounds};
+use crate::service::schemas::SchemaService;
 use crate::service::{Caller, TopicRef};
 
 pub use lifetime::{DeletedTopic, NewPartitions, RestoredTopic};
@@ -44,6 +45,7 @@ const STARTING_REPLICATION_FACTOR: u32 = 3;
 pub struct TopicService {
     metadata: Metadata,
     leaders: Leaders,
+    schemas: SchemaService,
     settings: TopicSettings,
 }
 
@@ -116,10 +118,16 @@ impl ConfigChanges {
 
 impl TopicService {
     /// Creates the service of one broker.
-    pub fn new(metadata: Metadata, leaders: Leaders, settings: TopicSettings) -> Self {
+    pub fn new(
+        metadata: Metadata,
+        leaders: Leaders,
+        schemas: SchemaService,
+        settings: TopicSettings,
+    ) -> Self {
         Self {
             metadata,
             leaders,
+            schemas,
             settings,
         }
     }
@@ -136,6 +144,10 @@ impl TopicService {
         let wait = topic.wait.unwrap_or(MAX_CREATE_WAIT);
         let command = self.creation(caller, topic)?;
         let name = command.name.clone();
+        self.schemas
+            .calls(caller)
+            .check_topic_configs(&name, &command.configs)
+            .await?;
         let authorize = || caller.authorize(Operation::Create, &name);
         let outcome = change(
             &self.metadata,
@@ -169,8 +181,13 @@ impl TopicService {
     }
 
     /// Dry run of [`Self::create`]: returns the topic that would be created.
-    pub fn validate(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, Refusal> {
-        self.dry_run(&proposal::create_topic(self.creation(caller, topic)?))
+    pub async fn validate(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, Refusal> {
+        let command = self.creation(caller, topic)?;
+        self.schemas
+            .calls(caller)
+            .check_topic_configs(&command.name, &command.configs)
+            .await?;
+        self.dry_run(&proposal::create_topic(command))
     }
 
     /// Changes a topic's configs.
@@ -181,7 +198,7 @@ impl TopicService {
         changes: ConfigChanges,
         within: Duration,
     ) -> Result<MetadataIndex, Refusal> {
-        let (found, proposal) = self.alteration(caller, topic, changes)?;
+        let (found, proposal) = self.alteration(caller, topic, changes).await?;
         let authorize = || topic.authorize_again(&found, caller, Operation::AlterConfigs);
         let outcome = change(&self.metadata, caller, authorize, proposal, within).await?;
         outcome.result?;
@@ -190,13 +207,13 @@ impl TopicService {
     }
 
     /// Dry run of [`Self::alter_configs`].
-    pub fn validate_configs(
+    pub async fn validate_configs(
         &self,
         caller: &Caller,
         topic: &TopicRef,
         changes: ConfigChanges,
     ) -> Result<MetadataIndex, Refusal> {
-        let (_, proposal) = self.alteration(caller, topic, changes)?;
+        let (_, proposal) = self.alteration(caller, topic, changes).await?;
         self.dry_run(&proposal)?;
         Ok(self.metadata.applied_index())
     }
@@ -295,7 +312,7 @@ impl TopicService {
         topic.find_authorized(&self.metadata.image(), caller, operation)
     }
 
-    fn alteration(
+    async fn alteration(
         &self,
         caller: &Caller,
         topic: &TopicRef,
@@ -308,6 +325,10 @@ impl TopicService {
             set: with_lowercase_flags(changes.set),
             remove: changes.remove,
         };
+        self.schemas
+            .calls(caller)
+            .check_topic_configs(&found.name, &command.set)
+            .await?;
         Ok((found, proposal::alter_topic_configs(command)))
     }
 
