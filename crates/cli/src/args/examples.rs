@@ -236,7 +236,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "schema import",
         "  tidelog schema import schemas.json
-  tidelog schema import page-1.json page-2.json -o json",
+  tidelog schema import all.json --live live.json -o json",
     ),
     (
         "cluster status",

@@ -215,6 +215,16 @@ async fn export_moves_ids_deletions_and_settings_to_another_cluster() -> Result<
     for line in ["schema show --id 2 -o json", "schema show t-value -o json"] {
         assert_eq!(to.json(&words(line))?, from.json(&words(line))?);
     }
+    let guid = "00000000-0000-0000-0000-000000000009";
+    let page =
+        json!([{"subject": "f", "version": 1, "id": 9, "guid": guid, "schema": "\"int\""}]).to_string();
+    let import = |flags: &str| to.run_with_input(&words(&format!("schema import{flags}")), &page);
+    assert!(stderr(&import("")?).contains("does not mark deleted versions"));
+    let live = new.folder().join("live.json");
+    std::fs::write(&live, "[]")?;
+    ensure!(import(&format!(" --live {}", live.display()))?.status.success());
+    let first = &to.json(&words("schema export"))?[0];
+    assert_eq!((&first["guid"], &first["deleted"]), (&json!(guid), &json!(true)));
     let taken = json!([{"subject": "other", "version": 1, "id": 3, "schema": "\"int\""}]);
     refused(
         &to.run_with_input(&words("schema import"), &taken.to_string())?,

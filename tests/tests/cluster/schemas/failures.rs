@@ -140,6 +140,8 @@ async fn recovery_from_an_old_backup_reuses_no_id() -> Result<()> {
     let id = |subject| anyhow::Ok(tidelog.json(&["schema", "show", subject, "-o", "json"])?["id"].as_u64());
     assert_eq!(id("kept")?, Some(1));
     assert!(id("new")? > Some(2));
+    register(tidelog, "lost", "order.json")?;
+    let again = id("lost")?.unwrap_or_default();
     ensure!(
         tidelog
             .run_with_input(&words("schema import"), &export)?
@@ -147,6 +149,8 @@ async fn recovery_from_an_old_backup_reuses_no_id() -> Result<()> {
             .success()
     );
     assert_eq!(id("lost")?, Some(2));
+    let text = |id| tidelog.ok(&words(&format!("schema show --id {id}")));
+    assert!(again > 2 && text(again)? == text(2)?);
     Ok(())
 }
 

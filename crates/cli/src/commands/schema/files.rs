@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use tidelog_client::{NewSchema, SchemaFormat, SchemaReference, SchemaVersion};
-use tidelog_schema::needed_names;
+use tidelog_schema::{needed_names, with_local_references};
 use tidelog_types::schema::{MAX_REFERENCES, MAX_SCHEMA_BYTES};
 
 use crate::encoding::decoded;
@@ -109,6 +109,13 @@ impl Finder<'_> {
                 missing.push(name);
                 continue;
             };
+            if self.format == SchemaFormat::Json
+                && importers.last() == Some(&real_path(&found))
+                && let Some(local) = with_local_references(&schema.text, &name)
+            {
+                schema.text = local;
+                continue;
+            }
             match files.iter().find(|file| file.schema.subject == name) {
                 Some(earlier) if real_path(&earlier.path) != real_path(&found) => bail!(
                     "{name} means both {} and {}; rename one of them",
@@ -136,14 +143,18 @@ impl Finder<'_> {
     fn find(&self, name: &str, importer: &Path) -> Option<PathBuf> {
         let relative = match self.format {
             SchemaFormat::Avro => {
-                let short = name.rsplit('.').next().unwrap_or(name);
-                let stems = [
-                    name.to_owned(),
-                    name.replace('.', "/"),
-                    short.to_owned(),
-                    short.to_lowercase(),
-                ];
-                stems.map(|stem| format!("{stem}.avsc")).to_vec()
+                let (space, short) = name.rsplit_once('.').unwrap_or(("", name));
+                let spellings = spellings(short);
+                let folder = space.replace('.', "/");
+                let below = spellings
+                    .iter()
+                    .filter(|_| name != short)
+                    .map(|stem| format!("{folder}/{stem}"));
+                let stems = [name.to_owned()]
+                    .into_iter()
+                    .chain(below)
+                    .chain(spellings.clone());
+                stems.map(|stem| format!("{stem}.avsc")).collect()
             }
             _ if name.contains("://") => Vec::from_iter(name.rsplit('/').next().map(str::to_owned)),
             _ => vec![name.to_owned(), name.replace("%20", " ")],
@@ -167,6 +178,25 @@ impl Finder<'_> {
         candidates
             .find(|path| path.is_file() && (self.format != SchemaFormat::Avro || real_path(path) != importer))
     }
+}
+
+/// Returns the file names that a type such as `IPAddress` may have, without their ending.
+fn spellings(name: &str) -> [String; 4] {
+    let (chars, mut snake) = (name.chars().collect::<Vec<_>>(), String::new());
+    for (index, c) in chars.iter().enumerate() {
+        let before = chars[..index].last().filter(|before| before.is_alphanumeric());
+        let begins_word = chars.get(index + 1).is_some_and(|next| next.is_lowercase());
+        if c.is_uppercase() && before.is_some_and(|before| !before.is_uppercase() || begins_word) {
+            snake.push('_');
+        }
+        snake.extend(c.to_lowercase());
+    }
+    [
+        name.to_owned(),
+        name.to_lowercase(),
+        snake.replace('_', "-"),
+        snake,
+    ]
 }
 
 fn real_path(path: &Path) -> PathBuf {
@@ -231,6 +261,24 @@ mod tests {
             ("b/Address.avsc", r#""int""#),
         ]);
         assert_eq!(found.unwrap()[0], ("b.Address".to_owned(), Vec::new()));
+    }
+
+    #[test]
+    fn avro_type_is_found_in_snake_and_kebab_case() {
+        for file in [
+            "home_ip_address.avsc",
+            "home-ip-address.avsc",
+            "shop/home_ip_address.avsc",
+        ] {
+            let found = collect(&[("order.avsc", r#"["shop.HomeIPAddress"]"#), (file, r#""int""#)]);
+            assert_eq!(found.unwrap()[0].0, "shop.HomeIPAddress", "{file}");
+        }
+    }
+
+    #[test]
+    fn json_schema_may_name_its_own_file() {
+        let found = collect(&[("node.json", r#"{"items":{"$ref":"./node.json"}}"#)]);
+        assert_eq!(found.unwrap(), [("s".to_owned(), Vec::new())]);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! `tidelog schema`
 
+mod entries;
 mod files;
+mod merging;
 mod naming;
 mod register;
 mod settings;
