@@ -13,7 +13,7 @@ if scheme == "https":
     page = (Path(__file__).parents[4] / "docs/security.md").read_text()
     lines = page.split("### Celery")[1].split("```")[1].split("\n", 1)[1]
     names = {"__name__": __name__}
-    exec(lines.replace("localhost:9324", address), names)
+    exec(lines.replace("localhost:9324", address), names)  # noqa: S102
     app = names["app"]
 else:
     app = Celery("with_celery", broker=f"sqs://{address}")
