@@ -161,6 +161,10 @@ pub(crate) async fn end(call: Call, request: Request) -> Response {
         Ok(Some(next)) if raises => response
             .with_producer_id(ProducerId(next.id.0.cast_signed()))
             .with_producer_epoch(next.epoch.0.cast_signed()),
+        // The cluster has aborted the transaction, and this version cannot carry the new epoch.
+        Ok(Some(next)) if Ok(next) != producer(request.producer_id, request.producer_epoch) => {
+            response.with_error_code(call.code(ErrorCode::ProducerFenced))
+        }
         Ok(Some(_)) => response,
         Err(refused) => response.with_error_code(call.code(refused.code)),
     };

@@ -64,13 +64,9 @@ pub const fn is_new_dialect(api: ApiKey, version: i16) -> bool {
 fn in_transaction(error: ErrorCode, api: ApiKey, version: i16) -> ErrorCode {
     use ApiKey::{AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit};
     match (error, api) {
-        // After these codes, a client of the old dialect aborts. It asks for a new epoch only after
-        // UNKNOWN_PRODUCER_ID, so its next transaction may fail too.
-        (ErrorCode::TransactionAbortable, _) if !is_new_dialect(api, version) => match api {
-            Produce => ErrorCode::InvalidTxnState,
-            TxnOffsetCommit => ErrorCode::IllegalGeneration,
-            _ => ErrorCode::UnknownProducerId,
-        },
+        // The cluster has aborted the transaction. Kafka reports that as a fenced producer, and
+        // Kafka Streams recovers from no other code.
+        (ErrorCode::TransactionAbortable, _) => in_transaction(ErrorCode::ProducerFenced, api, version),
         (ErrorCode::ProducerFenced, Produce | TxnOffsetCommit) => ErrorCode::InvalidProducerEpoch,
         (ErrorCode::ProducerFenced, InitProducerId) if version <= 3 => ErrorCode::InvalidProducerEpoch,
         (ErrorCode::ProducerFenced, AddPartitionsToTxn | AddOffsetsToTxn | EndTxn) if version <= 1 => {

@@ -40,7 +40,7 @@ pub(crate) fn aborted(id: &TransactionalId) -> Refusal {
 
 pub(crate) fn not_added(id: &TransactionalId) -> Refusal {
     let what = "has no open transaction with this partition; abort, and begin another";
-    about(id, ErrorCode::TransactionAbortable, what)
+    about(id, ErrorCode::InvalidTxnState, what)
 }
 
 pub(crate) fn nothing_open(id: &TransactionalId) -> Refusal {

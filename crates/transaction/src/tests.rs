@@ -369,7 +369,7 @@ fn join_without_adding_needs_an_added_partition() {
         })
     };
     assert!(matches!(rig.ask(verify(0)), Some(Ok(Reply::Number(_)))));
-    assert_eq!(rig.ask(verify(1)), Some(Err(TransactionAbortable)));
+    assert_eq!(rig.ask(verify(1)), Some(Err(InvalidTxnState)));
     assert_eq!(rig.join(producer, &[4]), Err(UnknownTopicOrPartition));
 }
 

@@ -237,6 +237,34 @@ async fn one_id_changes_its_dialect_between_transactions() -> Result<()> {
     Ok(())
 }
 
+/// An operator's abort stands for a timeout here. `cargo xtask judges aborts` waits for real ones.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn abort_by_the_cluster_gives_the_codes_of_fencing() -> Result<()> {
+    let (cluster, address) = serve(&[]).await?;
+    let client = &mut KafkaClient::connect(&address).await?;
+    let mut producer = Producer::init(client).await?;
+    wait::until("the open transaction", TIMEOUT, async || {
+        ensure!(producer.produce(client, NEW.0, 0).await? == 0);
+        ensure!(producer.commit_offset(client, 5, 1).await? == 0);
+        Ok(())
+    })
+    .await?;
+    Program::of(&cluster).ok(&["transaction", "abort", "mine"])?;
+    for (produce, others) in [OLD, NEW] {
+        assert_eq!(producer.produce(client, produce, 1).await?, 47);
+        assert_eq!(producer.commit_offset(client, others, 2).await?, 47);
+        assert_eq!(producer.end(client, others, true).await?, 90);
+    }
+    for (version, code) in [(1, 47), (3, 90)] {
+        assert_eq!(producer.add(client, version).await?, code);
+        assert_eq!(producer.add_group(client, version).await?, code);
+        assert_eq!(producer.end(client, version, false).await?, code);
+    }
+    assert_eq!(producer.end(client, NEW.1, false).await?, 0);
+    assert_eq!(producer.produce(client, NEW.0, 0).await?, 0);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_end_does_not_end_the_next_transaction() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
