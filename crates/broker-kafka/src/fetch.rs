@@ -18,6 +18,7 @@ use tidelog_types::{BrokerId, ErrorCode, Isolation, LeaderEpoch, Offset, Refusal
 use crate::call::{Call, Connection};
 use crate::cluster::{node_id, nodes};
 use crate::convert::{millis, partition_index, topic_ref};
+use crate::empty_batches;
 use crate::response::{PendingResponse, Response};
 
 /// A requested topic and its partition indexes, to be echoed in the response.
@@ -186,7 +187,7 @@ fn encode_one(
             last_stable_offset: read.stable_offset.0.cast_signed(),
             log_start_offset: read.log_start.0.cast_signed(),
             leader: None,
-            batches: read.batches,
+            batches: empty_batches::for_clients(read),
         },
         Err(refused) => {
             leaders.extend(refused.leader.map(|(leader, _)| leader));
