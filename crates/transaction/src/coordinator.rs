@@ -27,6 +27,8 @@ const RESEND_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duratio
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval at which unused ids are forgotten, at most.
 const FORGET_INTERVAL: Duration = Duration::from_mins(10);
+/// Time without use from which a one-off id may have to make room for a new id.
+pub const MIN_IDLE: Duration = Duration::from_hours(1);
 /// Size of the records in one reply to a query, in bytes.
 const LISTING_BYTES: usize = 256 * 1024;
 
@@ -38,6 +40,8 @@ pub struct Coordinator {
     ids: BTreeMap<TransactionalId, Arc<IdState>>,
     /// The ids with something open or owed.
     unfinished: BTreeSet<TransactionalId>,
+    /// The [one-off](IdState::is_one_off) ids, by the time of their last use.
+    one_offs: BTreeSet<(i64, TransactionalId)>,
     end: Offset,
     high_watermark: Offset,
     /// Effects, each with the offset that the high watermark must reach first.
@@ -85,6 +89,7 @@ impl Coordinator {
             view,
             ids: BTreeMap::new(),
             unfinished: BTreeSet::new(),
+            one_offs: BTreeSet::new(),
             end: Offset::ZERO,
             high_watermark: Offset::ZERO,
             pending: VecDeque::new(),
@@ -159,8 +164,9 @@ impl Coordinator {
 
     fn request(&self, request: RequestId, id: &TransactionalId, body: &Request, now: Now) -> Decision {
         let mut draft = self.draft(id, now);
+        let displaced = self.to_displace(now).filter(|_| draft.state.is_none());
         let reply = match body {
-            Request::Init(init) => draft.init(init, self.ids.len()),
+            Request::Init(init) => draft.init(init, self.ids.len() - usize::from(displaced.is_some())),
             Request::Join(join) => draft.join(join),
             Request::End(end) if self.is_late(id, end) => Ok(Reply::Late),
             Request::End(end) => draft.end(end),
@@ -173,6 +179,9 @@ impl Coordinator {
         let ended = draft.state.as_ref().map(|state| state.ended);
         let owed = ended.filter(|ended| draft.owed().any(|(number, _)| number == *ended));
         let mut decision = self.finish(draft);
+        if let (Some(id), Ok(Reply::Producer(_))) = (displaced.cloned(), &reply) {
+            decision.records.insert(0, Record { id, state: None });
+        }
         if let (Request::End(end), Ok(Reply::Producer(_))) = (body, &reply) {
             decision.connection = (!end.raises).then(|| (id.clone(), (end.producer, end.connection)));
         }
@@ -189,6 +198,13 @@ impl Coordinator {
             (_, reply, _) => decision.effects.push(Effect::Reply(request, reply)),
         }
         decision
+    }
+
+    /// If the coordinator is full, returns the id that it forgets for a new one.
+    fn to_displace(&self, now: Now) -> Option<&TransactionalId> {
+        let (used_ms, id) = self.one_offs.first()?;
+        let is_idle = now.wall_ms.saturating_sub(*used_ms) >= MIN_IDLE.as_millis() as i64;
+        (is_idle && self.ids.len() >= self.settings.max_ids).then_some(id)
     }
 
     fn is_late(&self, id: &TransactionalId, end: &End) -> bool {
@@ -304,10 +320,16 @@ impl Machine for Coordinator {
         } else {
             self.unfinished.remove(id);
         }
-        match state {
+        let before = match state {
             Some(state) => self.ids.insert(id.clone(), Arc::clone(state)),
             None => self.ids.remove(id),
         };
+        if let Some(before) = before {
+            self.one_offs.remove(&(before.used_ms, id.clone()));
+        }
+        if let Some(state) = state.as_ref().filter(|state| state.is_one_off()) {
+            self.one_offs.insert((state.used_ms, id.clone()));
+        }
     }
 
     fn start(&mut self, end: Offset, now: Now) {

@@ -109,6 +109,12 @@ impl IdState {
         owed.or(self.open.as_ref().map(|open| open.since_ms))
     }
 
+    /// True if the id has had at most one transaction, and has nothing open or owed. Flink leaves
+    /// such an id behind for each subtask and checkpoint.
+    pub fn is_one_off(&self) -> bool {
+        self.ended.0 <= 1 && self.since_ms().is_none()
+    }
+
     /// Iterates over the partitions that are owed a marker, and then those of the open transaction.
     pub fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
         let owed = self.owed.iter().flat_map(|debt| &debt.partitions);

@@ -14,7 +14,7 @@ use tidelog_types::{
     TransactionalId,
 };
 
-use crate::coordinator::MAX_MARKER_WAIT;
+use crate::coordinator::{MAX_MARKER_WAIT, MIN_IDLE};
 use crate::*;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -525,5 +525,47 @@ fn mutants_of_the_coordinator_are_caught() {
     for (broken, test) in cases {
         mutant::switch_here(Some(broken));
         assert!(std::panic::catch_unwind(test).is_err(), "{broken:?}");
+    }
+}
+
+/// Begins an instance of another id than the rig's own.
+fn init_other(rig: &mut Rig, name: &str) -> Result<(), ErrorCode> {
+    let init = Request::Init(Init {
+        timeout: TIMEOUT,
+        has: None,
+        fresh: Some(ProducerId(1_000 + rig.next_id)),
+    });
+    let reply = rig.submit(|number| Command::Request(number, name.parse().unwrap(), init));
+    reply.unwrap().map(drop)
+}
+
+#[test]
+fn full_coordinator_forgets_its_oldest_one_off_id() {
+    // The last case still owes its marker.
+    for (transactions, writes_markers, is_kept) in [(1, true, false), (2, true, true), (1, false, true)] {
+        let mut rig = Rig::with(Settings {
+            max_ids: 3,
+            ..Settings::default()
+        });
+        rig.writes_markers = writes_markers;
+        let first = rig.init(None).unwrap();
+        for _ in 0..transactions {
+            rig.join(first, &[0]).unwrap();
+            rig.end(first, Commit, false);
+        }
+        for checkpoint in 0..10 {
+            rig.pass(MIN_IDLE / 2);
+            assert_eq!(init_other(&mut rig, &format!("flink-0-{checkpoint}")), Ok(()));
+            if checkpoint == 5 {
+                rig.fail_over();
+            }
+        }
+        assert_eq!(rig.executor.machine_mut().ids().len(), 3);
+        assert_eq!(rig.phase().is_some(), is_kept);
+        if is_kept {
+            assert_eq!(init_other(&mut rig, "too-soon"), Err(PolicyViolation));
+        } else {
+            assert_eq!(rig.join(first, &[0]), Err(InvalidProducerIdMapping));
+        }
     }
 }
