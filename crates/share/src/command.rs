@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition, TopicName};
+use tidelog_types::{
+    Actor, LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, TopicIdPartition, TopicName,
+};
 
 use crate::ids::{Grant, Place, RequestId, SessionId, Span};
 use crate::labels::Labels;
@@ -119,6 +121,8 @@ pub struct Acquire {
     pub wait: Duration,
     /// The worker's name for operators.
     pub worker: Arc<str>,
+    /// The worker's user. Deleting it ends the locks.
+    pub actor: Option<Arc<Actor>>,
     /// If set, only these records may be granted. Each partition appears once, in order.
     pub only: Option<Vec<(TopicIdPartition, Span)>>,
     /// If set, the wait ends once the queue has scanned up to these offsets, or cannot (S11).
@@ -197,6 +201,8 @@ pub enum Task {
     Expire(TopicIdPartition),
     /// Removes the oldest dead records of a full list (S7).
     MakeRoom(TopicIdPartition),
+    /// Releases the records that deleted users have locked.
+    Revoke(TopicIdPartition),
     /// Serves the waiting workers.
     Grant,
     Scan(TopicIdPartition),

@@ -312,6 +312,7 @@ impl Machine for Coordinator {
             }
             Change::Open(_, Some(Entry { state, .. })) => {
                 text_bytes(state.reason.as_deref())
+                    + text_bytes(state.actor.as_ref().map(|actor| actor.user.as_str()))
                     + usize::from(state.labels != Labels::default()) * LABEL_BYTES
             }
             Change::Finished(_, Some(finished)) => text_bytes(finished.reason.as_deref()),

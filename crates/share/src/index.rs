@@ -12,6 +12,7 @@ use crate::ids::{Grant, SessionId};
 use crate::line::{Attempt, Lane, Line, put};
 use crate::record::{Entry, State};
 use crate::report::Counts;
+use crate::user_locks::UserLocks;
 
 /// The configs that an index depends on. Entries may have labels from earlier configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -68,6 +69,7 @@ pub(crate) struct Index {
     pub(crate) holders: BTreeSet<(SessionId, Grant, Offset)>,
     /// Acquired for their last repetition.
     pub(crate) last_holders: BTreeSet<(SessionId, Offset)>,
+    pub(crate) user_locks: UserLocks,
     /// Not dead, by the key that orders them.
     by_key: BTreeSet<(u64, Offset)>,
     /// Those of them that are acquired.
@@ -215,6 +217,9 @@ impl Index {
             if is_acquired && state.deliveries > 1 && self.deliveries_left(state) == Some(0) {
                 put(&mut self.last_holders, (session, last), adds);
             }
+        }
+        if let Some(actor) = state.actor.as_ref().filter(|_| is_acquired) {
+            self.user_locks.file(actor, last, adds);
         }
         if is_acquired && self.rules.is_fair {
             let load = self.loads.entry(lane.tenant).or_default();

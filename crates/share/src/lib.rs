@@ -10,7 +10,7 @@
 //! - [`command`], [`report`]: its commands, effects and replies
 //! - [`record`], [`labels`], `filters`: what it stores
 //! - `list`, `partition`, `queue`, `waiters`: its state
-//! - `index`, `line`, `tenants`: find entries by their state, and order them
+//! - `index`, `line`, `tenants`, `user_locks`: find entries by their state, and order them
 //! - `decide`: one file for each kind of decision, made on a `draft` of a list
 //! - `schedule`: the work that it starts by itself
 //! - `audit`: finds open records that the log no longer has
@@ -37,6 +37,7 @@
 //!   record that kills its worker takes no other along.
 //! - S5: A delivery that no worker saw does not count.
 //! - S6: A lock never ends early, not even if the next coordinator's clock is two minutes ahead.
+//!   The one exception is the deletion of its user.
 //! - S7: Dead records stay in the list until they are copied. Only a full list drops the oldest,
 //!   and only without a dead-letter topic and a hold.
 //! - S8: An offset counts as having no record only if a read covered it.
@@ -86,6 +87,7 @@ mod schedule;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod user_locks;
 mod waiters;
 
 pub use command::{Command, Effect, Reply, Request};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_coordinator::Now;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{LeaderEpoch, Offset, PartitionIndex};
+use tidelog_types::{Actor, LeaderEpoch, Offset, PartitionIndex};
 
 use crate::filters::Filters;
 use crate::ids::{Grant, Place, SessionId, Span};
@@ -86,6 +86,8 @@ pub struct State {
     /// The session that got the last hand-out, until it gives the record back. It stays after the
     /// lock has ended (S2).
     pub holder: Option<SessionId>,
+    /// The holder's user.
+    pub actor: Option<Arc<Actor>>,
     pub dead: Option<DeadCause>,
     /// The reason that a worker last gave.
     pub reason: Option<Arc<str>>,

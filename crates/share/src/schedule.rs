@@ -58,11 +58,25 @@ impl Queue {
         if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep(*id, settings, at)) {
             return Some(task);
         }
+        if let Some(id) = settings.and_then(|_| self.with_orphaned_lock(at)) {
+            return Some(Task::Revoke(id));
+        }
         if is_overdue || (self.should_grant && self.waiters.count() > 0) {
             return Some(Task::Grant);
         }
         let (settings, mut partitions) = (settings?, self.partitions.iter());
         partitions.find_map(|(id, partition)| self.job(*id, partition, settings, at))
+    }
+
+    /// Returns a partition in which a deleted user has a lock.
+    fn with_orphaned_lock(&self, at: Circumstances) -> Option<TopicIdPartition> {
+        self.partitions.iter().find_map(|(id, partition)| {
+            let locks = &partition.list.index().user_locks;
+            locks
+                .orphaned(&self.security, at.metadata_index)
+                .next()
+                .map(|_| *id)
+        })
     }
 
     /// True if a poll waits until the queue has scanned more of this partition (S11).

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    Marker, ProducerId, ProducerIdentity, Refusal, TopicIdPartition, TransactionNumber, TransactionOutcome,
-    TransactionalId,
+    Actor, Marker, ProducerId, ProducerIdentity, Refusal, TopicIdPartition, TransactionNumber,
+    TransactionOutcome, TransactionalId,
 };
 
 use crate::record::IdState;
@@ -64,6 +64,8 @@ pub struct Join {
     pub partitions: Vec<TopicIdPartition>,
     /// False if the client must have added the partitions before.
     pub adds: bool,
+    /// The user that asks.
+    pub actor: Option<Arc<Actor>>,
 }
 
 /// Commits or aborts.

@@ -104,9 +104,14 @@ impl Coordinator {
         }
     }
 
-    /// Updates the metadata.
+    /// Updates the metadata. The time of a deleted user's transactions is over at once.
     pub fn follow(&mut self, view: Arc<View>) {
         self.view = view;
+        for id in &self.unfinished {
+            if self.timeouts.get(id).is_some() && self.view.is_orphaned(&self.ids[id]) {
+                self.timeouts.set(id, Duration::ZERO, ());
+            }
+        }
     }
 
     /// Returns every id's state, with the records that are not replicated yet.
@@ -281,7 +286,7 @@ impl Coordinator {
             self.timeouts.remove(id);
         } else if self.timeouts.get(id).is_none() {
             let is_inherited = state.cluster != self.view.cluster;
-            let left = if is_inherited {
+            let left = if is_inherited || self.view.is_orphaned(state) {
                 Duration::ZERO
             } else {
                 state.timeout
@@ -363,8 +368,12 @@ impl Machine for Coordinator {
             }
             Command::TimeOut(id) => {
                 let mut draft = self.draft(id, now);
+                let cause = match &draft.state {
+                    Some(state) if self.view.is_orphaned(state) => EndCause::Abort,
+                    _ => EndCause::Timeout,
+                };
                 // The transaction of an inherited id is aborted by now.
-                let _ = draft.abort(EndCause::Timeout);
+                let _ = draft.abort(cause);
                 self.finish(draft)
             }
             Command::Send(id) => self.send(id, now),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::{
-    ClusterId, Marker, ProducerIdentity, TopicIdPartition, TransactionNumber, TransactionOutcome,
+    Actor, ClusterId, Marker, ProducerIdentity, TopicIdPartition, TransactionNumber, TransactionOutcome,
     TransactionalId,
 };
 
@@ -22,7 +22,12 @@ impl Record {
         const STATE_BYTES: usize = 96;
         const PARTITION_BYTES: usize = 8;
         let partitions = self.state.as_ref().map_or(0, |state| state.partitions().count());
-        STATE_BYTES + self.id.as_str().len() + PARTITION_BYTES * partitions
+        let actor = self
+            .state
+            .as_ref()
+            .and_then(|state| state.open.as_ref()?.actor.as_ref());
+        let user_bytes = actor.map_or(0, |actor| actor.user.as_str().len());
+        STATE_BYTES + self.id.as_str().len() + user_bytes + PARTITION_BYTES * partitions
     }
 }
 
@@ -55,6 +60,8 @@ pub struct LastEnd {
 /// An open transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenState {
+    /// The user of the first join. Deleting it aborts the transaction.
+    pub actor: Option<Arc<Actor>>,
     /// Time of the first join, in milliseconds since 1970.
     pub since_ms: i64,
     pub partitions: BTreeSet<TopicIdPartition>,

@@ -139,8 +139,17 @@ impl Draft<'_> {
             return Err(errors::too_wide(self.id, self.settings.max_partitions));
         }
         let since_ms = state.open.as_ref().map_or(self.now_ms, |open| open.since_ms);
+        let actor = state
+            .open
+            .as_ref()
+            .map_or(&join.actor, |open| &open.actor)
+            .clone();
         if let Some(state) = &mut self.state {
-            state.open = Some(OpenState { since_ms, partitions });
+            state.open = Some(OpenState {
+                actor,
+                since_ms,
+                partitions,
+            });
         }
         Ok(number)
     }

@@ -10,8 +10,8 @@ use tidelog_types::ErrorCode::{
 };
 use tidelog_types::TransactionOutcome::{self, Abort, Commit};
 use tidelog_types::{
-    ClusterId, Marker, Offset, PartitionIndex, ProducerId, ProducerIdentity, TopicId, TopicIdPartition,
-    TransactionalId,
+    Actor, ClusterId, Marker, Offset, PartitionIndex, ProducerId, ProducerIdentity, TopicId,
+    TopicIdPartition, TransactionalId,
 };
 
 use crate::coordinator::{MAX_MARKER_WAIT, MIN_IDLE};
@@ -200,6 +200,7 @@ impl Rig {
                 producer,
                 partitions,
                 adds: true,
+                actor: None,
             }))
             .unwrap()?
         {
@@ -366,6 +367,7 @@ fn join_without_adding_needs_an_added_partition() {
             producer,
             partitions: vec![partition(index)],
             adds: false,
+            actor: None,
         })
     };
     assert!(matches!(rig.ask(verify(0)), Some(Ok(Reply::Number(_)))));
@@ -566,6 +568,42 @@ fn full_coordinator_forgets_its_oldest_one_off_id() {
             assert_eq!(init_other(&mut rig, "too-soon"), Err(PolicyViolation));
         } else {
             assert_eq!(rig.join(first, &[0]), Err(InvalidProducerIdMapping));
+        }
+    }
+}
+
+#[test]
+fn deleting_its_user_aborts_an_open_transaction() {
+    for fails_over in [false, true] {
+        let mut rig = Rig::with(Settings::default());
+        let producer = rig.init(None).unwrap();
+        let actor = Arc::new(Actor {
+            user: "ada".parse().unwrap(),
+            known_at: 5,
+        });
+        rig.ask(Request::Join(Join {
+            producer,
+            partitions: vec![partition(0)],
+            adds: true,
+            actor: Some(Arc::clone(&actor)),
+        }));
+        // The first view is older than the user.
+        for (index, has_user, phase) in [
+            (4, false, Phase::Ongoing),
+            (5, true, Phase::Ongoing),
+            (6, false, Phase::Complete(Abort)),
+        ] {
+            let users = has_user.then(|| actor.user.clone()).into_iter().collect();
+            rig.change_view(View {
+                users,
+                index,
+                ..view()
+            });
+            if fails_over {
+                rig.fail_over();
+            }
+            rig.work();
+            assert_eq!(rig.phase(), Some(phase));
         }
     }
 }

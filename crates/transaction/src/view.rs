@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_types::{ClusterId, TopicId, TopicIdPartition};
+use tidelog_types::{ClusterId, TopicId, TopicIdPartition, UserName};
+
+use crate::record::IdState;
 
 /// The settings and limits of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,9 +46,18 @@ pub struct View {
     pub topics: BTreeMap<TopicId, u32>,
     /// The deleted topics that can be restored.
     pub deleted: BTreeSet<TopicId>,
+    pub users: BTreeSet<UserName>,
+    /// The index of the metadata.
+    pub index: u64,
 }
 
 impl View {
+    /// True if the id has an open transaction whose user was deleted.
+    pub(crate) fn is_orphaned(&self, state: &IdState) -> bool {
+        let actor = state.open.as_ref().and_then(|open| open.actor.as_ref());
+        actor.is_some_and(|actor| actor.is_deleted(self.index, |user| self.users.contains(user)))
+    }
+
     pub(crate) fn has(&self, partition: TopicIdPartition) -> bool {
         let count = self.topics.get(&partition.topic_id);
         count.is_some_and(|count| partition.partition.0 < *count)

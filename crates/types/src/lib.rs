@@ -32,6 +32,7 @@
 
 mod access_key_id;
 mod acl_host;
+mod actor;
 pub mod advice;
 pub mod batch;
 pub mod crash;
@@ -58,6 +59,7 @@ pub mod transaction;
 
 pub use access_key_id::{AccessKeyId, InvalidAccessKeyId};
 pub use acl_host::{AclHost, InvalidAclHost};
+pub use actor::Actor;
 pub use batch::{BatchInfo, BatchKind, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
 pub use host_port::{HostPort, InvalidHostPort};

@@ -1,6 +1,7 @@
 //! Transactions, as their users see them.
 
 mod consuming;
+mod deleted_user;
 mod expected_offset;
 mod failures;
 mod operating;

@@ -18,11 +18,12 @@
 //! - `runtime`: the shards of one kind, and the handles to them
 //! - `reply`: carries replies to waiting callers
 //! - `leader`: finds the broker that coordinates a partition
-//! - `partition_sets`: a part of the stored records
+//! - `actors`, `partition_sets`: parts of the stored records
 //! - `shard`, `load`: the shard task
 //! - `log`: a shard's interface to the replicated log
 //! - `replica_log`: the implementation of that interface on this broker's replicas
 
+pub(crate) mod actors;
 mod kind;
 mod leader;
 mod list;

@@ -15,6 +15,8 @@ use tidelog_share::record::{Bounds, Change, DeadCause, Entry, Fate, FinishedEntr
 use tidelog_share::{Filters, Grant, Labels, Place, Record, SessionId};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
 
+use crate::coordinator::actors;
+
 #[cfg(test)]
 mod tests;
 
@@ -198,6 +200,7 @@ fn open_to(last: Offset, Entry { first, state }: &Entry) -> Value {
         first_delivery_ms: state.first_delivery_ms,
         grant: state.grant.map(|grant| grant.0),
         holder: state.holder.map(|session| session.0),
+        actor: state.actor.as_deref().map(actors::encode),
         dead: cause_to(state.dead).into(),
         reason: state.reason.as_deref().map(Into::into),
     })
@@ -217,6 +220,7 @@ fn open_from(last: u64, open: stored::ShareOpen) -> Result<Entry, CodecError> {
         first_delivery_ms: open.first_delivery_ms,
         grant: open.grant.map(Grant),
         holder: open.holder.map(SessionId),
+        actor: actors::decode(open.actor).map_err(CodecError::Damaged)?,
         dead: cause_from(dead),
         reason: open.reason.map(Into::into),
     };

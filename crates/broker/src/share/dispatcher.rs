@@ -8,7 +8,7 @@ use tidelog_share::command::{Acknowledgement, Acquire, Handout, Outcome};
 use tidelog_share::dispatch::{self, Coverage};
 use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, RESUME_WINDOW};
 use tidelog_share::{Grant, Receipt, Reply, Request, SessionId, Span};
-use tidelog_types::{Offset, QueueId, Refusal, TopicIdPartition};
+use tidelog_types::{Actor, Offset, QueueId, Refusal, TopicIdPartition};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -84,6 +84,7 @@ impl Dispatcher {
             queue,
             id: SessionId(rand::random::<u64>().max(1)),
             worker,
+            actor: None,
             lock,
             open_grant: None,
             record_bytes: 0,
@@ -173,6 +174,7 @@ pub struct Session {
     queue: QueueId,
     id: SessionId,
     worker: Arc<str>,
+    actor: Option<Arc<Actor>>,
     lock: Option<Duration>,
     /// The grant under which the session may hold records that its worker has not got.
     open_grant: Option<Grant>,
@@ -183,6 +185,11 @@ pub struct Session {
 }
 
 impl Session {
+    /// Sets the user of the session's further locks.
+    pub fn act_for(&mut self, actor: Option<Arc<Actor>>) {
+        self.actor = actor;
+    }
+
     pub const fn id(&self) -> SessionId {
         self.id
     }
@@ -270,6 +277,7 @@ impl Session {
             worker: Arc::clone(&self.worker),
             only: demand.only,
             catch_up: demand.catch_up,
+            actor: self.actor.clone(),
             keeps_key_together: demand.keeps_key_together,
         }
     }

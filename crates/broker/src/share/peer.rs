@@ -145,6 +145,7 @@ fn end_of_wait(session: SessionId) -> Decision {
         worker: "".into(),
         only: Some(Vec::new()),
         catch_up: None,
+        actor: None,
         keeps_key_together: false,
     })
 }

@@ -11,7 +11,7 @@ use tidelog_types::{
     ClusterId, Marker, ProducerIdentity, TransactionNumber, TransactionOutcome, TransactionalId,
 };
 
-use crate::coordinator::partition_sets;
+use crate::coordinator::{actors, partition_sets};
 
 /// Format version written into every value.
 const VERSION: u32 = 1;
@@ -60,6 +60,7 @@ pub(super) fn state_to(state: &IdState) -> stored::TransactionalIdValue {
         last_committed: state.last.is_some_and(|last| last.outcome.is_commit()),
         ended: state.ended.0,
         open: open.map(|open| partition_sets::encode(&open.partitions)),
+        open_actor: open.and_then(|open| open.actor.as_deref()).map(actors::encode),
         open_since_ms: open.map_or(0, |open| open.since_ms),
         owed: state.owed.iter().map(debt).collect(),
         timeout_ms: state.timeout.as_millis() as u64,
@@ -84,6 +85,7 @@ pub(super) fn state_from(value: stored::TransactionalIdValue) -> Result<IdState,
         .open
         .map(|open| partition_sets::decode(Some(open)))
         .transpose()?;
+    let actor = actors::decode(value.open_actor)?;
     Ok(IdState {
         producer: producer_from(value.producer)?,
         last: last.map(|producer| LastEnd {
@@ -92,6 +94,7 @@ pub(super) fn state_from(value: stored::TransactionalIdValue) -> Result<IdState,
         }),
         ended: TransactionNumber(value.ended),
         open: open.map(|partitions| OpenState {
+            actor,
             since_ms: value.open_since_ms,
             partitions,
         }),
@@ -142,7 +145,7 @@ pub(crate) fn fuzz_target(data: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_types::{PartitionIndex, TopicId, TopicIdPartition};
+    use tidelog_types::{Actor, PartitionIndex, TopicId, TopicIdPartition};
 
     use super::*;
 
@@ -163,6 +166,7 @@ mod tests {
             }),
             ended: number,
             open: Some(OpenState {
+                actor: None,
                 since_ms: 20,
                 partitions: [partition(1)].into(),
             }),
@@ -196,6 +200,19 @@ mod tests {
             decode(&key, Some(&hex::decode(STORED.trim()).unwrap())),
             Ok(record())
         );
+    }
+
+    #[test]
+    fn open_transaction_keeps_its_user() {
+        let mut record = record();
+        let state = Arc::make_mut(record.state.as_mut().unwrap());
+        state.open.as_mut().unwrap().actor = Some(Arc::new(Actor {
+            user: "ada".parse().unwrap(),
+            known_at: 5,
+        }));
+        let stored = hex::decode(format!("{}62070a036164611005", STORED.trim())).unwrap();
+        assert_eq!(encode(&record).1.unwrap(), stored);
+        assert_eq!(decode(b"billing", Some(&stored)), Ok(record));
     }
 
     #[test]

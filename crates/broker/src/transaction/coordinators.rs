@@ -21,7 +21,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::codec;
 use super::jobs::Call;
 use super::kind::TransactionKind;
-use crate::coordinator::{ReplicaLog, Runtime, leader, partition_sets, redirected, until_leader_changes};
+use crate::coordinator::{
+    ReplicaLog, Runtime, actors, leader, partition_sets, redirected, until_leader_changes,
+};
 
 /// The first and the longest pause before a request is repeated.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
@@ -174,6 +176,7 @@ impl TransactionCoordinators {
                     producer: Some(codec::producer_to(join.producer)),
                     partitions: Some(partition_sets::encode(&join.partitions)),
                     adds: join.adds,
+                    actor: join.actor.as_deref().map(actors::encode),
                 };
                 let joined = client.join(request).await.ok()?.into_inner();
                 (joined.error, Reply::Number(TransactionNumber(joined.number)))

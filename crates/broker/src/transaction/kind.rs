@@ -45,6 +45,8 @@ impl Kind for TransactionKind {
                 .map(|topic| (topic.id, topic.partitions.len() as u32))
                 .collect(),
             deleted: image.deleted_topics().map(|topic| topic.id).collect(),
+            users: image.security.users(None).map(|(name, _)| name.clone()).collect(),
+            index: image.index.0,
         }
     }
 

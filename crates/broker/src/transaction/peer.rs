@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use super::codec;
 use super::coordinators::TransactionCoordinators;
 use super::jobs::Call;
-use crate::coordinator::partition_sets;
+use crate::coordinator::{actors, partition_sets};
 
 /// The service of the peer listener. Cheap to clone.
 #[derive(Clone)]
@@ -37,6 +37,7 @@ impl Transactions for TransactionPeerService {
             producer: codec::producer_from(request.producer).map_err(malformed)?,
             partitions: Vec::from_iter(partition_sets::decode(request.partitions).map_err(malformed)?),
             adds: request.adds,
+            actor: actors::decode(request.actor).map_err(malformed)?,
         };
         let mut joined = pb::TransactionJoined::default();
         let partition = transaction_partition(&id);

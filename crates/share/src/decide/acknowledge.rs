@@ -78,7 +78,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn apply_outcome(
+    pub(super) fn apply_outcome(
         &mut self,
         settings: &QueueSettings,
         partition: TopicIdPartition,
@@ -240,7 +240,7 @@ fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool
 }
 
 fn give_back(state: &mut State, reason: Option<&Arc<str>>) {
-    (state.holder, state.visible) = (None, Visibility::default());
+    (state.holder, state.actor, state.visible) = (None, None, Visibility::default());
     if let Some(reason) = reason {
         state.reason = Some(Arc::clone(reason));
     }

@@ -231,6 +231,7 @@ impl Builder<'_> {
             },
             grant: Some(acquire.grant),
             holder: Some(acquire.session),
+            actor: acquire.actor.clone(),
             ..state.clone()
         };
         let (delivery, first_delivery_ms) = (state.deliveries, state.first_delivery_ms);

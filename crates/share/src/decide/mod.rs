@@ -3,6 +3,7 @@
 //! - `grant`: hands out records to waiting workers
 //! - `choose`: picks those records
 //! - `acknowledge`: workers' verdicts, and the end of their sessions
+//! - `revoke`: ends the locks of deleted users
 //! - `take_over`: scans and their results
 //! - `bounds`: purges, trims and new starts, and the cleaning after them
 //! - `audit`: records that the log no longer has
@@ -18,6 +19,7 @@ mod dead;
 mod decision;
 mod describe;
 mod grant;
+mod revoke;
 mod take_over;
 
 use tidelog_cluster::queue::QueueSettings;
@@ -63,6 +65,7 @@ pub(crate) fn decide(context: &Context<'_>, command: &Command) -> Decision {
             Task::Expire(partition) => builder.expire(partition),
             Task::MakeRoom(partition) => builder.make_room(partition),
             Task::Audit(partition) => builder.start_audit(partition),
+            Task::Revoke(partition) => builder.revoke(partition),
             Task::Grant => builder.serve_waiters(),
             Task::Scan(partition) => builder.start_scan(partition),
             Task::CopyDeadLetters(partition) => builder.start_copy(partition),

@@ -6,6 +6,7 @@ mod lifecycle;
 mod random;
 mod ranking;
 mod rig;
+mod users;
 
 use crate::command::Outcome;
 

@@ -303,6 +303,7 @@ impl Rig {
             worker: "ada".into(),
             only: None,
             catch_up: None,
+            actor: None,
             keeps_key_together: false,
         }
     }

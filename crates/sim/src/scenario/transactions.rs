@@ -286,6 +286,7 @@ impl Cluster {
             producer: producer.identity,
             partitions: vec![partition],
             adds: true,
+            actor: None,
         };
         self.decide(producer.owner, Request::Join(join)).map(drop)
     }

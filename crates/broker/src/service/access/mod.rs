@@ -25,9 +25,10 @@ pub mod topic_ref;
 use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_cluster::level;
 pub use tidelog_cluster::security::Operation;
 use tidelog_group::Subscription;
-use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, TransactionalId, UserName};
+use tidelog_types::{Actor, ErrorCode, GroupId, Refusal, TopicName, TransactionalId, UserName};
 
 use self::authorizer::{RefusalKind, Right, SecurityMode};
 pub(super) use self::quota::Meter;
@@ -197,6 +198,19 @@ impl Caller {
     ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
         let topics = image.topics_by_name(after);
         topics.filter(|topic| self.may(Operation::Describe, &topic.name))
+    }
+
+    /// Returns the user to store with a lock or transaction, if that user can be deleted. A super
+    /// user with a certificate need not be in the metadata.
+    pub(super) fn actor(&self, image: &ClusterImage) -> Option<Arc<Actor>> {
+        let user = self.user().filter(|_| image.feature_level >= level::FIFTH)?;
+        let super_users = &self.listener.authorizer.as_ref()?.settings.super_users;
+        (image.security.user(user).is_some() || !super_users.contains(user)).then(|| {
+            Arc::new(Actor {
+                user: user.clone(),
+                known_at: image.index.0,
+            })
+        })
     }
 
     /// True if a missing right makes this caller's calls fail.

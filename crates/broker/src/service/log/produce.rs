@@ -199,6 +199,7 @@ impl LogService {
                 producer,
                 partitions: places.iter().map(|(_, partition, _)| *partition).collect(),
                 adds: transaction.adds,
+                actor: caller.actor(&self.image()),
             };
             let within = deadline.saturating_duration_since(Instant::now());
             let number = self.shared.transactions.join(&transaction.id, join, within).await;

@@ -232,6 +232,7 @@ impl Worker {
         let only = demand.only.as_ref();
         let only: Option<Vec<_>> = only.map(|all| all.iter().map(|(one, _)| one.topic_id).collect());
         let image = self.authorize(only.as_deref())?;
+        self.session.act_for(self.caller.actor(&image));
         self.service.check_current()?;
         let nothing = |image, obstacle| Delivery {
             messages: Vec::new(),

@@ -174,7 +174,7 @@ impl TransactionService {
         let resolved: Vec<Result<_, Refusal>> = partitions.iter().map(resolve).collect();
         let joined = if resolved.iter().all(Result::is_ok) {
             Ok(self
-                .add(id, producer, resolved.iter().flatten().copied().collect())
+                .add(caller, id, producer, resolved.iter().flatten().copied().collect())
                 .await?)
         } else {
             let text = "another partition of the request was refused";
@@ -192,11 +192,13 @@ impl TransactionService {
     ) -> Result<(), Refusal> {
         self.admit(caller, id)?;
         caller.authorize_group(Operation::Read, group)?;
-        self.add(id, producer, vec![self.partition_of(group)?]).await
+        self.add(caller, id, producer, vec![self.partition_of(group)?])
+            .await
     }
 
     async fn add(
         &self,
+        caller: &Caller,
         id: &TransactionalId,
         producer: ProducerIdentity,
         partitions: Vec<TopicIdPartition>,
@@ -205,6 +207,7 @@ impl TransactionService {
             producer,
             partitions,
             adds: true,
+            actor: caller.actor(&self.metadata.image()),
         });
         self.coordinators.decide_here(id, join, MAX_WAIT).await.map(drop)
     }
@@ -233,6 +236,7 @@ impl TransactionService {
                 producer,
                 partitions,
                 adds,
+                actor: caller.actor(&self.metadata.image()),
             },
             within.min(MAX_WAIT),
         );

@@ -17,6 +17,7 @@ fn records() -> Vec<Record> {
         deliveries: 2,
         first_delivery_ms: 1_800_000_000_000,
         grant: Some(Grant(u64::MAX)),
+        actor: None,
         holder: Some(SessionId(0)),
         dead: Some(DeadCause::Expired),
         reason: Some("card declined".into()),

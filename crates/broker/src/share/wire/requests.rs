@@ -9,6 +9,7 @@ use tidelog_share::{Grant, Request, SessionId};
 use tidelog_types::LeaderEpoch;
 
 use super::parts::{duration, ms, position_from, position_to, range_from, range_to};
+use crate::coordinator::actors;
 use crate::share::codec::{labels_from, labels_to};
 
 fn list_to<T>(all: Vec<T>, convert: fn(T) -> ShareRange) -> ShareRanges {
@@ -32,6 +33,7 @@ pub(super) fn to(request: Request) -> Wire {
             worker: acquire.worker.to_string(),
             only: acquire.only.map(|only| list_to(only, range_to)),
             catch_up: acquire.catch_up.map(|ends| list_to(ends, position_to)),
+            actor: acquire.actor.as_deref().map(actors::encode),
             keeps_key_together: acquire.keeps_key_together,
         }),
         Request::Acknowledge(all) => Wire::Acknowledge(peer::ShareAcknowledgements {
@@ -128,6 +130,7 @@ fn acquire_from(acquire: peer::ShareAcquire) -> Option<Acquire> {
         lock: acquire.lock_ms.map(duration),
         wait: duration(acquire.wait_ms),
         worker: acquire.worker.into(),
+        actor: actors::decode(acquire.actor).ok()?,
         keeps_key_together: acquire.keeps_key_together,
         only: match acquire.only {
             Some(only) => Some(list_from(&only, range_from)?),

@@ -30,6 +30,10 @@ fn requests() -> Vec<Request> {
     let (at, reason) = ((partition(), Offset(5)), Some("why".into()));
     let acquire = |only| {
         Request::Acquire(Acquire {
+            actor: Some(std::sync::Arc::new(tidelog_types::Actor {
+                user: "ada".parse().unwrap(),
+                known_at: 5,
+            })),
             keeps_key_together: true,
             session: SessionId(1),
             grant: Grant(2),

@@ -40,6 +40,8 @@ impl Kind for Transactions {
                 .map(|topic| (topic.id, topic.partitions.len() as u32))
                 .collect(),
             deleted: image.deleted_topics().map(|topic| topic.id).collect(),
+            users: image.security.users(None).map(|(name, _)| name.clone()).collect(),
+            index: image.index.0,
         }
     }
 

@@ -66,6 +66,7 @@ impl Process {
                             producer: stamp.identity(),
                             partitions: vec![partition],
                             adds,
+                            actor: None,
                         };
                         let asker = Asker::Leader(epoch);
                         return self.ask_for_permit(owner, join, HeldCall { caller, call, asker }, context);
@@ -91,6 +92,7 @@ impl Process {
                         producer,
                         partitions,
                         adds,
+                        actor: None,
                     };
                     return self.ask_for_permit(owner, join, HeldCall { caller, call, asker }, context);
                 };

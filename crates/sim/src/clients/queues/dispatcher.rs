@@ -118,6 +118,7 @@ impl Dispatcher {
             worker: Arc::from(format!("{:?}", self.address.site)),
             only: None,
             catch_up: None,
+            actor: None,
             keeps_key_together: !session.0.is_multiple_of(3),
         }
     }

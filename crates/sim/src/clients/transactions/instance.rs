@@ -192,6 +192,7 @@ impl Instance {
                 producer: producer(),
                 partitions: vec![partition],
                 adds: true,
+                actor: None,
             })),
             Step::End(outcome) => decide(Request::End(End {
                 producer: producer(),
