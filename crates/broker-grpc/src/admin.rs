@@ -3,6 +3,7 @@
 mod encode;
 mod load;
 mod moves;
+mod unavailable;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -363,6 +364,7 @@ impl Admin for AdminApi {
             under_replicated: counts.under_replicated,
             under_min_isr: counts.under_min_isr,
             offline: counts.offline,
+            unavailable: unavailable::partitions(&caller, image, counts),
             answered_by: Some(self.broker_health(&caller)),
             missing_voters: cluster.missing_voters().map(BrokerId::get).collect(),
             feature_level: image.feature_level.0,

@@ -140,7 +140,7 @@ pub use admin_types::{
     BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,
     ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
     GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings,
+    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{

@@ -1,6 +1,7 @@
 //! One client for each login, with what is cached for it.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, QueueSummary, TopicDescription};
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::schemas::Decoder;
+use tidelog_toolkit::verdict::{HealthFinding, transactions};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -63,6 +65,7 @@ pub(crate) struct Session {
     pub(crate) decoder: Decoder,
     pub(crate) snapshots: Arc<Cache<Snapshot>>,
     queues: Arc<Cache<Vec<QueueSummary>>>,
+    hanging: Arc<Cache<Vec<HealthFinding>>>,
     moves: Arc<Cache<Moves>>,
     placements: Arc<Cache<Survey>>,
     accounts: Arc<Cache<Accounts>>,
@@ -95,6 +98,7 @@ impl Sessions {
                 client,
                 snapshots: Arc::default(),
                 queues: Arc::default(),
+                hanging: Arc::default(),
                 moves: Arc::default(),
                 placements: Arc::default(),
                 accounts: Arc::default(),
@@ -183,6 +187,7 @@ impl Session {
     fn forget(&self) {
         self.snapshots.forget();
         self.queues.forget();
+        self.hanging.forget();
         self.moves.forget();
         self.placements.forget();
         self.accounts.forget();
@@ -201,6 +206,17 @@ impl Session {
     pub(crate) async fn queues(&self) -> tidelog_client::Result<Arc<Vec<QueueSummary>>> {
         let admin = self.admin();
         self.queues.get(|_| admin.list_queues(None)).await
+    }
+
+    /// Returns the findings about hanging transactions, if the user may ask for them.
+    pub(crate) async fn hanging(&self, snapshot: &Snapshot) -> Vec<HealthFinding> {
+        if !snapshot.may_describe_cluster {
+            return Vec::new();
+        }
+        let admin = self.admin();
+        let make = |_| async { Ok::<_, Infallible>(transactions::findings(&admin, &snapshot.cluster).await) };
+        let Ok(found) = self.hanging.get(make).await;
+        Arc::unwrap_or_clone(found)
     }
 
     pub(crate) async fn moves(&self) -> Result<Arc<Moves>, ApiError> {

@@ -8,9 +8,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use tidelog_client::{
     Admin, BrokerDescription, BrokerFigures, BrokerLoad, ClusterDescription, GroupLoad, Result, TopicListing,
+    UnavailablePartition,
 };
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
-use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, counted};
+use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, counted, unavailable};
 
 /// Time that each broker gets for its figures. A broker may itself wait a second for another.
 pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -29,6 +30,7 @@ pub(crate) struct Snapshot {
     pub(crate) groups: Vec<GroupLoad>,
     pub(crate) figures: Figures,
     listeners: Listeners,
+    unavailable: Vec<UnavailablePartition>,
     /// Live brokers whose figures are missing.
     pub(crate) brokers_missing: Vec<u32>,
     pub(crate) may_describe_cluster: bool,
@@ -66,7 +68,11 @@ impl Snapshot {
             .filter(|broker| broker.alive)
             .cloned()
             .collect();
-        let (topics, answers) = tokio::join!(topics, join_all(live.iter().map(|broker| ask(admin, broker))));
+        let (topics, unavailable, answers) = tokio::join!(
+            topics,
+            unavailable::list(admin, &cluster),
+            join_all(live.iter().map(|broker| ask(admin, broker)))
+        );
         let mut snapshot = Self {
             cluster,
             topics: topics?,
@@ -74,6 +80,7 @@ impl Snapshot {
             groups: Vec::new(),
             figures: Figures::new(),
             listeners: Listeners::new(),
+            unavailable,
             brokers_missing: Vec::new(),
             may_describe_cluster: false,
             down_since_ms: BTreeMap::new(),
@@ -130,6 +137,7 @@ impl Snapshot {
     /// Returns the findings about the cluster, and then those about the groups with the most lag.
     pub(crate) fn findings(&self) -> Vec<HealthFinding> {
         let mut found = verdict::findings(&self.cluster, &self.figures);
+        unavailable::add_names(&mut found, &self.cluster, &self.unavailable);
         found.extend(listeners::findings(&self.cluster, &self.listeners));
         found.sort_by_key(|finding| finding.severity != Severity::Error);
         for finding in found.iter_mut().filter(|finding| finding.name == "BrokerDown") {

@@ -3,6 +3,8 @@
 
 pub mod listeners;
 pub mod queues;
+pub mod transactions;
+pub mod unavailable;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,6 +90,11 @@ impl HealthFinding {
 
 const DAMAGED_DATA: &str = "DamagedData";
 const LISTENER_MISSING: &str = "ListenerMissing";
+const PARTITIONS_OFFLINE: &str = "PartitionsOffline";
+const UNDER_MIN_ISR: &str = "UnderMinIsr";
+const TRANSACTION_HANGS: &str = "TransactionHangs";
+/// Maximum number of names in one finding.
+const MAX_NAMES: usize = 5;
 const MAJORITY: &str = "Check that a majority of the metadata voters are running and can reach each other.";
 
 /// Returns all that needs attention, errors first.
@@ -206,14 +213,14 @@ fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFindin
     };
     let kinds = [
         (
-            "PartitionsOffline",
+            PARTITIONS_OFFLINE,
             cluster.offline,
             "offline",
             "no leader",
             "These partitions cannot be read or written.",
         ),
         (
-            "UnderMinIsr",
+            UNDER_MIN_ISR,
             cluster.under_min_isr,
             "under min.insync.replicas",
             "too few replicas in sync",
@@ -296,6 +303,9 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             under_min_isr: count @ 1..,
             ..
         } => format!("{} cannot be written.", partitions(*count)),
+        _ if findings.iter().any(|finding| finding.name == TRANSACTION_HANGS) => {
+            "A hanging transaction holds up readers.".to_owned()
+        }
         _ if findings.iter().any(|finding| finding.name == DAMAGED_DATA) => {
             "A broker has damaged data.".to_owned()
         }
@@ -324,6 +334,15 @@ pub fn counted(count: u64, noun: &str) -> String {
         digits.insert(at, ',');
     }
     format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Joins the first few names, and counts the rest of `total`. Returns `None` if there is no name.
+fn first_names(names: impl Iterator<Item = String>, total: usize) -> Option<String> {
+    let names: Vec<_> = names.take(MAX_NAMES).collect();
+    (!names.is_empty()).then(|| match total.saturating_sub(names.len()) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    })
 }
 
 fn sentence(text: &str) -> String {

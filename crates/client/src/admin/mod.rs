@@ -21,7 +21,7 @@ pub(crate) use self::retry::Retry;
 use self::retry::{LagRetry, METADATA_LAG};
 use crate::admin_types::{
     BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, CreatedTopic, DeletedListing,
-    DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings,
+    DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings, UnavailablePartition,
 };
 use crate::client::Client;
 use crate::connection::Channel;
@@ -266,6 +266,13 @@ impl Admin {
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         self.call_fresh_broker(wire::describe_cluster, |cluster| cluster.answered_by.as_ref())
             .await
+    }
+
+    /// Lists up to 100 offline partitions, and then up to 100 others that refuse writes. Topics
+    /// that this client may not describe are left out. An older broker lists none.
+    pub async fn list_unavailable_partitions(&self) -> Result<Vec<UnavailablePartition>> {
+        let listed = self.call_fresh_broker(wire::list_unavailable, |(_, standing)| standing.as_ref());
+        Ok(listed.await?.0)
     }
 
     /// Raises the cluster's feature level to the newest level that all its brokers support, and

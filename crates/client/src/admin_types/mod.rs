@@ -403,6 +403,20 @@ pub struct ClusterDescription {
     pub feature_level: u32,
 }
 
+/// A partition that has no leader, or fewer in-sync replicas than `min.insync.replicas`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnavailablePartition {
+    /// The name of its topic.
+    pub topic: String,
+    /// The index of the partition, from 0.
+    pub partition: u32,
+    /// False if it has a leader, and only refuses writes.
+    pub offline: bool,
+    /// The brokers with a replica.
+    pub replicas: Vec<u32>,
+}
+
 /// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerDescription {

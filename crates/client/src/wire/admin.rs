@@ -11,13 +11,30 @@ use super::{accepted, id_bytes, malformed, next_page, request, status_error};
 use crate::admin_types::{
     BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, ConfigSource,
     CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings,
+    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
 };
 use crate::connection::Channel;
 use crate::error::Result;
 
 pub(super) fn client(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
+}
+
+pub(crate) async fn list_unavailable(
+    channel: Channel,
+    timeout: Duration,
+) -> Result<(Vec<UnavailablePartition>, Option<BrokerStanding>)> {
+    let result = client(channel)
+        .describe_cluster(request(v1::DescribeClusterRequest {}, timeout))
+        .await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let listed = response.unavailable.into_iter().map(|one| UnavailablePartition {
+        topic: one.topic,
+        partition: one.partition,
+        offline: one.offline,
+        replicas: one.replicas,
+    });
+    Ok((listed.collect(), response.answered_by.map(standing)))
 }
 
 /// Creates a topic. Also returns the index of this change in the metadata log.

@@ -55,7 +55,12 @@ pub(super) async fn overview(session: Session, query: Query) -> Answer {
         && snapshot.brokers_missing.is_empty()
         && snapshot.cluster.feature_level >= queues::FEATURE_LEVEL
     {
-        findings.extend(super::queues::findings::findings(&session).await);
+        let (hanging, queues) = tokio::join!(
+            session.hanging(&snapshot),
+            super::queues::findings::findings(&session)
+        );
+        findings.splice(..0, hanging);
+        findings.extend(queues);
     }
     let mut topics: Vec<_> = snapshot
         .topics

@@ -3,11 +3,12 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tidelog_client::{Client, ErrorCode, NewTopic};
+use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic};
 use tidelog_proto::v1;
 use tidelog_proto::v1::transactions_client::TransactionsClient;
+use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::program::{Program, refused};
+use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
 
@@ -116,12 +117,17 @@ async fn operator_ends_a_transaction_whose_marker_was_lost() -> Result<()> {
         .config("min.insync.replicas", "1")
         .config("unclean.leader.election.enable", "true");
     client.admin().create_topic(topic).await?;
+    client
+        .admin()
+        .create_queue(NewQueue::new("jobs", ["risky"]))
+        .await?;
     let mut writer = instance(&client, "writer").await?;
     in_sync(&client, "risky", 2, TIMEOUT).await?;
     let mut open = writer.begin().await?;
     open.send(record("risky", "unmarked")).await?;
     let attempt = program.run(&words("transaction abort --hanging risky-0"))?;
     refused(&attempt, 1, &["no hanging transaction"])?;
+    run(&program, "cluster health --wait 2m")?;
 
     // Only the first replica gets the marker, and the second then leads without it.
     let replicas = client
@@ -155,8 +161,53 @@ async fn operator_ends_a_transaction_whose_marker_was_lost() -> Result<()> {
     })
     .await?;
     ensure!(read(&client, "risky").await?.is_empty());
+    let named = ["transaction hangs in risky-0", "jobs", "abort --hanging risky-0"];
+    health_names(&cluster, 1, &named).await?;
     run(&program, "transaction abort --hanging risky-0")?;
+    run(&program, "cluster health --wait 2m")?;
     becomes(&client, "risky", &["later"]).await
+}
+
+/// Waits until the cluster is unhealthy, and both the command and a broker's console say why.
+async fn health_names(cluster: &Cluster, broker: u32, named: &[&str]) -> Result<()> {
+    wait::until("the finding", TIMEOUT, async || {
+        refused(&Program::of(cluster).run(&words("cluster health"))?, 5, named)?;
+        let findings =
+            Api::of(&cluster.brokers()[broker as usize - 1]).get("overview")?["findings"].to_string();
+        ensure!(named.iter().all(|name| findings.contains(name)), "{findings}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_status_and_console_name_unavailable_partitions() -> Result<()> {
+    let (mut cluster, client) = start(3, &[]).await?;
+    let (program, admin) = (Program::of(&cluster), client.admin());
+    admin
+        .create_topic(NewTopic::new("lone").partitions(1).replication_factor(1))
+        .await?;
+    admin
+        .create_topic(
+            NewTopic::new("strict")
+                .partitions(1)
+                .config("min.insync.replicas", "3"),
+        )
+        .await?;
+    let host = admin.describe_topic("lone").await?.partitions[0].replicas[0];
+    cluster.broker(host).kill()?;
+    health_names(&cluster, host % 3 + 1, &["lone-0", "strict-0"]).await?;
+    wait::until("the status", TIMEOUT, async || {
+        let status = stderr(&program.run(&words("cluster status"))?);
+        ensure!(
+            status.contains(&format!("lone-0 is offline; replicas: {host}")),
+            "{status}"
+        );
+        let status = program.json(&words("cluster status -o json"))?;
+        ensure!(status["unavailable"][1]["topic"] == "strict", "{status}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

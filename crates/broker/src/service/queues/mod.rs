@@ -105,7 +105,7 @@ impl Obstacle {
             kind: Self::OPEN_TRANSACTION,
             message: format!(
                 "in partition {topic}-{}, records wait for an open transaction; if that lasts, see \
-                 `tidelog transaction list`",
+                 `tidelog transaction list`, also with --hanging",
                 partition.partition
             ),
         }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use tidelog_client::{Admin, ClusterDescription, ErrorKind};
+use tidelog_client::{Admin, ClusterDescription, ErrorKind, UnavailablePartition};
 use tidelog_toolkit::units::duration;
 use tidelog_toolkit::verdict::{Severity, findings};
-use tidelog_toolkit::verdict::{listeners, queues};
+use tidelog_toolkit::verdict::{listeners, queues, transactions, unavailable};
 use tokio::time::Instant;
 
 use super::status::{Figures, figures};
@@ -79,9 +79,15 @@ async fn check(flags: &Flags) -> Result<Check> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
     let figures = figures(&admin, &cluster).await?;
-    let (mut troubles, mut warnings) = (troubles(&cluster, &figures), Vec::new());
+    let partitions = unavailable::list(&admin, &cluster).await;
+    let (mut troubles, mut warnings) = (troubles(&cluster, &figures, &partitions), Vec::new());
     warnings.extend(tidelog_toolkit::verdict::lone_voter(&cluster));
-    for finding in listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await) {
+    let mut found = listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await);
+    // The search needs every broker and coordinator.
+    if troubles.is_empty() && found.iter().all(|finding| finding.severity != Severity::Error) {
+        found.extend(transactions::findings(&admin, &cluster).await);
+    }
+    for finding in found {
         match finding.severity {
             Severity::Error => troubles.push(finding.brief),
             Severity::Warning => warnings.push(finding.brief),
@@ -214,8 +220,14 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
 }
 
 /// Returns the reasons why the cluster is unhealthy.
-fn troubles(cluster: &ClusterDescription, figures: &Figures) -> Vec<String> {
-    let errors = findings(cluster, figures)
+fn troubles(
+    cluster: &ClusterDescription,
+    figures: &Figures,
+    partitions: &[UnavailablePartition],
+) -> Vec<String> {
+    let mut found = findings(cluster, figures);
+    unavailable::add_names(&mut found, cluster, partitions);
+    let errors = found
         .into_iter()
         .filter(|finding| finding.severity == Severity::Error);
     errors.map(|finding| finding.brief).collect()
@@ -229,7 +241,7 @@ mod tests {
 
     #[test]
     fn every_trouble_is_named() {
-        assert!(troubles(&cluster(), &figures()).is_empty());
+        assert!(troubles(&cluster(), &figures(), &[]).is_empty());
         let mut sick = cluster();
         sick.metadata_leader = None;
         sick.brokers[1].alive = false;
@@ -239,7 +251,7 @@ mod tests {
         let refusal = "free disk space is below broker.reserve: produce requests are rejected";
         figures.get_mut(&1).unwrap().troubles = vec![refusal.to_owned()];
         assert_eq!(
-            troubles(&sick, &figures),
+            troubles(&sick, &figures, &[]),
             [
                 "there is no metadata leader",
                 "broker 2 is down",
@@ -254,7 +266,7 @@ mod tests {
     fn stale_response_is_only_trouble_reported() {
         let mut unknown = cluster();
         unknown.answered_by = Some(standing(true, Some(Duration::from_secs(9))));
-        let troubles = troubles(&unknown, &figures());
+        let troubles = troubles(&unknown, &figures(), &[]);
         assert_eq!(troubles.len(), 1);
         assert!(troubles[0].contains("for 9 s"), "{troubles:?}");
     }

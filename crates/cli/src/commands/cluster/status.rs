@@ -9,7 +9,7 @@ use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tidelog_client::{Admin, BrokerDescription, BrokerFigures, BrokerRole, ClusterDescription};
-use tidelog_toolkit::verdict::is_damage;
+use tidelog_toolkit::verdict::{is_damage, unavailable};
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
@@ -21,6 +21,8 @@ use crate::staleness::refuse_stale;
 const FIGURES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent broker requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// Maximum number of partitions that are named below the table.
+const MAX_PARTITION_LINES: usize = 20;
 
 /// Flags of `tidelog cluster status`.
 #[derive(Debug, Args)]
@@ -42,6 +44,8 @@ struct ShownCluster {
     under_replicated: u32,
     under_min_isr: u32,
     offline: u32,
+    /// The first partitions that are offline or under `min.insync.replicas`.
+    unavailable: Vec<ShownPartition>,
     /// Voters that have not registered yet.
     missing_voters: Vec<u32>,
     /// The cluster's feature level. Features that need a higher level are refused.
@@ -52,6 +56,14 @@ struct ShownCluster {
     stale: bool,
     contact_ms_ago: Option<u64>,
     unready_reasons: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct ShownPartition {
+    topic: String,
+    partition: u32,
+    offline: bool,
+    replicas: Vec<u32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -97,7 +109,16 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     });
     let answered_by = cluster.answered_by.clone();
     let roles = roles(&admin, &cluster, &figures).await;
+    let partitions = unavailable::list(&admin, &cluster).await;
     let mut shown = ShownCluster::new(cluster, &figures);
+    shown
+        .unavailable
+        .extend(partitions.into_iter().map(|one| ShownPartition {
+            topic: one.topic,
+            partition: one.partition,
+            offline: one.offline,
+            replicas: one.replicas,
+        }));
     for role in roles {
         if let Some(broker) = shown
             .brokers
@@ -110,11 +131,27 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     output::show(flags.output.output, &shown, |wide| brokers(&shown, wide))?;
     if flags.output.output != OutputFormat::Json {
         crate::report!("{}", shown.summary());
+        report_partitions(&shown.unavailable);
         for trouble in troubles(&figures) {
             crate::report!("{trouble}");
         }
     }
     Ok(refuse_stale(answered_by.as_ref())?)
+}
+
+fn report_partitions(unavailable: &[ShownPartition]) {
+    for one in unavailable.iter().take(MAX_PARTITION_LINES) {
+        let state = if one.offline { "offline" } else { "under min ISR" };
+        report!(
+            "partition {}-{} is {state}; replicas: {}",
+            one.topic,
+            one.partition,
+            join(&one.replicas)
+        );
+    }
+    if unavailable.len() > MAX_PARTITION_LINES {
+        report!("more partitions are unavailable; see `tidelog cluster status -o json`");
+    }
 }
 
 /// Asks one broker that has responded for the brokers' roles. An older version has none.
@@ -192,6 +229,7 @@ impl ShownCluster {
             under_replicated: cluster.under_replicated,
             under_min_isr: cluster.under_min_isr,
             offline: cluster.offline,
+            unavailable: Vec::new(),
             missing_voters: cluster.missing_voters,
             feature_level: cluster.feature_level,
             answered_by: standing.as_ref().map(|standing| standing.broker_id),

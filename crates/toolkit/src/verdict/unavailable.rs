@@ -1,0 +1,66 @@
+//! Names the partitions that cannot be read or written.
+
+use std::time::Duration;
+
+use tidelog_client::{Admin, ClusterDescription, UnavailablePartition};
+
+use super::{HealthFinding, PARTITIONS_OFFLINE, UNDER_MIN_ISR, first_names};
+
+/// Time that the cluster gets to name them.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the partitions behind the cluster's counts. After an error, the counts stand alone.
+pub async fn list(admin: &Admin, cluster: &ClusterDescription) -> Vec<UnavailablePartition> {
+    if cluster.offline == 0 && cluster.under_min_isr == 0 {
+        return Vec::new();
+    }
+    let admin = admin.clone().timeout(TIMEOUT);
+    admin.list_unavailable_partitions().await.unwrap_or_default()
+}
+
+/// Adds names to the findings that count these partitions.
+pub fn add_names(
+    findings: &mut [HealthFinding],
+    cluster: &ClusterDescription,
+    listed: &[UnavailablePartition],
+) {
+    for finding in findings {
+        let (offline, total) = match finding.name {
+            PARTITIONS_OFFLINE => (true, cluster.offline),
+            UNDER_MIN_ISR => (false, cluster.under_min_isr),
+            _ => continue,
+        };
+        let own = listed.iter().filter(|one| one.offline == offline);
+        let names = own.map(|one| format!("{}-{}", one.topic, one.partition));
+        if let Some(names) = first_names(names, total as usize) {
+            finding.brief = format!("{} ({names})", finding.brief);
+            finding.effect = format!("{} This affects {names}.", finding.effect);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::cluster;
+    use super::super::{Figures, findings};
+    use super::*;
+
+    #[test]
+    fn first_partitions_are_named_and_the_rest_counted() {
+        let mut cluster = cluster();
+        (cluster.offline, cluster.under_min_isr) = (300, 1);
+        let mut listed = vec![UnavailablePartition::default(); 8];
+        for (index, one) in (0..).zip(&mut listed) {
+            (one.topic, one.partition, one.offline) = ("t".to_owned(), index, index < 7);
+        }
+        let mut found = findings(&cluster, &Figures::new());
+        add_names(&mut found, &cluster, &[]);
+        assert_eq!(found[0].brief, "300 partitions offline");
+        add_names(&mut found, &cluster, &listed);
+        assert_eq!(
+            found[0].brief,
+            "300 partitions offline (t-0, t-1, t-2, t-3, t-4 and 295 more)"
+        );
+        assert_eq!(found[1].brief, "1 partition under min.insync.replicas (t-7)");
+    }
+}
