@@ -34,7 +34,12 @@ pub(crate) enum WrongRole {
 /// certificate".
 pub(crate) fn foreign_fault(bad: &CertificateError) -> Option<String> {
     match bad {
-        CertificateError::Other(other) => other.0.downcast_ref::<WrongRole>().map(ToString::to_string),
+        CertificateError::Other(other) => Some(
+            other
+                .0
+                .downcast_ref::<WrongRole>()
+                .map_or_else(|| chain_fault(&other.0.to_string()), ToString::to_string),
+        ),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
             "chain uses an unsupported signature algorithm (such as SHA-1, P-521, or ECDSA with SHA-512); \
@@ -43,6 +48,32 @@ pub(crate) fn foreign_fault(bad: &CertificateError) -> Option<String> {
         ),
         _ => None,
     }
+}
+
+/// Describes an error of the verifier, of which rustls passes on only the name.
+fn chain_fault(name: &str) -> String {
+    let text = match name {
+        "NameConstraintViolation" => {
+            "breaks a name constraint of its CA; use hosts that the CA permits, and a CA that constrains only \
+             DNS names and IP addresses"
+        }
+        "PathLenConstraintViolated" => {
+            "has more intermediate CAs than a CA above them allows (pathlen); have a higher CA sign it"
+        }
+        "EndEntityUsedAsCa" => "was signed by a certificate without CA:TRUE; have a real CA sign it",
+        "UnsupportedCriticalExtension" => {
+            "chain has a critical extension that is not supported; issue it again without that extension"
+        }
+        "UnsupportedCertVersion" => {
+            "chain has a certificate older than X.509 v3; issue it again with extensions"
+        }
+        _ => {
+            return format!(
+                "chain is invalid ({name}); check it with `openssl verify`, or use `tidelog cert`"
+            );
+        }
+    };
+    text.to_owned()
 }
 
 impl TlsFailure {

@@ -241,3 +241,41 @@ fn foreign_files_are_refused_with_their_cause() {
         assert!(problem.contains(cause), "{cause}: {problem}");
     }
 }
+
+#[tokio::test]
+async fn name_constraint_is_obeyed_and_explained() {
+    let permitting = |host: &str| {
+        Pair::new(host, None, |params| {
+            params.is_ca = CA;
+            params.name_constraints = Some(rcgen::NameConstraints {
+                permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName(host.to_owned())],
+                excluded_subtrees: Vec::new(),
+            });
+        })
+    };
+    let (fitting, other) = (permitting("alpha"), permitting("beta"));
+    let signed = |name, by| Pair::holder(name, Some(by)).folder(&[&fitting, &other]);
+    let (own, refused) = (signed("broker/1", &fitting), signed("broker/1", &other));
+    let broker = load(own.path(), 1).unwrap();
+    let (_, holder) = dial(&broker, ClientAuth::Optional, refused.path(), "alpha").await;
+    for text in [holder.unwrap_err(), load(refused.path(), 1).unwrap_err().problem] {
+        assert!(text.contains("breaks a name constraint of its CA"), "{text}");
+    }
+}
+
+#[test]
+fn faults_of_intermediates_are_explained() {
+    let no_intermediates = IsCa::Ca(BasicConstraints::Constrained(0));
+    for (role, words) in [
+        (no_intermediates, "(pathlen)"),
+        (IsCa::ExplicitNoCa, "without CA:TRUE"),
+    ] {
+        let root = Pair::authority("root", None);
+        let upper = Pair::new("upper", Some(&root), |params| params.is_ca = role);
+        let lower = Pair::authority("lower", Some(&upper));
+        let own = Pair::holder("broker/1", Some(&lower));
+        let made = folder(&root.pem, &pems(&[&own, &lower, &upper]), own.key.serialize_pem());
+        let problem = load(made.path(), 1).unwrap_err().problem;
+        assert!(problem.contains(words), "{problem}");
+    }
+}
