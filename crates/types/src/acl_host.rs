@@ -1,19 +1,27 @@
 //! The clients that an access rule applies to: one address, or a network.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use thiserror::Error;
 
+/// Length of the longest spelling of an IPv6 address.
+const MAX_ADDRESS_BYTES: usize = 45;
+
 /// One IP address, or a network in CIDR notation such as `10.0.0.0/8`.
 ///
-/// A network keeps the address that it was written with, so that tools find the rule that they
-/// added. As in Kafka, a network of one family contains no address of the other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// A host keeps the address that it was written with, and its spelling, so that tools find the rule
+/// that they added. Two spellings of one address are equal. As in Kafka, a network of one family
+/// contains no address of the other.
+#[derive(Clone, Copy)]
 pub struct AclHost {
     address: IpAddr,
     prefix_length: Option<u8>,
+    /// The parsed text of the address, padded with spaces.
+    spelling: Option<[u8; MAX_ADDRESS_BYTES]>,
 }
 
 /// An error from making an [`AclHost`].
@@ -45,12 +53,25 @@ impl AclHost {
         Ok(Self {
             address,
             prefix_length: Some(prefix_length),
+            spelling: None,
         })
     }
 
     /// The address, or the network's address as it was written.
     pub const fn address(self) -> IpAddr {
         self.address
+    }
+
+    /// The address in the spelling that it was parsed from.
+    pub fn address_text(self) -> String {
+        self.spelling.map_or_else(
+            || self.address.to_string(),
+            |text| String::from_utf8_lossy(text.trim_ascii_end()).into_owned(),
+        )
+    }
+
+    const fn key(&self) -> (IpAddr, Option<u8>) {
+        (self.address, self.prefix_length)
     }
 
     /// The length of the network's prefix in bits, or `None` for one address.
@@ -73,6 +94,7 @@ impl From<IpAddr> for AclHost {
         Self {
             address: address.to_canonical(),
             prefix_length: None,
+            spelling: None,
         }
     }
 }
@@ -81,21 +103,58 @@ impl FromStr for AclHost {
     type Err = InvalidAclHost;
 
     fn from_str(text: &str) -> Result<Self, InvalidAclHost> {
-        let address = |text: &str| text.parse::<IpAddr>().map_err(|_| InvalidAclHost::Syntax);
-        let Some((network, length)) = text.split_once('/') else {
-            return address(text).map(Self::from);
+        let (text, length) = text
+            .split_once('/')
+            .map_or((text, None), |(text, length)| (text, Some(length)));
+        let address: IpAddr = text.parse().map_err(|_| InvalidAclHost::Syntax)?;
+        let host = match length.map(str::parse::<u32>) {
+            None => address.into(),
+            Some(Ok(length)) => Self::network(address, u8::try_from(length).unwrap_or(u8::MAX))?,
+            Some(Err(_)) => return Err(InvalidAclHost::Syntax),
         };
-        let length: u32 = length.parse().map_err(|_| InvalidAclHost::Syntax)?;
-        Self::network(address(network)?, u8::try_from(length).unwrap_or(u8::MAX))
+        let spelling = format!("{text:MAX_ADDRESS_BYTES$}").into_bytes().try_into().ok();
+        Ok(Self { spelling, ..host })
     }
 }
 
 impl fmt::Display for AclHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.prefix_length {
-            Some(length) => write!(f, "{}/{length}", self.address),
-            None => self.address.fmt(f),
+            Some(length) => write!(f, "{}/{length}", self.address_text()),
+            None => f.pad(&self.address_text()),
         }
+    }
+}
+
+impl fmt::Debug for AclHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "AclHost({self})")
+    }
+}
+
+impl PartialEq for AclHost {
+    fn eq(&self, other: &Self) -> bool {
+        self.key() == other.key()
+    }
+}
+
+impl Eq for AclHost {}
+
+impl PartialOrd for AclHost {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for AclHost {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.key().cmp(&other.key())
+    }
+}
+
+impl Hash for AclHost {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key().hash(state);
     }
 }
 
@@ -111,10 +170,14 @@ mod tests {
             "0.0.0.0/0",
             "10.0.0.7/32",
             "2001:db8::/32",
+            "0:0:0:0:0:0:0:1",
+            "2001:0DB8:0:0::/32",
+            "0000:0000:0000:0000:0000:ffff:192.168.100.200",
         ] {
             assert_eq!(text.parse::<AclHost>().unwrap().to_string(), text);
         }
         assert_eq!("::ffff:10.0.0.7".parse::<AclHost>(), "10.0.0.7".parse());
+        assert_eq!("0:0:0:0:0:0:0:1".parse::<AclHost>(), "::1".parse());
     }
 
     #[test]

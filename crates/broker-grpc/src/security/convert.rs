@@ -163,10 +163,7 @@ pub(super) fn rule_to(rule: &Rule) -> v1::AccessRule {
         },
         prefixed: rule.pattern_type == PatternType::Prefixed,
         deny: rule.permission == Permission::Deny,
-        host: rule
-            .host
-            .map(|host| host.address().to_string())
-            .unwrap_or_default(),
+        host: rule.host.map(AclHost::address_text).unwrap_or_default(),
         prefix_length: rule.host.and_then(AclHost::prefix_length).map(u32::from),
     }
 }
