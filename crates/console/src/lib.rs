@@ -30,6 +30,7 @@ mod records;
 mod routes;
 mod sessions;
 mod settings;
+mod slashes;
 mod snapshot;
 mod state;
 

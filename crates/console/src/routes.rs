@@ -22,7 +22,7 @@ use crate::error::ApiError;
 use crate::limits::transfer::{self, CHUNK_BYTES};
 use crate::sessions::{LoginEnd, Sessions};
 use crate::state::Console;
-use crate::{Settings, files, guard};
+use crate::{Settings, files, guard, slashes};
 
 /// The threads' niceness.
 const NICE: i32 = 10;
@@ -40,7 +40,9 @@ pub fn routes(settings: Settings) -> Router {
         sessions: Arc::clone(&console.sessions),
         runtime: OnceLock::new(),
     });
-    let pages = files::routes().fallback(any(async move |request| worker.answer(api, request).await));
+    let pages = files::routes().fallback(any(async move |request| {
+        worker.answer(api, slashes::restore(request)).await
+    }));
     Router::new()
         .fallback_service(pages)
         .layer(map_request(async |request| as_if_unrouted(request)))

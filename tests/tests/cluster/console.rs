@@ -19,6 +19,7 @@ mod calls;
 mod crowds;
 mod cursors;
 mod logins;
+mod names;
 mod operator;
 mod queues;
 

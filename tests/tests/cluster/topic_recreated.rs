@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use tidelog_client::{
-    Client, Consumer, DeliveryFuture, Error, ErrorCode, ErrorKind, NewTopic, OffsetAt, OffsetReset, Record,
-    TopicId,
+    Client, Consumer, DeliveryFuture, Error, ErrorCode, ErrorKind, NewTopic, OffsetAt, OffsetReset,
+    PartitionIndex, Record, TopicId, TopicPartition,
 };
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::wait;
@@ -350,5 +350,24 @@ async fn record_for_deleted_topic_fails_fast_and_permanently() -> Result<()> {
     .await?;
     let read = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await;
     ensure!(!read.expect_err("there is no topic").is_retriable());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn admin_sets_offsets_in_the_new_topic_at_once() -> Result<()> {
+    let (cluster, client) = start().await?;
+    let (admin, operator) = (client.admin(), operator(&cluster).await?);
+    create(&operator, 1).await?;
+    let offsets = [(
+        TopicPartition {
+            topic: TOPIC.parse()?,
+            partition: PartitionIndex(0),
+        },
+        0,
+    )];
+    admin.commit_group_offsets("billing", offsets.clone()).await?;
+    recreate(&operator, 1).await?;
+    admin.commit_group_offsets("billing", offsets).await?;
+    assert_eq!(admin.group_offsets("billing").await?.len(), 1);
     Ok(())
 }

@@ -99,6 +99,14 @@ impl Admin {
         group: &str,
         offsets: impl IntoIterator<Item = (TopicPartition, u64)>,
     ) -> Result<()> {
+        let offsets: Vec<_> = offsets.into_iter().collect();
+        let cached = self.client.inner.metadata.snapshot();
+        if offsets
+            .iter()
+            .any(|(partition, _)| cached.id(&partition.topic).is_some())
+        {
+            self.refresh_cached_topics().await;
+        }
         let mut to_commit = Vec::new();
         for (partition, offset) in offsets {
             to_commit.push(OffsetToCommit {
@@ -118,6 +126,12 @@ impl Admin {
             refused = refused.or(first.map(|(partition, error)| self.commit_error(error).context(partition)));
         }
         refused.map_or(Ok(()), Err)
+    }
+
+    /// Learns which cached topics were recreated. If that fails, the brokers refuse the old ids.
+    pub(super) async fn refresh_cached_topics(&self) {
+        let metadata = &self.client.inner.metadata;
+        let _ = metadata.refresh_topics([], Instant::now() + METADATA_LAG).await;
     }
 
     fn commit_error(&self, error: Error) -> Error {

@@ -240,8 +240,17 @@ impl Admin {
     /// current; see [`TopicDescription::answered_by`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription> {
         let call = |channel, left| wire::describe_topic(channel, name.to_owned(), left);
-        self.call_fresh_broker(call, |topic| topic.answered_by.as_ref())
-            .await
+        let topic = self
+            .call_fresh_broker(call, |topic| topic.answered_by.as_ref())
+            .await?;
+        if let Ok(name) = name.parse() {
+            let cached = self.client.inner.metadata.snapshot().id(&name);
+            if cached.is_some_and(|id| id != topic.topic_id) {
+                // The caller's next step must not go to a deleted topic of this name.
+                self.refresh_cached_topics().await;
+            }
+        }
+        Ok(topic)
     }
 
     /// Lists all topics, sorted by name. Internal topics are listed only if `include_internal` is

@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::Either;
 use serde::Serialize;
-use tidelog_client::{DeliveryFuture, ErrorKind, OnceFuture, Producer, Record};
+use tidelog_client::{DeliveryFuture, ErrorCode, ErrorKind, OnceFuture, Producer, Record};
 use tidelog_toolkit::schemas::Encoder;
 use tokio::time::{Instant, timeout_at};
 
@@ -74,6 +74,10 @@ pub(super) async fn publish(
         .await
         .map_err(|_| ApiError::unavailable("reading the request body timed out; nothing was published"))??;
     let highest = upload.lines.highest_partition;
+    if upload.lines.size_bytes() > SMALL_BYTES {
+        // A large body is sent in steps, and the first must not go to a deleted topic of this name.
+        session.publisher.remember(session.topic(&topic).await?);
+    }
     check(&session, &topic, highest).await?;
     if upload.lines.has_json {
         let (message, lines): (Option<String>, _) = (query.get("message")?, Arc::clone(&upload.lines));
@@ -86,51 +90,80 @@ pub(super) async fn publish(
         .await?;
         session.limits.parser.run(move |_| lines.encode(&encoder)).await?;
     }
-    let (producer, has_room) = (
-        session
-            .publisher
-            .producer(&session.client, CHANGE_TIMEOUT)
-            .await?,
-        upload.claim.is_some(),
-    );
-    let checks_ids = upload.lines.has_ids
-        && timeout_at(began + TIMEOUT, session.publisher.has_window(&producer, &topic))
-            .await
-            .map_err(|_| ApiError::unavailable("looking up the topic timed out; nothing was published"))??;
-    if expected.is_some() && (checks_ids || upload.lines.size_bytes() > MAX_CONDITIONAL_BYTES) {
-        return Err(ApiError::invalid(
-            "`expected_offset` takes at most 1 MiB of records, and checks no message ids; nothing was published",
-        ));
-    }
+    let has_room = upload.claim.is_some();
     let sending = async move {
-        if let Some(expected) = expected {
-            let records = parse_all(&session, &upload.lines, &topic).await;
-            let outcomes = send_at(&producer, records, expected, began + TIMEOUT).await;
-            return match outcomes {
-                Ok(outcomes) => respond(&outcomes, upload),
-                Err(error) => error.into_response(),
-            };
-        }
-        let outcomes = send(
-            &session,
-            &producer,
-            (&topic, checks_ids),
-            &upload.lines,
-            began + TIMEOUT,
-        )
-        .await;
-        if outcomes.iter().any(Result::is_err) {
+        let deadline = began + TIMEOUT;
+        let attempt = || attempt(&session, &topic, &upload.lines, expected, deadline);
+        let mut outcomes = attempt().await;
+        if met_deleted_topic(&outcomes) {
+            // The request names no topic id, so it means the topic that has the name now.
             session.publisher.reset().await;
+            timeout_at(deadline, check(&session, &topic, highest))
+                .await
+                .map_err(|_| slow_lookup())??;
+            outcomes = attempt().await;
         }
-        respond(&outcomes, upload)
+        Ok(respond(&outcomes?, upload))
     };
     if !has_room {
-        return Ok(sending.await);
+        return sending.await;
     }
     // The producer keeps the records even if their caller leaves, so the room must stay taken.
     tokio::spawn(sending)
         .await
-        .map_err(|_| ApiError::unavailable("the console is stopping"))
+        .map_err(|_| ApiError::unavailable("the console is stopping"))?
+}
+
+/// Sends all records once.
+async fn attempt(
+    session: &Session,
+    topic: &str,
+    lines: &Arc<Lines>,
+    expected: Option<u64>,
+    deadline: Instant,
+) -> Result<Vec<Outcome>, ApiError> {
+    let producer = session
+        .publisher
+        .producer(&session.client, CHANGE_TIMEOUT)
+        .await?;
+    let checks_ids = lines.has_ids
+        && timeout_at(deadline, session.publisher.has_window(&producer, topic))
+            .await
+            .map_err(|_| slow_lookup())??;
+    if let Some(expected) = expected {
+        if checks_ids || lines.size_bytes() > MAX_CONDITIONAL_BYTES {
+            return Err(ApiError::invalid(
+                "`expected_offset` takes at most 1 MiB of records, and checks no message ids; nothing was published",
+            ));
+        }
+        return send_at(
+            &producer,
+            parse_all(session, lines, topic).await,
+            expected,
+            deadline,
+        )
+        .await;
+    }
+    let outcomes = send(session, &producer, (topic, checks_ids), lines, deadline).await;
+    if outcomes.iter().any(Result::is_err) {
+        session.publisher.reset().await;
+    }
+    Ok(outcomes)
+}
+
+/// True if every record went to a topic that is deleted.
+fn met_deleted_topic(outcomes: &Result<Vec<Outcome>, ApiError>) -> bool {
+    outcomes.as_ref().map_or_else(is_deletion, |all| {
+        all.iter().all(|one| one.as_ref().is_err_and(is_deletion))
+    })
+}
+
+fn is_deletion(error: &ApiError) -> bool {
+    error.code == ErrorCode::UnknownTopicId
+}
+
+fn slow_lookup() -> ApiError {
+    ApiError::unavailable("looking up the topic timed out; nothing was published")
 }
 
 fn respond(outcomes: &[Outcome], Upload { lines, claim }: Upload) -> Response {
@@ -180,6 +213,13 @@ async fn send(
         if std::mem::replace(&mut was_once, is_once) != is_once {
             // The producer keeps no order between the two kinds of records.
             settle(std::mem::take(&mut deliveries), &mut outcomes, deadline).await;
+            if let Some(Err(error)) = outcomes.last()
+                && is_deletion(error)
+            {
+                // Later records would reach a new topic of this name before the refused ones.
+                deliveries.push(Err(obstacle.insert(error.clone()).clone()));
+                continue;
+            }
         }
         let enqueuing = async {
             if is_once {
@@ -289,7 +329,7 @@ async fn parse(session: &Session, lines: &Arc<Lines>, from: usize, topic: &str) 
 fn is_about_one_record(error: &tidelog_client::Error) -> bool {
     matches!(
         error.kind(),
-        ErrorKind::InvalidArgument | ErrorKind::Refused(tidelog_client::ErrorCode::MessageTooLarge)
+        ErrorKind::InvalidArgument | ErrorKind::Refused(ErrorCode::MessageTooLarge)
     )
 }
 
