@@ -17,6 +17,17 @@ groups:
           summary: A broker is down. Start it, or decommission it if it is gone for good.
           docs: docs/troubleshooting.md#a-broker-stops-unexpectedly
 
+      # The first half names a job for a day after its last target has gone.
+      - alert: TidelogTargetsMissing
+        expr: >-
+          group by (job) (last_over_time(up{job=~"tidelog.*"}[1d])) unless on (job) up{job=~"tidelog.*"}
+          or on () absent(up{job=~"tidelog.*"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus finds no broker to scrape, so no other alert can fire.
+          docs: docs/metrics.md#alerts-and-a-dashboard
+
       - alert: TidelogPartitionsOffline
         expr: max by (job) (tidelog_offline_partitions) > 0
         for: 15s
@@ -146,3 +157,19 @@ groups:
         annotations:
           summary: The certificate of a broker expires within 14 days.
           docs: docs/security.md#certificates
+
+      - alert: TidelogAccessKeyExpires
+        expr: min by (job, user) (tidelog_access_key_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: An access key expires within 14 days. Give its programs a new one, then revoke it.
+          docs: docs/security.md#access-keys
+
+      - alert: TidelogTokenExpires
+        expr: min by (job, user) (tidelog_token_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: A token expires within 14 days. Give its programs a new one, then revoke it.
+          docs: docs/users.md#users-and-tokens

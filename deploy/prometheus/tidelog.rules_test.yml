@@ -6,6 +6,7 @@ tests:
   - name: BrokerDown
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_registered_brokers{job="tidelog", instance="a"}', values: 3x60}
       - {series: 'tidelog_alive_brokers{job="tidelog", instance="a"}', values: 2x60}
     promql_expr_test:
@@ -14,9 +15,55 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogBrokerDown", job="tidelog"}', value: 1}
 
+  - name: AccessKeyExpires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_access_key_expiry_timestamp_seconds{job="tidelog", instance="a", user="shop"}', values: 1000000x60}
+      - {series: 'tidelog_access_key_expiry_timestamp_seconds{job="tidelog", instance="a", user="billing"}', values: 2000000x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogAccessKeyExpires", job="tidelog", user="shop"}', value: 1}
+
+  - name: TokenExpires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_token_expiry_timestamp_seconds{job="tidelog", instance="a", user="shop"}', values: 1000000x60}
+      - {series: 'tidelog_token_expiry_timestamp_seconds{job="tidelog", instance="a", user="billing"}', values: 2000000x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogTokenExpires", job="tidelog", user="shop"}', value: 1}
+
+  - name: TargetsMissing in one of two clusters
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'up{job="tidelog-eu", instance="b"}', values: 1x10 stale}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogTargetsMissing", job="tidelog-eu"}', value: 1}
+
+  - name: TargetsMissing from the start
+    interval: 1m
+    input_series:
+      - {series: 'up{job="node", instance="b"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogTargetsMissing"}', value: 1}
+
   - name: PartitionsOffline
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_offline_partitions{job="tidelog", instance="a"}', values: 1x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -27,6 +74,7 @@ tests:
   - name: UnderMinIsr
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_under_min_isr_partitions{job="tidelog", instance="a"}', values: 1x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -37,6 +85,7 @@ tests:
   - name: UnderReplicated
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_under_replicated_partitions{job="tidelog", instance="a"}', values: 1x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -47,6 +96,7 @@ tests:
   - name: NoMetadataLeader
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_metadata_leader_id{job="tidelog", instance="a"}', values: 0x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -57,6 +107,7 @@ tests:
   - name: DiskFillsUp
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_disk_free_bytes{job="tidelog", instance="a"}', values: 1000000-1000x60}
       - {series: 'tidelog_disk_reserve_bytes{job="tidelog", instance="a"}', values: 2000x60}
     promql_expr_test:
@@ -68,6 +119,7 @@ tests:
   - name: DiskSick
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_disk_hangs{job="tidelog", instance="a"}', values: 1x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -78,6 +130,7 @@ tests:
   - name: DamagedData
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_damaged_partitions{job="tidelog", instance="a"}', values: 1x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -88,6 +141,7 @@ tests:
   - name: ProducesFail
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_produce_errors_total{job="tidelog", instance="a"}', values: 0+10x60}
       - {series: 'tidelog_produced_batches_total{job="tidelog", instance="a"}', values: 0+100x60}
     promql_expr_test:
@@ -99,6 +153,7 @@ tests:
   - name: GroupFallsBehind
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_consumergroup_lag_sum{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 2000+10x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -109,6 +164,7 @@ tests:
   - name: GroupLostRecords
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_consumergroup_lost_records{job="tidelog", instance="a", consumergroup="billing", topic="orders"}', values: 5x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -134,6 +190,7 @@ tests:
   - name: QueueListFull
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_sharegroup_list_full{job="tidelog", instance="a", sharegroup="payment"}', values: 1x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
@@ -144,6 +201,7 @@ tests:
   - name: TransactionHoldsUpReaders
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_transaction_oldest_seconds{job="tidelog", instance="a"}', values: 0+60x60}
       - {series: 'tidelog_transaction_oldest_seconds{job="tidelog-busy", instance="a"}', values: 30x60}
       - {series: 'tidelog_transactions_hanging{job="tidelog-unclean", instance="a"}', values: 1x60}
@@ -157,6 +215,7 @@ tests:
   - name: MovesStall
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_reassigning_partitions{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_reassignment_bytes_total{job="tidelog", instance="a"}', values: 7x60}
     promql_expr_test:
@@ -168,6 +227,7 @@ tests:
   - name: CertificateExpires
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_tls_certificate_expiry_timestamp_seconds{job="tidelog", instance="a"}', values: 86400x60}
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tidelog_broker::metrics::{Detail, LogStat, LogStats, Metrics, Snapshot};
+use tidelog_broker::metrics::{Detail, LogStat, LogStats, Metrics, Snapshot, expose_credentials};
 use tidelog_broker::partition::{Partition, ReplicaManager};
 use tidelog_broker::service::load::LoadService;
 use tidelog_broker::service::queues::QueueService;
@@ -47,8 +47,9 @@ impl MetricsSource for MetricsCollector {
             let (snapshot, logs) = (self.snapshot(), self.logs());
             let (queues, rest) =
                 tokio::join!(self.queues.stats(), self.load.expose(&snapshot, &logs, detail));
+            let credentials = expose_credentials(&self.metadata.image().security, self.queues.now_ms());
             // The rest ends with the EOF marker.
-            process_metrics::expose() + &queues.expose() + &rest
+            process_metrics::expose() + &queues.expose() + &credentials + &rest
         })
     }
 }
@@ -63,6 +64,8 @@ impl MetricsCollector {
             .iter()
             .filter(|partition| partition.status().is_leader)
             .count();
+        // A broker that is cut off keeps its last metadata, which must not hide a fault.
+        let is_current = !self.replicas.is_fenced();
         Snapshot {
             under_replicated_partitions: counts.under_replicated.into(),
             under_min_isr_partitions: counts.under_min_isr.into(),
@@ -70,12 +73,13 @@ impl MetricsCollector {
             reassigning_partitions: counts.moving.into(),
             leader_partitions: led as u64,
             stray_partitions: self.replicas.strays().len() as u64,
-            alive_brokers: image.brokers.values().filter(|broker| !broker.fenced).count() as u64,
+            alive_brokers: if is_current { image.unfenced() as u64 } else { 0 },
             registered_brokers: image.brokers.len() as u64,
             feature_level: image.feature_level.0.into(),
             metadata_leader: self
                 .metadata
                 .leader()
+                .filter(|_| is_current)
                 .map_or(0, |leader| leader.broker.get().into()),
             metadata_index: self.metadata.applied_index().0,
             disk_free_bytes: self.disk.free_bytes(),

@@ -1,6 +1,7 @@
 //! The broker's Prometheus metrics. Names start with `tidelog_` and end with their unit.
 
 mod connections;
+mod credentials;
 mod durations;
 mod groups;
 pub mod history;
@@ -21,6 +22,7 @@ use prometheus_client::registry::{Metric, Registry};
 
 pub use connections::ConnectionCounts;
 use connections::Connections;
+pub use credentials::expose_credentials;
 pub use durations::Durations;
 pub use groups::{GroupLag, GroupProgress, GroupStats};
 pub use logins::LoginMetrics;
@@ -77,7 +79,7 @@ pub struct Snapshot {
     pub leader_partitions: u64,
     /// Replicas on this disk that are not assigned to this broker.
     pub stray_partitions: u64,
-    /// Brokers that are registered and not fenced.
+    /// Brokers that are registered and not fenced, or 0 while this broker cannot know them.
     pub alive_brokers: u64,
     /// Brokers that are registered, dead or alive.
     pub registered_brokers: u64,
