@@ -4,11 +4,16 @@
  * sync does not return before the file is gone. Writes are not held up: they go to the page cache, as on a real disk.
  *
  * While there is a file UNREADABLE_WHILE, the log files with a lower number than the one in it cannot be read. The broker reads without
- * the C library, so they are opened for writing only. */
+ * the C library, so they are opened for writing only.
+ *
+ * While there is a file OVER_QUOTA_WHILE, syncs below the folder OVER_QUOTA_IN fail with EDQUOT, as on NFS. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -53,16 +58,26 @@ int open64(const char *path, int flags, ...) {
     return real(path, flags, mode);
 }
 
+static int is_over_quota(int fd) {
+    const char *signal = getenv("OVER_QUOTA_WHILE"), *folder = getenv("OVER_QUOTA_IN");
+    if (!signal || !folder || access(signal, F_OK)) return 0;
+    char link[32], path[PATH_MAX] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (readlink(link, path, sizeof path - 1) < 0 || !strstr(path, folder)) return 0;
+    errno = EDQUOT;
+    return 1;
+}
+
 int fsync(int fd) {
     REAL(fsync);
     wait_for_the_disk();
-    return real(fd);
+    return is_over_quota(fd) ? -1 : real(fd);
 }
 
 int fdatasync(int fd) {
     REAL(fdatasync);
     wait_for_the_disk();
-    return real(fd);
+    return is_over_quota(fd) ? -1 : real(fd);
 }
 
 int sync_file_range(int fd, off_t at, off_t length, unsigned flags) {

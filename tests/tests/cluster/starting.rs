@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use tidelog_tests::cluster::{Cluster, http_get};
+use tidelog_tests::cluster::{Cluster, READY, http_get};
+use tidelog_tests::disks::SlowDisks;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::wait;
 
@@ -66,5 +67,27 @@ async fn broker_with_unusable_directory_stays_up_if_configured() -> Result<()> {
     assert_eq!(http_get(&http, "/metrics")?.0, 503);
     broker.signal(Signal::TERM)?;
     assert_eq!(broker.wait_ended(TIMEOUT).await?, Some(7));
+    Ok(())
+}
+
+#[tokio::test]
+async fn start_that_meets_a_quota_gives_up_its_ballast() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let _library = SlowDisks::under(&mut cluster)?;
+    let broker = cluster.broker(1);
+    let ballast = broker.data_dir().join("ballast");
+    broker.set_env("OVER_QUOTA_WHILE", &ballast);
+    broker.start()?;
+    broker.wait_ready(READY).await?;
+    broker.kill()?;
+    for database in ["db", "metadata"] {
+        // A broker creates the file only after it has run for a while.
+        std::fs::write(&ballast, [0])?;
+        broker.set_env("OVER_QUOTA_IN", broker.data_dir().join(database).canonicalize()?);
+        broker.start()?;
+        broker.wait_ready(READY).await?;
+        assert!(!ballast.exists(), "{database}");
+        broker.kill()?;
+    }
     Ok(())
 }

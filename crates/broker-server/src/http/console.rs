@@ -32,7 +32,7 @@ const LOGOUT: &str = "/api/v1/logout";
 /// Makes the routes below `/ui` and `/api`, given the address of a client listener. A request that
 /// reaches them with a user has two extensions: the `UserName`, and a
 /// `Shared<BoxFuture<'static, ()>>` that completes when the login ends.
-pub type ConsoleFactory = Box<dyn FnOnce(&str) -> Router + Send>;
+pub type ConsoleFactory = Arc<dyn Fn(&str) -> Router + Send + Sync>;
 
 pub(super) fn mount(routes: Router, console: Router, progress: Arc<StartProgress>) -> Router {
     // The page's routes are public, and `admit` lets them pass.

@@ -53,6 +53,7 @@ use tidelog_log::StoreError;
 use tidelog_metadata::peer::{PeerPool, PeerTls};
 use tidelog_metadata::{Metadata, MetadataConfig, RaftConfig};
 use tidelog_replica::Settings;
+use tidelog_storage::rocks::release_ballast;
 use tidelog_storage::{OpenError, RocksOptions, RocksStore};
 use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::DirectoryId;
@@ -148,6 +149,11 @@ impl StartError {
             _ => false,
         }
     }
+
+    /// True for `EDQUOT`, which RocksDB reports only as text.
+    fn is_over_quota(&self) -> bool {
+        self.to_string().to_lowercase().contains("quota exceeded")
+    }
 }
 
 /// A running broker. Dropping it without [`Server::shutdown`] stops it as if it were killed. No
@@ -181,7 +187,28 @@ impl Server {
     }
 
     /// Starts a broker whose HTTP listener also serves a console.
-    pub async fn start_with(config: Config, console: Option<ConsoleFactory>) -> Result<Self, StartError> {
+    pub async fn start_with(mut config: Config, console: Option<ConsoleFactory>) -> Result<Self, StartError> {
+        let tasks = TaskTracker::new();
+        match Box::pin(Self::attempt(config.clone(), console.clone(), tasks.clone())).await {
+            Err(error) if error.is_over_quota() && release_ballast(&config.data_dir) => tracing::warn!(
+                error = without_advice(&error.to_string()),
+                "the disk quota of the broker's OS user is used up, so the broker deleted its placeholder file \
+                 `ballast` and starts again; raise the quota, or delete topics"
+            ),
+            result => return result,
+        }
+        // The HTTP listener must give up its port.
+        tasks.close();
+        let _ = tokio::time::timeout(STEP_TIMEOUT, tasks.wait()).await;
+        config.keeps_ballast = false;
+        Box::pin(Self::attempt(config, console, TaskTracker::new())).await
+    }
+
+    async fn attempt(
+        config: Config,
+        console: Option<ConsoleFactory>,
+        tasks: TaskTracker,
+    ) -> Result<Self, StartError> {
         let started = tokio::time::Instant::now();
         log_start(&config);
         LazyLock::force(&process_metrics::STARTED);
@@ -190,7 +217,6 @@ impl Server {
         let stop = CancellationToken::new();
         let stop_if_it_fails = stop.clone().drop_guard();
         let stop_clients = stop.child_token();
-        let tasks = TaskTracker::new();
         let metrics = Arc::new(Metrics::new());
         let listener_factory = ListenerFactory::new(
             &config,

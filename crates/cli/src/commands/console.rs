@@ -1,6 +1,7 @@
 //! `tidelog console`, and the console that a broker serves.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -63,11 +64,12 @@ pub(super) fn of_broker(config: &Config) -> Option<ConsoleFactory> {
     };
     let (broker, security) = (config.broker_id.get(), config.security.clone());
     let allowed_hosts = config.http_allowed_hosts.clone();
-    Some(Box::new(move |address: &str| {
+    Some(Arc::new(move |address: &str| {
         tidelog_console::routes(Settings {
             client: Client::builder([address]).client_id("tidelog-console"),
             logins: security
                 .certs
+                .clone()
                 .map_or(Logins::Fixed, |ca| Logins::PerRequest { ca }),
             broker: Some(broker),
             audience: match security.mode {
@@ -76,7 +78,7 @@ pub(super) fn of_broker(config: &Config) -> Option<ConsoleFactory> {
                 _ => Audience::ThisHost,
             },
             is_read_only,
-            allowed_hosts,
+            allowed_hosts: allowed_hosts.clone(),
         })
     }))
 }

@@ -10,7 +10,7 @@
 //! startup creates.
 //!
 //! A user's quota does not show in a filesystem's free space, so startup also tries to allocate the
-//! space that it needs.
+//! space that it needs. Some filesystems report a quota only later; see [`release_ballast`].
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -143,6 +143,15 @@ impl Ballast {
             let _ = std::fs::remove_file(&self.path);
         })
     }
+}
+
+/// Deletes a data directory's ballast, for a start that has met a quota. True if there was any.
+pub fn release_ballast(dir: &Path) -> bool {
+    let removed = [
+        std::fs::remove_file(dir.join(FILE)),
+        std::fs::remove_dir_all(dir.join(FOLDER)),
+    ];
+    removed.iter().any(Result::is_ok)
 }
 
 /// Creates a file and allocates its space, almost without writing data.

@@ -87,6 +87,7 @@ use tidelog_log::{
 use tidelog_types::Abort;
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
+pub use self::ballast::release_ballast;
 pub use background::BackgroundWatch;
 pub use copying::FrozenFile;
 pub use directory::{DirectoryMeta, OpenError, READ_ONLY_REMEDY, create_dir_durably};
