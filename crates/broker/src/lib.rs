@@ -9,7 +9,7 @@
 //! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
 //! - [`share`]: queues, which are another
 //! - [`transaction`]: transactions, which are a third
-//! - [`positions`]: reads the coordinators' logs for a recovery
+//! - [`recovery`]: compares and extends the logs of a recovered directory
 //! - [`metrics`], [`health`]: the state that operators see
 //! - [`clock`], [`ticks`]: the cluster's time, and timers
 
@@ -22,7 +22,7 @@ pub mod group;
 pub mod health;
 pub mod metrics;
 pub mod partition;
-pub mod positions;
+pub mod recovery;
 pub mod replication;
 pub mod service;
 pub mod share;

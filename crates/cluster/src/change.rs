@@ -12,6 +12,7 @@ use tidelog_types::{
 use crate::broker::BrokerImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
+use crate::lineage::Lineage;
 use crate::queue::QueueImage;
 use crate::schemas::SchemaChange;
 use crate::security::{Entry, Key};
@@ -77,5 +78,7 @@ pub enum Change {
     },
     /// These brokers shall vote on the metadata.
     Voters(BTreeSet<BrokerId>),
+    /// A recovery began, or a survivor reported its logs.
+    Lineage(Lineage),
     Schemas(SchemaChange),
 }

@@ -9,6 +9,7 @@ use tidelog_types::{
 
 use crate::broker::DiskPace;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
+use crate::lineage::LogReport;
 use crate::queue::{MoveTask, QueueOwner};
 use crate::schemas::SchemaEdit;
 use crate::security::Edit;
@@ -81,6 +82,8 @@ pub enum Command {
     RemoveBroker(BrokerId),
     /// Chooses the brokers that shall vote on the metadata ([`crate::voters`]).
     SetVoters(BTreeSet<BrokerId>),
+    /// Reports a survivor's logs after a recovery ([`crate::census`]).
+    ReportLogs(LogReport),
     /// Sets the rack of a broker that registered below feature level 4.
     SetRack {
         broker: BrokerIncarnation,

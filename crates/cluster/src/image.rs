@@ -14,6 +14,7 @@ use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
+use crate::lineage::Lineage;
 use crate::queue::QueueImage;
 use crate::schemas::SchemaImage;
 use crate::security::SecurityImage;
@@ -34,6 +35,7 @@ pub struct ClusterImage {
     pub removed_brokers: Arc<BTreeMap<BrokerId, DirectoryId>>,
     /// The brokers that shall vote. `None` while the voters are those that formed the cluster.
     pub voters: Option<BTreeSet<BrokerId>>,
+    pub lineage: Lineage,
     /// The first unallocated producer id.
     pub next_producer_id: ProducerIdMark,
     /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
@@ -366,6 +368,7 @@ impl ClusterImage {
                 self.brokers.remove(broker);
                 Arc::make_mut(&mut self.removed_brokers).insert(*broker, *directory);
             }
+            Change::Lineage(lineage) => self.lineage = lineage.clone(),
             Change::Voters(voters) => self.voters = Some(voters.clone()),
             Change::QueueDeleted(id) => {
                 if let Some(queue) = Arc::make_mut(&mut self.queues).remove(id) {
@@ -434,6 +437,7 @@ impl ClusterImage {
         let removed = self.removed_brokers.iter();
         changes.extend(removed.map(|(&broker, &directory)| Change::BrokerRemoved { broker, directory }));
         changes.extend(self.voters.clone().map(Change::Voters));
+        changes.extend((!self.lineage.0.is_empty()).then(|| Change::Lineage(self.lineage.clone())));
         changes.extend(self.brokers.values().cloned().map(Change::Broker));
         changes.push(Change::NextProducerId(self.next_producer_id.0));
         for (at, topic_id) in self.purged.iter() {

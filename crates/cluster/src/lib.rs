@@ -21,6 +21,7 @@
 //! - [`election`]: leader, ISR and ELR of one partition (R8, KIP-966)
 //! - [`placement`]: replica placement for new topics; [`moves`]: moving replicas afterwards
 //! - [`retirement`]: removing a broker for good; [`voters`]: changing who votes on the metadata
+//! - [`recovery`], [`census`]: founding a cluster from survivors; [`lineage`]: past recoveries
 //! - [`balance`]: plans the moves that even out, empty or fill brokers
 //! - [`plan`]: the replica changes that an image requires on a broker, and when the broker serves
 //!   (R3)
@@ -43,6 +44,7 @@
 
 pub mod balance;
 pub mod broker;
+pub mod census;
 pub mod change;
 pub mod clocks;
 pub mod command;
@@ -56,6 +58,7 @@ pub mod ids;
 pub mod image;
 pub mod inbound_monitor;
 pub mod level;
+pub mod lineage;
 pub mod moves;
 pub mod outcome;
 pub mod placement;

@@ -34,6 +34,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::DrainBroker(broker)
         | Command::SetRack { broker, .. }
         | Command::AllocateProducerIds(broker) => AllowedProposer::Broker(broker.broker),
+        Command::ReportLogs(report) => AllowedProposer::Broker(report.broker),
         Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
         Command::MarkBroker(mark) if !mark.disk.is_slow() => AllowedProposer::Broker(mark.broker.broker),
         Command::CreateTopic(create) if !create.internal => return Ok(()),

@@ -2,7 +2,7 @@
 //!
 //! The metadata of one survivor, the *founder*, becomes the new cluster's. The lost metadata may
 //! have gone further, so every number that it may have handed out jumps ahead. Each partition waits
-//! for a survivor that had all its acknowledged records.
+//! for a survivor that had all its acknowledged records. [`crate::census`] may find a better one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::image::{ClusterImage, MetadataIndex};
 use crate::{level, schemas};
 
 /// Jump of the leader epochs. Kafka's clients have 31 bits for them.
-const EPOCH_JUMP: u32 = 1_000_000;
+pub(crate) const EPOCH_JUMP: u32 = 1_000_000;
 
 /// The brokers whose data directories are left.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ pub struct Survivors {
 
 impl Survivors {
     /// Iterates over them, the founder first.
-    fn iter(&self) -> impl Iterator<Item = BrokerId> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = BrokerId> {
         std::iter::once(self.founder).chain(self.others.iter().copied())
     }
 }
@@ -128,12 +128,15 @@ fn make_do(partition: &mut PartitionRegistration, survivors: &Survivors) -> Loss
         partition.elr = vec![broker];
         return Loss::Behind(broker);
     }
-    partition.replicas = partition.origin().to_vec();
-    partition.reassignment = None;
-    partition.replicas[0] = survivors.founder;
-    partition
-        .removed
-        .retain(|removed| removed.broker != survivors.founder);
+    replace_first_replica(partition, survivors.founder);
     partition.elr = vec![survivors.founder];
     Loss::Everything
+}
+
+/// Gives a partition to a broker that is none of its replicas, and cancels its move.
+pub(crate) fn replace_first_replica(partition: &mut PartitionRegistration, broker: BrokerId) {
+    partition.replicas = partition.origin().to_vec();
+    partition.reassignment = None;
+    partition.replicas[0] = broker;
+    partition.removed.retain(|removed| removed.broker != broker);
 }

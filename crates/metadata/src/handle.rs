@@ -587,7 +587,7 @@ async fn follow_image(
             peers.set_cluster_id(id);
         }
         for broker in image.brokers.values().filter(|broker| broker.id != config.broker) {
-            if !config.has_address(broker.id, &image) {
+            if !config.has_address(broker.id, &image) && !image.lineage.is_inherited(broker.epoch) {
                 peers.set_address(broker.id, &broker.peer_address);
             }
             peers.registered(broker.id, broker.epoch);

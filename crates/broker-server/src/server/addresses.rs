@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The bound addresses. Also written to `addresses.json` in the data directory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Addresses {
     /// Advertised addresses of the native listeners, by name.
     pub client: BTreeMap<String, String>,
@@ -28,6 +28,13 @@ pub struct Addresses {
 impl Addresses {
     /// Name of the file in the data directory.
     pub const FILE: &'static str = "addresses.json";
+
+    /// Reads the addresses of the broker that last started on a data directory.
+    pub fn read(data_dir: &Path) -> std::io::Result<Self> {
+        Ok(serde_json::from_slice(&std::fs::read(
+            data_dir.join(Self::FILE),
+        )?)?)
+    }
 
     /// Writes the file atomically.
     pub(super) fn write(&self, data_dir: &Path) -> std::io::Result<()> {

@@ -1,5 +1,6 @@
 //! The broker's background tasks: joining the cluster, registering, and following the metadata.
 
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use tidelog_broker::controller::{BrokerStatus, Registration, RegistrationConfig};
@@ -17,12 +18,13 @@ use tokio_util::task::TaskTracker;
 
 use super::disk::{DiskWatch, damage};
 use super::hooks::Fatal;
-use super::shape;
+use super::{census, shape};
 
 /// The components needed to join the cluster.
 pub(super) struct BringUp {
     pub(super) metadata: Metadata,
     pub(super) store: Arc<RocksStore>,
+    pub(super) data_dir: PathBuf,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) registration: Arc<OnceLock<Registration>>,
     pub(super) registration_config: RegistrationConfig,
@@ -114,7 +116,7 @@ impl BringUp {
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;
         tracing::info!(%cluster, "joined the cluster");
-        Ok(())
+        census::take_part(&self.metadata, &self.replicas, &self.data_dir).await
     }
 
     /// Passes every change of the metadata and of this broker's registration to the replicas, in

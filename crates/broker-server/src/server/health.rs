@@ -11,6 +11,7 @@ use tidelog_cluster::counts;
 use tidelog_metadata::Metadata;
 use tidelog_metadata::forming::Formation;
 
+use super::census;
 use super::disk::DiskHandle;
 use super::stall::StallReceiver;
 
@@ -61,7 +62,10 @@ impl Health for HealthChecker {
             .get()
             .map(|registration| *registration.status().borrow())
         {
-            None => reasons.push("not registered with the cluster yet".to_owned()),
+            None => reasons.push(
+                census::obstacle(&self.metadata.image())
+                    .unwrap_or_else(|| "not registered with the cluster yet".to_owned()),
+            ),
             Some(status) if status.epoch.is_none() => {
                 reasons.push("not registered with the cluster".to_owned());
             }

@@ -18,6 +18,7 @@
 //! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and the front ends
 //! - `certs`: renewed and revoked certificates
 //! - `hooks`: callbacks from the replicas to the broker
+//! - `census`: compares the survivors' logs after a recovery
 //! - `follow`: the background tasks
 //! - `health`, `metrics_collector`, `process_metrics`: the data behind the HTTP listener
 //! - `shape`: this broker's rack, and outdated lists of voters
@@ -27,6 +28,7 @@
 
 mod addresses;
 mod bound;
+mod census;
 mod certs;
 mod data_dir;
 mod disk;
@@ -308,6 +310,7 @@ impl Server {
             registration: Arc::clone(&registration),
             registration_config: registration_config(&config, &bound, &store, &replicas),
             scrub: config.scrub,
+            data_dir: config.data_dir.clone(),
             configured_voters: config.voters.iter().map(|voter| voter.id).collect(),
             coordinators,
             fatal,

@@ -96,7 +96,7 @@ impl ReplicaManager {
             registered,
             serving_state: Mutex::default(),
         };
-        manager.recover()?;
+        manager.load_replicas()?;
         Ok(Arc::new(manager))
     }
 
@@ -305,9 +305,13 @@ impl ReplicaManager {
         self.events.remove(partition);
     }
 
-    fn recover(&self) -> Result<(), StoreError> {
+    /// Loads the stored logs that have no replica yet.
+    pub(crate) fn load_replicas(&self) -> Result<(), StoreError> {
         let context = &self.context;
         for stored in context.store.partitions()? {
+            if self.partition(stored.partition).is_some() {
+                continue;
+            }
             let log = context.store.load(stored.local).map_err(|error| {
                 // Topic names are not known yet, because the metadata is loaded later.
                 let TopicIdPartition { topic_id, partition } = stored.partition;

@@ -29,7 +29,7 @@ use crate::election::Election;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
 use crate::outcome::{CommandOutput, Outcome};
-use crate::{level, schemas};
+use crate::{census, level, schemas};
 
 /// Number of producer ids allocated to a broker at a time. Kafka uses the same value.
 pub const PRODUCER_ID_BLOCK: u64 = 1000;
@@ -86,6 +86,7 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::RetireBroker(retire) => retirement::retire(image, retire.broker, retire.retiring),
         Command::RemoveBroker(broker) => retirement::remove(image, *broker),
         Command::SetVoters(voters) => retirement::set_voters(image, voters),
+        Command::ReportLogs(report) => Ok((census::decide(image, report), CommandOutput::BrokersChanged)),
         Command::SetRack { broker, rack } => brokers::set_rack(image, *broker, rack),
         Command::AlterSchemas(edit) => {
             let mends_flaws = image.feature_level >= level::FIFTH;
@@ -166,9 +167,10 @@ fn replicas_of(
 
 /// Returns every partition, each with an `Election` whose target ISR is the current ISR.
 fn elections(image: &ClusterImage) -> impl Iterator<Item = (&TopicImage, TopicIdPartition, Election<'_>)> {
-    image.topics().flat_map(|topic| {
+    image.topics().flat_map(move |topic| {
         let unclean_allowed = topic.configs.unclean_leader_election();
         topic.iter().map(move |(partition, registration)| {
+            let unclean_allowed = unclean_allowed && !image.lineage.awaits_longest(registration);
             (&**topic, partition, Election::of(registration, unclean_allowed))
         })
     })

@@ -109,6 +109,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         }),
         Command::RemoveBroker(broker) => Kind::RemoveBroker(broker.get()),
         Command::AlterSchemas(edit) => Kind::AlterSchemas(schemas::command_to(edit)),
+        Command::ReportLogs(report) => Kind::ReportLogs(super::lineage::report_to(report)),
         Command::SetVoters(voters) => Kind::SetVoters(moves::voters_to(voters)),
         Command::SetRack { broker, rack } => Kind::SetRack(pb::SetRackCommand {
             broker: Some(incarnation_to(*broker)),
@@ -199,6 +200,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         }),
         Kind::RemoveBroker(broker) => Command::RemoveBroker(broker_id(broker)?),
         Kind::AlterSchemas(edit) => Command::AlterSchemas(schemas::command_from(edit)?),
+        Kind::ReportLogs(report) => Command::ReportLogs(super::lineage::report_from(report)?),
         Kind::SetVoters(voters) => Command::SetVoters(moves::voters_from(voters)?),
         Kind::SetRack(set) => Command::SetRack {
             broker: incarnation_from(set.broker.ok_or(DecodeError::Field("broker"))?)?,

@@ -5,6 +5,7 @@
 //! recognised and refused.
 
 pub(crate) mod command;
+mod lineage;
 mod moves;
 pub(crate) mod outcome;
 mod queue;

@@ -15,10 +15,10 @@ use tidelog_types::{
 };
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
-use super::schemas;
 use super::{
     DecodeError, broker_id, broker_ids, broker_numbers, moves, optional_broker, queue, security, uuid,
 };
+use super::{lineage, schemas};
 
 /// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +80,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             broker_id: broker.get(),
             directory_id: bytes(directory.as_bytes()),
         }),
+        Change::Lineage(all) => Record::Lineage(lineage::record_to(all)),
         Change::Voters(voters) => Record::Voters(moves::voters_to(voters)),
         Change::Schemas(change) => {
             let record = schemas::change_to(change).map(Record::Registry);
@@ -140,6 +141,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::SecuritySet(_)
             | Change::MoveRate(_)
             | Change::BrokerRemoved { .. }
+            | Change::Lineage(_)
             | Change::Voters(_)
             | Change::Schemas(_)
             | Change::Queue(_) => {}
@@ -183,6 +185,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                 broker: broker_id(removed.broker_id)?,
                 directory: uuid!(DirectoryId, removed.directory_id, "directory id")?,
             },
+            Record::Lineage(record) => Change::Lineage(lineage::record_from(record)?),
             Record::Voters(voters) => Change::Voters(moves::voters_from(voters)?),
             Record::Registry(record) => Change::Schemas(schemas::change_from(record)?),
             Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),

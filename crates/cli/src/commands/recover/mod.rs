@@ -3,7 +3,6 @@
 //! The old metadata is first saved to a file, which keeps brokers from starting. Every later step
 //! works from that file and may be repeated. Removing it ends the recovery.
 
-mod gaps;
 mod preview;
 
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -13,7 +12,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use tidelog_broker_server::offline::{Reach, SAVED_FILE, SavedMetadata};
+use tidelog_broker_server::offline::{Inventory, Reach, SAVED_FILE, SavedMetadata, fill_gaps};
+use tidelog_cluster::census;
 use tidelog_cluster::recovery::{self, Survivors};
 use tidelog_log::{Progress, StoreError, StoreListener};
 use tidelog_storage::{DirectoryMeta, RocksOptions, RocksStore};
@@ -97,8 +97,14 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
     let view = log::open(dir)?;
     let (owner, old) = (view.directory(), metadata_of(dir, Reach::Stored)?);
     let survivors = survivors(&old, owner.broker, &flags.with)?;
-    let recovery = recovery::recover(old.image(), &old.voters(), &survivors, cluster);
-    let gaps = gaps::find(&view, &recovery.image)?;
+    let mut recovery = recovery::recover(old.image(), &old.voters(), &survivors, cluster);
+    census::begin(
+        &mut recovery.image,
+        &survivors,
+        jiff::Timestamp::now().as_millisecond().unsigned_abs(),
+    );
+    let Inventory { gaps, unreadable, .. } = Inventory::take(&view, &recovery.image)?;
+    ensure!(unreadable.is_empty(), "{}", unreadable.join("; "));
     drop(view);
     let mut shown = Preview::of((owner.broker, backup_began_ms), &old, &recovery, &gaps);
     if flags.output.output != OutputFormat::Json {
@@ -118,7 +124,10 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
     confirm::ask(flags.confirm, "Found a new cluster from this directory?")?;
 
     let store = begin(dir, owner, &old, cluster)?;
-    gaps::fill(&store, gaps)?;
+    // Otherwise the brokers fill the gaps, once they have compared their logs.
+    if recovery.image.lineage.unfinished().is_none() {
+        fill_gaps(&*store, &gaps)?;
+    }
     super::runtime()?.block_on(old.found(dir, owner, recovery.image))?;
     end(dir, &store)?;
     shown.cluster_id = Some(cluster.to_string());

@@ -2,11 +2,10 @@
 
 use anyhow::Result;
 use serde::Serialize;
-use tidelog_broker_server::offline::SavedMetadata;
+use tidelog_broker_server::offline::{Gaps, SavedMetadata};
 use tidelog_cluster::recovery::{Loss, Recovery};
 use tidelog_types::{BrokerId, TopicIdPartition, plural};
 
-use super::gaps::Gaps;
 use crate::commands::backup::some_of;
 use crate::output;
 
@@ -26,6 +25,8 @@ pub(super) struct Preview {
     lost: Vec<String>,
     /// The partitions that lack records which a group or a queue had got.
     gaps: Vec<String>,
+    /// The new cluster's feature level, if that is higher than the old one's.
+    raised_feature_level: Option<u32>,
 }
 
 impl Preview {
@@ -58,6 +59,8 @@ impl Preview {
             behind: with_loss(false),
             lost: with_loss(true),
             gaps: gaps.keys().filter_map(name).collect(),
+            raised_feature_level: (image.feature_level > old.image().feature_level)
+                .then_some(image.feature_level.0),
         }
     }
 
@@ -84,12 +87,17 @@ impl Preview {
             ),
             (
                 &self.gaps,
-                "without some records that readers had got, whose offsets stay unused",
+                "without some records that readers had got, whose offsets stay unused unless another survivor has them",
             ),
         ] {
             if !names.is_empty() {
                 output::line(&format!("{what}: {}", some_of(names)))?;
             }
+        }
+        if let Some(level) = self.raised_feature_level {
+            output::line(&format!(
+                "the feature level rises to {level}, so all brokers need this version"
+            ))?;
         }
         output::line(
             "Everything later is undone, also deletions and revocations. Retention deletes what has expired since. \

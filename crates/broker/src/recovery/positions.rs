@@ -5,23 +5,27 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
 use tidelog_share::record::Change;
-use tidelog_types::{GroupId, Offset, QueueId, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, Offset, ProducerId, QueueId, TopicIdPartition, TopicName};
 
 use crate::{group, share};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reader {
     Group(GroupId),
+    /// A group's offset in a transaction, which may still commit.
+    Transaction(GroupId, ProducerId),
     Queue(QueueId),
+    /// The offset from which a queue's present filter applies.
+    Filter(QueueId),
 }
 
 /// The next offset of each group and queue.
 #[derive(Debug, Default)]
-pub struct Positions(BTreeMap<(TopicIdPartition, Reader), Offset>);
+pub(super) struct Positions(BTreeMap<(TopicIdPartition, Reader), Offset>);
 
 impl Positions {
     /// Replays the next batch of a partition of the internal topic `topic`.
-    pub fn replay(&mut self, topic: &TopicName, batch: Bytes) -> Result<(), String> {
+    pub(super) fn replay(&mut self, topic: &TopicName, batch: Bytes) -> Result<(), String> {
         let batch = Batch::framed(batch).map_err(|error| error.to_string())?;
         let records = batch
             .open(DEFAULT_OPENED_BYTES)
@@ -38,7 +42,7 @@ impl Positions {
         Ok(())
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (TopicIdPartition, Offset)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (TopicIdPartition, Offset)> {
         self.0
             .iter()
             .map(|((partition, _), offset)| (*partition, *offset))
@@ -58,6 +62,16 @@ fn position(
                     partition,
                     value,
                 }) => Some((partition, Reader::Group(group), value.map(|value| value.offset))),
+                Some(tidelog_group::Record::Pending {
+                    group,
+                    partition,
+                    producer,
+                    value,
+                }) => Some((
+                    partition,
+                    Reader::Transaction(group, producer),
+                    value.map(|value| value.offset.offset),
+                )),
                 _ => None,
             }
         }
@@ -70,6 +84,14 @@ fn position(
                     place.partition,
                     Reader::Queue(place.queue),
                     bounds.map(|bounds| bounds.end),
+                )),
+                Some(tidelog_share::Record {
+                    place,
+                    change: Change::Filters(filters),
+                }) => Some((
+                    place.partition,
+                    Reader::Filter(place.queue),
+                    filters.and_then(|filters| Some(filters.earlier.last()?.1)),
                 )),
                 _ => None,
             }

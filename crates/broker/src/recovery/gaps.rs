@@ -1,0 +1,78 @@
+//! Extends the logs that end before the position of a group or a queue.
+//!
+//! New records would get offsets that the reader has passed, and it would never see them. So the
+//! missing offsets are filled with empty batches, such as compaction leaves.
+
+use std::collections::BTreeMap;
+
+use tidelog_log::{Append, BatchToAppend, LogStore, StoreError};
+use tidelog_record::{Batch, EmptiedRange};
+use tidelog_types::{EpochEntry, Offset, TopicIdPartition};
+
+use crate::clock::machine_ms;
+use crate::partition::ReplicaManager;
+
+/// The most offsets that one batch covers.
+const MAX_OFFSETS: u64 = i32::MAX as u64;
+
+/// The offset at which each log's new records begin, with the epoch for the skipped offsets.
+pub type Gaps = BTreeMap<TopicIdPartition, EpochEntry>;
+
+/// Durably extends the logs that are too short. No replica may be using them. Blocks.
+pub fn fill_gaps(store: &dyn LogStore, gaps: &Gaps) -> Result<(), StoreError> {
+    let stored = store.partitions()?.into_iter();
+    let locals: BTreeMap<_, _> = stored.map(|stored| (stored.partition, stored.local)).collect();
+    for (id, gap) in gaps {
+        let local = locals
+            .get(id)
+            .map_or_else(|| store.create(*id), |local| Ok(*local))?;
+        let (end, next) = (store.load(local)?.log_end, gap.start_offset);
+        if end >= next {
+            continue;
+        }
+        let batches = (end.0..next.0).step_by(MAX_OFFSETS as usize).map(|base| {
+            let batch = Batch::header_only(EmptiedRange {
+                base_offset: Offset(base),
+                last_offset: Offset(next.0.min(base + MAX_OFFSETS) - 1),
+                leader_epoch: gap.epoch,
+                max_timestamp_ms: -1,
+                producer: None,
+            });
+            let batch = batch.map_err(|error| StoreError::Failed(error.to_string()))?;
+            Ok(BatchToAppend {
+                info: batch.info(),
+                bytes: batch.into_bytes(),
+            })
+        });
+        store.append(Append {
+            partition: local,
+            batches: batches.collect::<Result<_, StoreError>>()?,
+            epochs: vec![EpochEntry {
+                epoch: gap.epoch,
+                start_offset: end,
+            }],
+            producers: Vec::new(),
+            aborts: Vec::new(),
+            append_ms: machine_ms(),
+        });
+    }
+    store.sync()
+}
+
+impl ReplicaManager {
+    /// Like [`fill_gaps`], for a broker that has not registered yet. Returns the number of logs
+    /// that were too short.
+    pub fn fill_gaps(&self, mut gaps: Gaps) -> Result<usize, StoreError> {
+        gaps.retain(|id, gap| {
+            self.partition(*id)
+                .map_or(Offset::ZERO, |own| own.status().log_end)
+                < gap.start_offset
+        });
+        for partition in gaps.keys().filter_map(|id| self.partition(*id)) {
+            self.remove(&partition);
+        }
+        fill_gaps(&*self.context.store, &gaps)?;
+        self.load_replicas()?;
+        Ok(gaps.len())
+    }
+}
