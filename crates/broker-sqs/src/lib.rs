@@ -9,6 +9,7 @@
 //! - `queues`, `attributes`: creating and changing queues, whose attributes are configs and notes
 //! - `send`, `receive`, `receipts`, `moves`: the actions on messages
 //! - `records`: between messages and records
+//! - `identity`: a message's id and sequence number
 //! - `errors`: between refusals and SQS's errors
 
 mod attributes;
@@ -16,6 +17,7 @@ mod call;
 mod dispatch;
 mod errors;
 mod front_end;
+mod identity;
 mod login;
 mod moves;
 mod queues;

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::attributes;
 use crate::call::{Call, Queue};
 use crate::errors::refused;
+use crate::identity::Identity;
 use crate::records::{self, as_text};
 
 /// Size of one response's records, in bytes. A first record is returned even if it is larger.
@@ -110,7 +111,8 @@ async fn message(call: &Call<'_>, queue: &Queue, delivered: &QueueMessage, reque
         first_ms = call.queues().first_delivery_ms(delivered).await;
     }
     let header = |name| as_text(record.header(name)?.as_bytes());
-    let message_id = records::received_id(delivered.receipt.partition, record);
+    let identity = Identity::of(&queue.image.lineage, delivered.receipt.partition, record.offset);
+    let message_id = identity.received_id(record);
     // As at AWS, a dead letter's deduplication id is the id of its original.
     let id = header(MESSAGE_ID_HEADER).and_then(|id| id.rsplit(' ').next());
     let id = id.or(Origin::of(record).map(|_| message_id.as_str()));
@@ -135,7 +137,10 @@ async fn message(call: &Call<'_>, queue: &Queue, delivered: &QueueMessage, reque
             "MessageDeduplicationId",
             id.filter(|_| is_fifo).map(str::to_owned),
         ),
-        ("SequenceNumber", is_fifo.then(|| record.offset.to_string())),
+        (
+            "SequenceNumber",
+            is_fifo.then(|| identity.sequence_number().to_string()),
+        ),
         (TRACE_HEADER, header(records::TRACE).map(str::to_owned)),
         (
             "DeadLetterQueueSourceArn",

@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use tidelog_broker::service::queues::{Origin, QueueRecord};
+use tidelog_broker::service::queues::QueueRecord;
 use tidelog_share::scan::DELIVER_AT_HEADER;
 use tidelog_sqs::Error;
 use tidelog_sqs::message::{MessageAttribute, MessageAttributes, TRACE_HEADER, is_text};
 use tidelog_sqs::request::{NewMessage, Selection};
-use tidelog_types::{MESSAGE_ID_HEADER, Offset, TopicIdPartition};
-use uuid::Uuid;
+use tidelog_types::MESSAGE_ID_HEADER;
 
 /// A JSON object with the types of the attributes that are no plain `String`.
 const TYPES: &str = "sqs.types";
@@ -27,23 +26,6 @@ const ENCODING: &str = "tidelog.encoding";
 const DEAD_LETTER_PREFIX: &str = "__dlq.";
 /// Maximum size of [`TYPES`] that is read, in bytes. Ten attributes need less.
 const MAX_TYPES_BYTES: usize = 16 * 1024;
-
-/// Returns the id of a record's message: the start of the topic's id, partition and offset. Some
-/// frameworks need it to be a UUID.
-pub(crate) fn message_id(partition: TopicIdPartition, offset: Offset) -> String {
-    let mut bytes = *partition.topic_id.as_bytes();
-    bytes[6..8].copy_from_slice(&(partition.partition.0 as u16).to_be_bytes());
-    bytes[8..].copy_from_slice(&offset.0.to_be_bytes());
-    Uuid::from_bytes(bytes).to_string()
-}
-
-/// Returns the id of a received record. A dead letter keeps that of its original.
-pub(crate) fn received_id(partition: TopicIdPartition, record: &QueueRecord) -> String {
-    match Origin::of(record) {
-        Some(origin) => message_id(origin.place.partition, origin.offset),
-        None => message_id(partition, record.offset),
-    }
-}
 
 /// Returns a message's record. `own` are headers that follow from the queue's attributes.
 pub(crate) fn record_of(mut message: NewMessage, own: Vec<(&str, String)>) -> Result<QueueRecord, Error> {
@@ -143,7 +125,6 @@ fn attribute(name: &str, value: &[u8], claimed: Option<&String>) -> MessageAttri
 
 #[cfg(test)]
 mod tests {
-    use tidelog_types::{PartitionIndex, TopicId};
 
     use super::*;
 
@@ -205,17 +186,5 @@ mod tests {
         );
         record.value = None;
         assert_eq!(content(&record, "other"), (String::new(), vec![encoding]));
-    }
-
-    #[test]
-    fn message_id_shows_partition_and_offset() {
-        let partition = TopicIdPartition {
-            topic_id: TopicId::from_slice(&[0xab; 16]).unwrap(),
-            partition: PartitionIndex(2),
-        };
-        assert_eq!(
-            message_id(partition, Offset(41)),
-            "abababab-abab-0002-0000-000000000029"
-        );
     }
 }

@@ -13,7 +13,8 @@ use tidelog_types::MESSAGE_ID_HEADER;
 use crate::attributes;
 use crate::call::{Call, Queue};
 use crate::errors::refused;
-use crate::records::{message_id, record_of};
+use crate::identity::Identity;
+use crate::records::record_of;
 
 /// Like [`send`]. As at AWS, a FIFO queue refuses the whole batch if an entry lacks one of its ids.
 pub(crate) async fn send_batch(
@@ -60,10 +61,11 @@ pub(crate) async fn send(
             .next()
             .expect("each record has one result")
             .map_err(refused)?;
+        let identity = Identity::of(&queue.image.lineage, partition, offset);
         Ok(SendResult {
-            message_id: message_id(partition, offset),
+            message_id: identity.message_id(),
             checksums,
-            sequence_number: is_fifo.then_some(offset.0),
+            sequence_number: is_fifo.then(|| identity.sequence_number()),
         })
     });
     Ok(results.collect())

@@ -33,7 +33,7 @@ pub struct SendResult {
     pub message_id: String,
     pub checksums: Checksums,
     /// Only a FIFO queue has one.
-    pub sequence_number: Option<u64>,
+    pub sequence_number: Option<u128>,
 }
 
 /// The MD5s by which an SDK verifies that its message arrived intact.
