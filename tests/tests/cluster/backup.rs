@@ -15,6 +15,9 @@ use tidelog_tests::program::{Program, refused};
 use tidelog_tests::secure::{self, ADMIN};
 use tidelog_tests::wait;
 
+mod ids;
+mod moments;
+
 const TIMEOUT: Duration = Duration::from_mins(2);
 const UNUSABLE: i32 = 7;
 
@@ -245,7 +248,7 @@ async fn later_backup_copies_only_what_differs_and_refuses_damage() -> Result<()
     cluster.broker(1).stop().await?;
     let place = cluster.folder().join("backup");
     let backup = format!("backup {} {}", dir(&cluster, 1), place.display());
-    let size = run_json(&cluster, &backup)?["size_bytes"].clone();
+    run(&cluster, &backup)?;
     assert_eq!(run_json(&cluster, &backup)?["copied_bytes"], 0);
 
     let spoil = |folder: &Path| -> Result<()> {
@@ -263,7 +266,18 @@ async fn later_backup_copies_only_what_differs_and_refuses_damage() -> Result<()
         1,
         &["differs from the backup's list"],
     )?;
-    assert_eq!(run_json(&cluster, &backup)?["copied_bytes"], size);
+    let file = place.join("latest/batches/00000001.log");
+    let whole = file.metadata()?.len();
+    assert_eq!(run_json(&cluster, &backup)?["copied_bytes"], whole);
+    // No batch shows this change, but `recover` would refuse it.
+    std::fs::File::options()
+        .write(true)
+        .open(&file)?
+        .set_len(whole + 1)?;
+    assert_eq!(run_json(&cluster, &backup)?["copied_bytes"], whole);
+    std::fs::remove_dir_all(&trial)?;
+    copy(&place.join("latest"), &trial)?;
+    run(&cluster, &format!("recover {trial}"))?;
 
     spoil(cluster.brokers()[0].data_dir())?;
     refused(

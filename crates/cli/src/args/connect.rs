@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use tidelog_broker_server::server::Addresses;
 use tidelog_client::{Admin, Client, ClientBuilder};
 use tokio::net::TcpStream;
 
@@ -96,6 +97,24 @@ impl ConnectFlags {
     /// Connects and returns an admin client. Each call has the same timeout as connecting.
     pub(crate) async fn admin(&self) -> Result<Admin> {
         Ok(self.client().await?.admin().timeout(self.timeout()))
+    }
+
+    /// Returns these flags for the broker that runs on a data directory, unless they name brokers.
+    pub(crate) async fn or_broker_of(&self, data_dir: &Path) -> Result<Self> {
+        let mut flags = self.clone();
+        if self.bootstrap == DEFAULT_BOOTSTRAP {
+            let own = Addresses::read(data_dir).map_err(|error| {
+                let path = data_dir.join(Addresses::FILE);
+                Failure::usage(format!(
+                    "cannot read {}: {error}; name the broker with --bootstrap",
+                    path.display()
+                ))
+            })?;
+            let listeners = own.client.into_values().collect::<Vec<_>>().join(",");
+            // Each listener has its own set of addresses, so a client must keep to one.
+            listening(&listeners).await[0].clone_into(&mut flags.bootstrap);
+        }
+        Ok(flags)
     }
 
     /// Returns the value of --certs.

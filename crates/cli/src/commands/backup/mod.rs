@@ -33,7 +33,7 @@ const MAX_NAMED: usize = 10;
 /// Flags of `tidelog backup`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// A broker's data directory
+    /// A broker's data directory. Without --bootstrap, the command connects to that broker
     dir: PathBuf,
     /// A new folder, or that of this broker's last backup
     destination: PathBuf,
@@ -197,6 +197,7 @@ fn copy(
             Some(same)
                 if same.bytes == file.bytes
                     && Content::of(&file.path, file.bytes, None, pace)? == *same
+                    && is_intact(&latest.join(&file.name), *same, pace)
                     && std::fs::hard_link(latest.join(&file.name), &target).is_ok() =>
             {
                 *same
@@ -213,6 +214,19 @@ fn copy(
     folders.values().try_for_each(|file| sync_folder_of(file))?;
     write_durably(&next.join(manifest::FILE), &serde_json::to_vec_pretty(manifest)?)?;
     Ok(copied_bytes)
+}
+
+/// True if a file of the earlier backup still has the content that `recover` will require.
+fn is_intact(path: &Path, listed: Content, pace: &mut Pace) -> bool {
+    pace.extend(listed.bytes);
+    let is_intact = Content::of(path, u64::MAX, None, pace).is_ok_and(|found| found == listed);
+    if !is_intact {
+        crate::report!(
+            "tidelog: warning: {} is missing or damaged, so it is copied again; check the backup's disk",
+            path.display()
+        );
+    }
+    is_intact
 }
 
 /// Opens the copy, and reads all its batches.

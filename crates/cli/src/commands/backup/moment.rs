@@ -59,7 +59,8 @@ fn stays(before: &PartitionRegistration, now: &PartitionRegistration, broker: Br
 fn current_position(flags: &Flags, owner: DirectoryMeta) -> Result<u64> {
     let mut position = 0;
     commands::run_interruptible(Effect::Reads, async {
-        let survey = Survey::take(&flags.connect.admin().await?, true).await?;
+        let connect = flags.connect.or_broker_of(&flags.dir).await?;
+        let survey = Survey::take(&connect.admin().await?, true).await?;
         refuse_stale(survey.newest.answered_by.as_ref())?;
         ensure!(
             survey.cluster.cluster_id == owner.cluster,

@@ -36,6 +36,11 @@ impl Pace {
         (self.step, self.done_bytes, self.total_bytes) = (step, 0, total_bytes);
     }
 
+    /// Adds work to the present step.
+    pub(super) const fn extend(&mut self, bytes: u64) {
+        self.total_bytes += bytes;
+    }
+
     pub(super) fn took(&mut self, bytes: usize) {
         let now = Instant::now();
         self.done_bytes += bytes as u64;
