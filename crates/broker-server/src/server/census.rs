@@ -13,6 +13,7 @@ use tidelog_storage::RocksStore;
 use tokio::task::spawn_blocking;
 
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Returns the reason why no broker serves, while a recovery is unfinished.
@@ -46,7 +47,15 @@ pub(super) async fn take_part(
     {
         report(metadata, image, dir.to_owned()).await?;
     }
-    let image = image_when(metadata, |image| image.lineage.unfinished().is_none()).await?;
+    let image = loop {
+        let finished = image_when(metadata, |image| image.lineage.unfinished().is_none());
+        if let Ok(image) = tokio::time::timeout(WARN_INTERVAL, finished).await {
+            break image?;
+        }
+        if let Some(obstacle) = obstacle(&metadata.image()) {
+            tracing::warn!("{obstacle}");
+        }
+    };
     let (gaps, replicas) = (
         census::extensions(&image, broker, directory),
         Arc::clone(replicas),

@@ -99,6 +99,7 @@ fn logs_from(logs: Vec<pb::LogRemains>) -> Result<Logs, DecodeError> {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
     use tidelog_cluster::{Change, Command, census};
     use tidelog_types::{ClusterId, DirectoryId, TopicId};
 
@@ -135,5 +136,31 @@ mod tests {
         })]));
         let read = record::from_message(record::to_message(&change)).unwrap();
         assert_eq!(read, record::StoredRecord::Change(change));
+    }
+
+    #[test]
+    fn stored_report_and_lineage_are_read() {
+        let lines = include_str!("../../fixtures/lineage-v1.hex").lines();
+        let lines: Vec<_> = lines.map(|line| hex::decode(line).unwrap()).collect();
+        let stored = record::from_message(pb::ClusterRecord::decode(&*lines[1]).unwrap());
+        let (Ok(Command::ReportLogs(report)), Ok(record::StoredRecord::Change(Change::Lineage(lineage)))) =
+            (command::from_bytes(&lines[0]), stored)
+        else {
+            panic!("the fixture has a report and a lineage");
+        };
+        let newest = lineage.unfinished().unwrap();
+        assert_eq!(
+            (newest.founded_ms, newest.founded_at.0, report.is_last),
+            (9, 5, true)
+        );
+        assert_eq!(newest.logs, report.logs);
+        let (id, log) = report.logs.first_key_value().unwrap();
+        let copy = LogCopy {
+            broker: BrokerId::new(3).unwrap(),
+            epoch: Some(LeaderEpoch(4)),
+            end: Offset(52),
+        };
+        assert_eq!((id.partition.0, log.next.0, log.longest), (2, 70, Some(copy)));
+        assert!(command::from_bytes(&lines[0][..30]).is_err());
     }
 }
