@@ -175,6 +175,7 @@ tests:
   - name: QueueHasDeadLetters
     interval: 1m
     input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_sharegroup_dead_letters{job="tidelog", instance="a", sharegroup="payment"}', values: 3x60}
       - {series: 'tidelog_sharegroup_dead{job="tidelog", instance="a", sharegroup="payment"}', values: 0x60}
       - {series: 'tidelog_sharegroup_dead_letters{job="tidelog", instance="a", sharegroup="mail"}', values: 0x60}
