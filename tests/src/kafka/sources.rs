@@ -23,6 +23,18 @@ pub fn folder() -> Result<PathBuf> {
     Ok(folder)
 }
 
+/// Builds a program of `clients/go` in a copy of its module, because Go adds the indirect
+/// dependencies to the module's files.
+pub async fn go_program(name: &str) -> Result<PathBuf> {
+    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
+    let (folder, file) = (folder()?.join(format!("go-{name}")), format!("{name}.go"));
+    std::fs::create_dir_all(&folder)?;
+    std::fs::copy(module.join("go.mod"), folder.join("go.mod"))?;
+    std::fs::copy(module.join(name).join(&file), folder.join(&file))?;
+    shell(&folder, &format!("go build -mod=mod -o {name}")).await?;
+    Ok(folder.join(name))
+}
+
 /// Returns librdkafka's source folder, with its library, tests and examples built.
 pub async fn librdkafka() -> Result<PathBuf> {
     built_librdkafka(RDKAFKA_SYS, "").await

@@ -5,6 +5,7 @@
 //! Each judge has a list in `tests/judges` that states which of its tests must pass, and why the
 //! others are skipped.
 
+mod aborts;
 mod brokers;
 mod by_name;
 mod crates;
@@ -76,6 +77,8 @@ enum Judge {
     MirrorMaker,
     /// Kafka's copier, Streams and Flink copy records exactly once, while they and brokers die
     ExactlyOnce,
+    /// Every library reads past aborts and sleeps past a timeout, at Tidelog and at Apache Kafka
+    Aborts,
     /// Logins of Java, franz-go, sarama and kafkajs; users, ACLs and quotas by Kafka's tools
     Security,
     /// Confluent's serializers for Python and JavaScript, and franz-go's registry client
@@ -137,6 +140,7 @@ impl Judge {
             Self::KafkaTools => kafka_tools::judge(folder).await,
             Self::MirrorMaker => mirror_maker::judge(folder).await,
             Self::ExactlyOnce => exactly_once::judge(only).await,
+            Self::Aborts => aborts::judge(folder, only).await,
             Self::Security => security::judge(folder, only).await,
             Self::Serializers => serializers::judge(folder, only).await,
             Self::SqsClients => sqs_clients::judge(folder, only).await,

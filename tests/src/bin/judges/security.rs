@@ -110,22 +110,10 @@ async fn program(library: &str, folder: &Path) -> Result<Command> {
         command = Command::new("node");
         command.arg(node::scripts().await?.join("login.js"));
     } else {
-        command = Command::new(go_program().await?);
+        command = Command::new(sources::go_program("login").await?);
         command.arg(library);
     }
     Ok(command)
-}
-
-/// Builds the Go program in a copy of its module, because Go adds the indirect dependencies to the
-/// module's files.
-async fn go_program() -> Result<PathBuf> {
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
-    let folder = sources::folder()?.join("go-login");
-    std::fs::create_dir_all(&folder)?;
-    std::fs::copy(module.join("go.mod"), folder.join("go.mod"))?;
-    std::fs::copy(module.join("login/login.go"), folder.join("login.go"))?;
-    sources::shell(&folder, "go build -mod=mod -o login").await?;
-    Ok(folder.join("login"))
 }
 
 /// The super user comes with its certificate.
