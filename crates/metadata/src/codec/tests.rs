@@ -311,8 +311,8 @@ fn commands_of_version_1_are_read() {
 fn damaged_values_and_later_versions_are_refused() {
     let corrupt = from_hex(include_str!("../../fixtures/value-corrupt.hex").trim());
     assert!(matches!(decode(&corrupt), Err(DecodeError::Damaged(_))));
-    let later = from_hex(include_str!("../../fixtures/value-version-4.hex").trim());
-    assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(4));
+    let later = from_hex(include_str!("../../fixtures/value-version-5.hex").trim());
+    assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(5));
     assert_eq!(decode(&[]).unwrap_err(), DecodeError::Version(0));
     let v1 = from_hex(include_str!("../../fixtures/value-v1.hex").trim());
     assert_eq!(
