@@ -77,13 +77,16 @@ impl Origin {
 
     /// Returns the queue to which the dead letter [belongs](Self::belongs_to).
     pub fn queue<'a>(&self, image: &'a ClusterImage) -> Option<&'a Arc<QueueImage>> {
-        image.queue_by_name(&self.queue_name.parse().ok()?)
+        image
+            .queue_by_name(&self.queue_name.parse().ok()?)
+            .filter(|queue| self.belongs_to(queue))
     }
 
-    /// True if the record died in this queue, or in a deleted one of its name. Nothing else could
-    /// redrive those.
+    /// True if the record died in this queue, or in a deleted one of its name and topic. Nothing
+    /// else could redrive those. A queue that has only the name may be another user's.
     pub fn belongs_to(&self, queue: &QueueImage) -> bool {
-        self.place.queue == queue.id || self.queue_name == queue.name.as_str()
+        self.place.queue == queue.id
+            || (self.queue_name == queue.name.as_str() && queue.has_topic(self.place.partition.topic_id))
     }
 }
 

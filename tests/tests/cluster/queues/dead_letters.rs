@@ -3,7 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use serde_json::{Value, json};
-use tidelog_client::{Client, Compression, ConfigChange, NewQueue, Outcome, QueueChange, Record, Redrive};
+use tidelog_client::{
+    Client, Compression, ConfigChange, NewQueue, NewTopic, Outcome, QueueChange, Record, Redrive,
+};
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::secure::{self, Mode};
@@ -76,6 +78,11 @@ async fn dead_letter_reaches_only_its_own_queue() -> Result<()> {
     run_all([
         ("shared topic", move_on_a_shared_topic(client, sqs).boxed_local()),
         ("old original", move_of_an_old_original(client, sqs).boxed_local()),
+        (
+            "order",
+            move_keeps_order_and_repeats_nothing(client, sqs).boxed_local(),
+        ),
+        ("namesake", move_passes_over_a_namesake(client, sqs).boxed_local()),
         ("forgery", forged_letters(client, sqs).boxed_local()),
     ])
     .await?;
@@ -127,6 +134,50 @@ async fn move_of_an_old_original(client: &Client, sqs: &SqsClient) -> Result<()>
     for offset in [1, 2] {
         assert_eq!(queue.next(HOUR).await?.record.offset, offset);
     }
+    Ok(())
+}
+
+/// The dead-letter queue is made again, and so has the letter of an accepted record too.
+async fn move_keeps_order_and_repeats_nothing(client: &Client, sqs: &SqsClient) -> Result<()> {
+    let queue = Queue::with_letters(client, "ordered", &[("share.order", "key")]).await?;
+    let accept = async |value: &str| {
+        let message = queue.next(HOUR).await?;
+        assert_eq!(message.record.value.as_deref(), Some(value.as_bytes()));
+        anyhow::Ok(queue.acknowledge(&message.receipt, Outcome::Accept).await?)
+    };
+    queue.kill(queue.record("accepted")).await?;
+    queue.move_back(sqs).await?;
+    accept("accepted").await?;
+    for value in ["trimmed", "kept"] {
+        queue.kill(queue.record(value).key("ada")).await?;
+    }
+    trim(client, "ordered", 2).await?;
+    queue.admin.delete_queue("ordered-dead").await?;
+    queue
+        .admin
+        .alter_queue("ordered", QueueChange::default().dead_letters("ordered-dead"))
+        .await?;
+    assert_eq!(queue.move_back(sqs).await?["Status"], "COMPLETED");
+    accept("trimmed").await?;
+    accept("kept").await?;
+    queue.until_counts([0; 4]).await
+}
+
+/// The maker of a queue with the old name may have no right to read the old topic.
+async fn move_passes_over_a_namesake(client: &Client, sqs: &SqsClient) -> Result<()> {
+    let queue = Queue::with_letters(client, "salaries", &[]).await?;
+    queue.kill(queue.record("secret")).await?;
+    queue.admin.delete_queue("salaries").await?;
+    queue
+        .admin
+        .create_topic(NewTopic::new("public").partitions(1))
+        .await?;
+    queue
+        .admin
+        .create_queue(NewQueue::new("salaries", ["public"]).dead_letters("salaries-dead"))
+        .await?;
+    assert_eq!(queue.move_back(sqs).await?["Status"], "FAILED");
+    assert_eq!(queue.end_of("public").await?, 0);
     Ok(())
 }
 
@@ -295,6 +346,7 @@ async fn copies_end_with_the_owners_right_until_a_take_over() -> Result<()> {
     }
     tidelog.ok(&["user", "delete", "eve", "--yes"])?;
     tidelog.ok(&["queue", "alter", "pay", "--attempts", "9"])?;
+    until_warning(&tidelog, "user eve, was deleted").await?;
     stays_dead(2).await?;
     tidelog.ok(&take_over)?;
     queue.until_counts([0; 4]).await?;

@@ -4,7 +4,9 @@
 //! copied to its queue's topic, if only that queue reads the topic.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::future::try_join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_types::{GroupId, Refusal};
@@ -23,6 +25,8 @@ pub(super) struct MoveStep<'a> {
     /// The dead-letter queue.
     pub(super) source: &'a QueueImage,
     pub(super) destination: Option<&'a GroupId>,
+    /// True once the task has copied a record to a queue with order per key.
+    pub(super) has_copied_in_order: &'a AtomicBool,
 }
 
 /// A record of the dead-letter queue, with the outcome of its move once that is known.
@@ -85,6 +89,8 @@ impl MoveStep<'_> {
             return Ok(());
         }
         self.service.check_copy(self.caller, &image, &queue).await?;
+        self.has_copied_in_order
+            .fetch_or(queue.settings.ranking.orders_by_key, Ordering::Relaxed);
         let mut records: Vec<_> = rest.iter().map(|item| item.record.clone()).collect();
         records.iter_mut().for_each(dead_letters::strip);
         // The destination may still remember the original's id, and would drop the copy.
@@ -119,16 +125,34 @@ impl MoveStep<'_> {
         }
         self.authorize_reopening(image, queue)?;
         let mut originals = self.service.originals(image, &letters).await?;
-        let is_short_lived =
-            |original: &Original<'_>| original.origin.has_content && self.is_short_lived(queue, original);
-        if originals.iter().any(is_short_lived) {
+        let is_short_lived = |original: &Original<'_>| self.is_short_lived(queue, original);
+        // A copy goes to the log's end, so the later records of its key must be copied too.
+        let copies_all = queue.settings.ranking.orders_by_key
+            && (originals.len() < letters.len()
+                || originals.iter().any(is_short_lived)
+                || self.has_copied_in_order.load(Ordering::Relaxed));
+        let prefers_copy =
+            |original: &Original<'_>| original.origin.has_content && (copies_all || is_short_lived(original));
+        if originals.iter().any(prefers_copy) {
             match self.service.check_copy(self.caller, image, queue).await {
-                Ok(()) => originals.retain(|original| !is_short_lived(original)),
+                Ok(()) => originals.retain(|original| !prefers_copy(original)),
                 Err(error) if error.code.is_retriable() => return Err(error),
                 Err(_) => {}
             }
         }
-        for index in self.service.reopen(queue.id, &originals).await? {
+        let mut done = self.service.reopen(queue.id, &originals).await?;
+        let rest: Vec<_> = (0..letters.len()).filter(|index| !done.contains(index)).collect();
+        let lookups: Vec<_> = rest
+            .iter()
+            .map(|index| self.service.is_accepted(queue.id, letters[*index]))
+            .collect();
+        let accepted = try_join_all(lookups).await?;
+        done.extend(
+            rest.into_iter()
+                .zip(accepted)
+                .filter_map(|(index, is_accepted)| is_accepted.then_some(index)),
+        );
+        for index in done {
             *results[index] = Some(Ok(()));
         }
         Ok(())
@@ -151,8 +175,7 @@ impl MoveStep<'_> {
     }
 
     /// True if an original has used up half its retention, and the queue would not hold it. A
-    /// copy's retention begins again, as at AWS. Keys keep their order only if all their records
-    /// take the same way, so an ordered queue prefers copies at any age.
+    /// copy's retention begins again, as at AWS.
     fn is_short_lived(&self, queue: &QueueImage, original: &Original<'_>) -> bool {
         let topic = self.image.topic(original.origin.place.partition.topic_id);
         let retention_ms = topic.and_then(|topic| topic.configs.retention_ms());
@@ -178,8 +201,7 @@ impl QueueService {
         let problem = if topic.is_compacted() {
             "is compacted, so a copy would replace the newer value of its key; choose another destination"
         } else if self.has_other_reader(image, queue.id, topic.id).await? {
-            "has other readers, which would get a copy too; choose another destination, or use `tidelog \
-             queue redrive --republish`"
+            "has other readers, which would get a copy too; choose a destination with a topic of its own"
         } else {
             return Ok(());
         };

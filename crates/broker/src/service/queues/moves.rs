@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tidelog_cluster::command::{AlterQueue, ExtrasChange};
@@ -56,6 +57,7 @@ pub struct Mover {
     left: BTreeMap<(TopicIdPartition, Offset), Receipt>,
     /// The reason why the first of them cannot be moved.
     first_refusal: Option<Refusal>,
+    has_copied_in_order: AtomicBool,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -115,6 +117,7 @@ impl QueueService {
                 .collect(),
             left: BTreeMap::new(),
             first_refusal: None,
+            has_copied_in_order: AtomicBool::new(false),
             _slot: slot,
         })
     }
@@ -253,6 +256,7 @@ impl Mover {
             image: &delivery.image,
             source: &self.source,
             destination: self.task.destination.as_ref(),
+            has_copied_in_order: &self.has_copied_in_order,
         };
         let records: Vec<_> = delivery.messages.iter().map(|message| &message.record).collect();
         let results = step.run(&records).await;

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_share::record::Fate;
+use tidelog_share::report::Phase;
 use tidelog_share::{Reply, Request};
 use tidelog_types::{ErrorCode, QueueId, Refusal};
 
@@ -59,6 +61,25 @@ impl QueueService {
                 })
             });
         Ok(found.collect())
+    }
+
+    /// True if a dead letter is a second copy of a record that a worker has accepted since. It must
+    /// then not be published, even if its original is deleted.
+    pub(super) async fn is_accepted(
+        &self,
+        queue: QueueId,
+        (origin, letter): (&Origin, &QueueRecord),
+    ) -> Result<bool, Refusal> {
+        let (partition, offset) = (origin.place.partition, origin.offset);
+        let reports = self.records(queue, Request::Inspect(partition, offset)).await?;
+        if reports
+            .iter()
+            .all(|report| report.phase != Phase::Done(Some(Fate::Accepted)))
+        {
+            return Ok(false);
+        }
+        let stored = self.previews(partition, [offset].into_iter()).await?;
+        Ok(stored.iter().all(|record| is_copy_of(letter, record)))
     }
 
     /// Returns the indexes of the dead letters whose originals are now open, or were accepted.

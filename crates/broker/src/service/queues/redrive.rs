@@ -323,6 +323,13 @@ impl Run<'_> {
     /// Produces a dead letter to its original's partition. Returns false if it is deleted too, or
     /// if the queue would not deliver it.
     async fn republish(&self, letter: &Letter) -> Result<bool, Refusal> {
+        if self
+            .service
+            .is_accepted(self.queue.id, (&letter.origin, &letter.preview))
+            .await?
+        {
+            return Ok(true);
+        }
         let (leaders, to) = (self.service.shared.dispatcher.leaders(), original(letter).0);
         let read = Read::new(letter.report.partition, vec![Span::of(letter.report.offset)], 0);
         let record = leaders

@@ -56,8 +56,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .await?;
     let Some(owner) = admin.describe_queue_and_owner(name).await?.1 else {
         let text = format!(
-            "queue \"{name}\" has no owner, because that needs a login and feature level 5; log in, or finalize \
-             the upgrade"
+            "queue \"{name}\" has no owner, because that needs a login and feature level 5; an open cluster \
+             needs no owner, and on a secure one, run `tidelog cluster finalize` first"
         );
         return Err(Failure::new(Exit::Failed, text).into());
     };
