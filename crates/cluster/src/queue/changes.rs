@@ -42,12 +42,14 @@ fn complete(
     set: &mut BTreeMap<String, String>,
 ) -> Result<QueueSettings, Refusal> {
     QueueSettings::validated(set)?;
+    let is_own_maximum = |value| all.get(BACKOFF_MS) != Some(value);
+    let has_maximum = set.contains_key(MAX_BACKOFF_MS) || all.get(MAX_BACKOFF_MS).is_some_and(is_own_maximum);
     all.extend(set.clone());
     let mut settings = QueueSettings::trusted(&all);
-    // The default maximum must not shorten the pause that was asked for.
+    // A maximum that is the default, or the old back-off, must not shorten the new one.
     if let Some(backoff) = set
         .get(BACKOFF_MS)
-        .filter(|_| settings.backoff > settings.max_backoff && !all.contains_key(MAX_BACKOFF_MS))
+        .filter(|_| settings.backoff > settings.max_backoff && !has_maximum)
     {
         set.insert(MAX_BACKOFF_MS.to_owned(), backoff.clone());
         settings.max_backoff = settings.backoff;
@@ -124,5 +126,8 @@ mod tests {
         let mut configs = one(BACKOFF_MS, "3600000");
         prepare_new(&mut configs).unwrap();
         assert_eq!(configs[MAX_BACKOFF_MS], "3600000");
+        let mut longer = one(BACKOFF_MS, "7200000");
+        prepare(&queue(configs, false), &mut longer, &mut Vec::new()).unwrap();
+        assert_eq!(longer[MAX_BACKOFF_MS], "7200000");
     }
 }
