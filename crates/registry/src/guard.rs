@@ -52,7 +52,7 @@ impl Calls {
         (image, subject): (&Arc<SchemaImage>, &Subject),
         content: &Arc<SchemaContent>,
     ) -> Result<(), Refusal> {
-        let validation = self.validation(subject);
+        let validation = self.guarded_validation(subject);
         match self.obstacle(image, content, validation).await? {
             Some(reason) => Err(invalid(format!(
                 "the topic of {subject} has the check `{validation}`, and would refuse every record of this \
@@ -74,7 +74,7 @@ impl Calls {
             ..SchemaSettings::default()
         };
         let versions = || versions_that_count(image, subject, settings);
-        let is_harmless = match self.validation(subject) {
+        let is_harmless = match self.guarded_validation(subject) {
             SchemaValidation::None => true,
             SchemaValidation::Json => false,
             _ if content.format == SchemaFormat::Json => versions().is_empty(),
@@ -97,6 +97,22 @@ impl Calls {
                 );
                 Refusal::new(refusal.code, text)
             })
+    }
+
+    /// Returns the check of a subject's topic. While that is deleted, its check can come back.
+    fn guarded_validation(&self, subject: &Subject) -> SchemaValidation {
+        let image = self.registry.host.image();
+        let Some((name, part)) = subject
+            .topic()
+            .filter(|(name, _)| image.topic_by_name(name).is_none())
+        else {
+            return self.validation(subject);
+        };
+        let deleted = image.deleted_topics().filter(|topic| topic.name == name);
+        let mut checks = deleted.map(|topic| topic.configs.schema_validation(part));
+        checks
+            .find(|check| *check != SchemaValidation::None)
+            .unwrap_or_default()
     }
 
     /// Returns the reason why a check cannot use a schema, if there is one.

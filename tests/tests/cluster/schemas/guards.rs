@@ -44,6 +44,13 @@ async fn schema_neither_jams_nor_loosens_a_check() -> Result<()> {
         let response = who.call("POST", &format!("subjects/{subject}/versions"), body.to_string())?;
         assert_eq!(response.status, status, "{body}: {}", response.text());
     }
+    admin.ok(&words("topic delete a --yes"))?;
+    let looser = record("R", &json!([])).to_string();
+    assert_eq!(
+        writer.call("POST", "subjects/a-key/versions", looser)?.status,
+        403,
+        "the topic can be restored"
+    );
     for verb in ["create", "alter"] {
         let set = |check| {
             admin.ok(&words(&format!(
