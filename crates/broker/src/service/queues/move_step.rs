@@ -183,9 +183,7 @@ impl MoveStep<'_> {
             .service
             .now_ms()
             .saturating_sub(original.timestamp_ms.unwrap_or(0));
-        !queue.settings.holds_retention
-            && retention_ms
-                .is_some_and(|retention_ms| age_ms > retention_ms / 2 || queue.settings.ranking.orders_by_key)
+        !queue.settings.holds_retention && retention_ms.is_some_and(|retention_ms| age_ms > retention_ms / 2)
     }
 }
 
