@@ -37,8 +37,10 @@ fn encoded(method: &Method, path: &str) -> Option<String> {
     let segments: Vec<_> = rest.split('/').collect();
     let (name, end) = segments.split_at(match (start, &segments[..]) {
         (_, [.., ""]) => return None,
-        (QUEUES, [name @ .., "messages", _, _])
-        | (QUEUES, [name @ .., "receive" | "ack" | "messages" | "redrive" | "purge"])
+        (
+            QUEUES,
+            [name @ .., "messages", _, _] | [name @ .., "receive" | "ack" | "messages" | "redrive" | "purge"],
+        )
         | (GROUPS, [name @ .., "offsets"]) => name.len(),
         // No name takes a POST, so the action is misspelt.
         _ if method == Method::POST => return None,
