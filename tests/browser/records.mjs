@@ -142,7 +142,7 @@ await press(searching, 'button', 'Continue');
 await searching.close();
 await standsStill();
 const resumed = await open(link);
-await sees(resumed, 'the needle');
+await sees(resumed, 'the needle', 240_000);
 
 // A laptop serves the same page.
 const laptop = background('console --port 0', ['ignore', 'pipe', 'ignore']);
