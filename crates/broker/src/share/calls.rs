@@ -56,6 +56,9 @@ pub struct Read {
     pub content: Content,
     /// True if the leader first forgets which records its queues allowed it to delete (Q12).
     pub discards_holds: bool,
+    /// True to return no records. The read is *full* if its first span may have a committed record,
+    /// even behind an open transaction.
+    pub seeks_committed: bool,
 }
 
 impl Read {
@@ -69,6 +72,7 @@ impl Read {
             at_least_one: true,
             content: Content::Whole,
             discards_holds: false,
+            seeks_committed: false,
         }
     }
 }

@@ -8,16 +8,23 @@ use parking_lot::Mutex;
 use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_replica::{Conditions, IfForgotten};
+use tidelog_share::Span;
+use tidelog_share::dispatch::Coverage;
 use tidelog_share::scan::{Scan, ScanResult, ScanStart};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
-use tidelog_types::{ErrorCode, Isolation, Offset, RecordOffset, Refusal, TopicIdPartition};
+use tidelog_types::{
+    BatchKind, ErrorCode, Isolation, LeaderEpoch, Offset, RecordOffset, Refusal, TopicIdPartition,
+    TransactionOutcome,
+};
 use tokio::time::{Instant, timeout};
 
 use super::batches::{OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
 use super::calls::{Read, ReadResult};
 use super::scans::{Scans, log_of};
 use super::selection::Selection;
-use crate::partition::{Acks, DiskUse, OffsetQuery, Produce, ProduceOnce, ReplicaManager, id_window};
+use crate::partition::{
+    Acks, DiskUse, OffsetQuery, Partition, Produce, ProduceOnce, ReplicaManager, id_window,
+};
 use crate::validator::BatchValidator;
 
 /// Time that a call waits for this broker's metadata to reach the caller's.
@@ -93,6 +100,18 @@ impl Leader {
             self.replicas.discard_holds(id);
         }
         let log = log_of(&partition, epoch, None)?;
+        if let Some(span) = read.spans.first().filter(|_| read.seeks_committed) {
+            let is_full = self.may_have_committed(&partition, epoch, *span).await?;
+            let coverage = Coverage {
+                log_start: log.log_start,
+                until: span.first,
+                is_full,
+            };
+            return Ok(ReadResult {
+                records: Vec::new(),
+                coverage,
+            });
+        }
         let mut selection = Selection::new(read, log.log_start, log.high_watermark);
         let began = Instant::now();
         while let Some(span) = selection.wanted() {
@@ -128,6 +147,34 @@ impl Leader {
             }
         }
         Ok(selection.finish())
+    }
+
+    /// False if these offsets have neither a plain batch nor a commit. A long search gives true.
+    async fn may_have_committed(
+        &self,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        span: Span,
+    ) -> Result<bool, Refusal> {
+        let (mut next, began) = (span.first, Instant::now());
+        while next <= span.last && began.elapsed() < LONG_READ {
+            let _reader = self.opener.admit().await;
+            let data = partition
+                .read_range(epoch, next..span.last.next(), Isolation::Uncommitted, STEP_BYTES)
+                .await?;
+            if data.next_offset <= next {
+                break;
+            }
+            for bytes in data.batches {
+                match Batch::framed(bytes)?.info().kind {
+                    BatchKind::Transactional => {}
+                    BatchKind::Marker(marker) if marker.outcome == TransactionOutcome::Abort => {}
+                    BatchKind::Plain | BatchKind::Marker(_) => return Ok(true),
+                }
+            }
+            next = data.next_offset;
+        }
+        Ok(next <= span.last)
     }
 
     /// Appends a batch that a broker has built, and returns its base offset once it is replicated.

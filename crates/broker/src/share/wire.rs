@@ -229,6 +229,7 @@ fn read_to(read: &Read) -> peer::ShareRead {
         at_least_one: read.at_least_one,
         content: content.into(),
         discards_holds: read.discards_holds,
+        seeks_committed: read.seeks_committed,
     }
 }
 
@@ -247,6 +248,7 @@ fn read_from(read: peer::ShareRead) -> Option<Read> {
         max_bytes: read.max_bytes.try_into().ok()?,
         at_least_one: read.at_least_one,
         discards_holds: read.discards_holds,
+        seeks_committed: read.seeks_committed,
     })
 }
 

@@ -68,12 +68,24 @@ async fn purge_behind_a_transaction(client: &Client) -> Result<()> {
     let queue = Queue::create(client, "purged", &[]).await?;
     let mut producer = client.transactions("purged").timeout(HOUR).build().await?;
     let mut transaction = producer.begin().await?;
-    transaction.send(Record::to("purged").value("aborted")).await?;
-    queue.send(&["purged"]).await?;
-    queue.admin.purge_queue("purged").await?;
-    transaction.send(Record::to("purged").value("aborted")).await?;
-    queue.send(&["new"]).await?;
+    transaction.send(Record::to("purged").value("open")).await?;
+    queue.send(&["behind"]).await?;
+    let error = queue
+        .admin
+        .purge_queue("purged")
+        .await
+        .err()
+        .context("no refusal")?;
+    ensure!(
+        error.to_string().contains("behind an open transaction"),
+        "{error}"
+    );
     transaction.abort().await?;
+    wait::until("the purge", TIMEOUT, async || {
+        Ok(queue.admin.purge_queue("purged").await?)
+    })
+    .await?;
+    queue.send(&["new"]).await?;
     assert_eq!(queue.next(HOUR).await?.record.value.as_deref(), Some(&b"new"[..]));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Creates, alters, purges and deletes queues.
+//! Creates, alters and deletes queues.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,11 @@ use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueSettings};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::printable::is_printable;
-use tidelog_types::{ErrorCode, GroupId, Isolation, PartitionRegistration, QueueId, Refusal, TopicName};
+use tidelog_types::{ErrorCode, GroupId, PartitionRegistration, QueueId, Refusal, TopicName};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::describe::unanswered;
-use super::{PATIENCE, QueueService, authorize_topics, invalid, topics_of};
+use super::{QueueService, invalid, topics_of};
 use crate::service::access::Operation;
 use crate::service::change::change;
 use crate::service::topics::{ConfigChanges, NewTopic};
@@ -367,47 +366,6 @@ impl QueueService {
         .await?;
         tracing::info!(%caller, queue = name.as_str(), "queue deleted");
         Ok(())
-    }
-
-    /// Finishes every record that the queue's topics have now, or with `is_preview` only counts the
-    /// unfinished ones. Returns their number.
-    pub async fn purge(&self, caller: &Caller, name: &GroupId, is_preview: bool) -> Result<u64, Refusal> {
-        let (image, queue) = self.find(caller, Operation::Delete, name)?;
-        authorize_topics(caller, Operation::Describe, &image, &queue)?;
-        if let Some(topic) = topics_of(&image, &queue).find(|topic| topic.deletion.is_some()) {
-            let text = format!(
-                "queue \"{name}\" was not purged, because its topic {} is deleted; restore the topic, or \
-                 delete the queue",
-                topic.name
-            );
-            return Err(invalid(text));
-        }
-        // Records that wait behind an open transaction must not come afterwards.
-        let readable = self
-            .readable_with(Isolation::Uncommitted, &image, &[&queue], PATIENCE)
-            .await;
-        if let Some(partition) = unanswered(&image, &queue, &readable) {
-            let text = format!(
-                "queue \"{name}\" was not purged, because the leader of {partition} did not answer; retry, \
-                 and check the cluster's health"
-            );
-            return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
-        }
-        if !queue.settings.filter.is_empty() {
-            self.catch_up(&queue, &readable).await;
-        }
-        if is_preview {
-            let counts = self.counts(&queue, &readable, PATIENCE).await?;
-            return Ok(counts.available + counts.acquired + counts.delayed + counts.dead);
-        }
-        let ends = readable
-            .into_iter()
-            .map(|(partition, offsets)| (partition, offsets.end));
-        let Reply::Changed(records) = self.decide(queue.id, Request::Purge(ends.collect())).await? else {
-            return Err(unexpected());
-        };
-        tracing::info!(%caller, queue = name.as_str(), records, "queue purged");
-        Ok(records)
     }
 }
 

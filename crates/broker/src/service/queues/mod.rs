@@ -4,7 +4,8 @@
 //!
 //! - [`work`]: polls and streams of workers
 //! - `acknowledge`: their verdicts
-//! - [`manage`]: creates, alters, purges and deletes queues
+//! - [`manage`]: creates, alters and deletes queues
+//! - `purge`: empties them
 //! - [`describe`]: counts, for people and for metrics
 //! - [`inspect`]: the state of single records, and the list of dead ones
 //! - [`redrive`]: gives dead records new attempts
@@ -25,6 +26,7 @@ pub mod manage;
 mod move_step;
 pub mod moves;
 mod originals;
+mod purge;
 pub mod redrive;
 pub mod send;
 mod share_groups;

@@ -1,0 +1,118 @@
+//! Empties a queue.
+//!
+//! A purge moves the queue's start. It must not pass an open transaction, whose records are not
+//! sent yet, and it must not leave the committed records behind one. So it waits for that to end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::queue::QueueImage;
+use tidelog_share::{Reply, Request, Span};
+use tidelog_types::{ErrorCode, GroupId, Isolation, Refusal};
+use tokio::time::{Instant, sleep};
+
+use super::describe::unanswered;
+use super::{PATIENCE, QueueService, Readable, authorize_topics, invalid, topics_of};
+use crate::service::Caller;
+use crate::service::access::Operation;
+use crate::share::calls::{Read, unexpected};
+
+/// Time for which a purge waits for transactions, and the pause between two looks.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(250);
+
+impl QueueService {
+    /// Finishes every record that the queue's topics have now, or with `is_preview` only counts the
+    /// unfinished ones. Returns their number.
+    pub async fn purge(&self, caller: &Caller, name: &GroupId, is_preview: bool) -> Result<u64, Refusal> {
+        let (image, queue) = self.find(caller, Operation::Delete, name)?;
+        authorize_topics(caller, Operation::Describe, &image, &queue)?;
+        if let Some(topic) = topics_of(&image, &queue).find(|topic| topic.deletion.is_some()) {
+            let text = format!(
+                "queue \"{name}\" was not purged, because its topic {} is deleted; restore the topic, or \
+                 delete the queue",
+                topic.name
+            );
+            return Err(invalid(text));
+        }
+        let readable = self.purgeable(&image, &queue).await?;
+        if !queue.settings.filter.is_empty() {
+            self.catch_up(&queue, &readable).await;
+        }
+        if is_preview {
+            let counts = self.counts(&queue, &readable, PATIENCE).await?;
+            return Ok(counts.available + counts.acquired + counts.delayed + counts.dead);
+        }
+        let ends = readable
+            .into_iter()
+            .map(|(partition, offsets)| (partition, offsets.end));
+        let Reply::Changed(records) = self.decide(queue.id, Request::Purge(ends.collect())).await? else {
+            return Err(unexpected());
+        };
+        tracing::info!(%caller, queue = name.as_str(), records, "queue purged");
+        Ok(records)
+    }
+
+    /// Returns offsets that cover all records which are committed now, and no open transaction.
+    async fn purgeable(&self, image: &ClusterImage, queue: &Arc<QueueImage>) -> Result<Readable, Refusal> {
+        let whole = self.logs_to_purge(Isolation::Uncommitted, image, queue).await?;
+        let deadline = Instant::now() + TRANSACTION_WAIT;
+        loop {
+            let stable = self.logs_to_purge(Isolation::Committed, image, queue).await?;
+            if !self.has_committed_between(&stable, &whole).await? {
+                return Ok(stable);
+            }
+            if Instant::now() >= deadline {
+                return Err(invalid(format!(
+                    "queue \"{}\" was not purged, because some of its records wait behind an open transaction, \
+                     and would come afterwards; retry when that has ended, or see `tidelog transaction list`",
+                    queue.name
+                )));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn logs_to_purge(
+        &self,
+        isolation: Isolation,
+        image: &ClusterImage,
+        queue: &Arc<QueueImage>,
+    ) -> Result<Readable, Refusal> {
+        let logs = self.readable_with(isolation, image, &[queue], PATIENCE).await;
+        let Some(partition) = unanswered(image, queue, &logs) else {
+            return Ok(logs);
+        };
+        let text = format!(
+            "queue \"{}\" was not purged, because the leader of {partition} did not answer; retry, and check \
+             the cluster's health",
+            queue.name
+        );
+        Err(Refusal::new(ErrorCode::LeaderNotAvailable, text))
+    }
+
+    async fn has_committed_between(&self, stable: &Readable, whole: &Readable) -> Result<bool, Refusal> {
+        for (id, log) in stable {
+            let Some(end) = whole.get(id).map(|all| all.end).filter(|end| log.end < *end) else {
+                continue;
+            };
+            let read = Read {
+                seeks_committed: true,
+                ..Read::new(*id, vec![Span::new(log.end, end - 1)], 0)
+            };
+            if self
+                .shared
+                .dispatcher
+                .leaders()
+                .read(read)
+                .await?
+                .coverage
+                .is_full
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
