@@ -32,7 +32,7 @@ pub(super) async fn judge(programs: &Programs, [tidelog, kafka]: &[Site; 2], lib
         check(programs, library, tidelog, topic).await?;
         match check(programs, library, kafka, topic).await {
             Err(error) if WRONG_AT_KAFKA.contains(&library) => {
-                println!("  a known fault of {library}: {error:#}")
+                println!("  a known fault of {library}: {error:#}");
             }
             result => result?,
         }
