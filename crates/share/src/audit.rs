@@ -1,4 +1,4 @@
-//! Finds the open records that a trim, retention or compaction has deleted (S12).
+//! Finds the open records that a trim, retention or compaction has deleted (W12).
 //!
 //! A hand-out notices a missing record, and a scan notices a new log start. Delayed and dead
 //! records get no hand-out, and an idle or full partition gets no scan. So the coordinator asks.

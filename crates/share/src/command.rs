@@ -67,7 +67,7 @@ pub enum Request {
     /// Replies with [`Reply::Acknowledged`]. Each entry succeeds or fails by itself.
     Acknowledge(Vec<Acknowledgement>),
     /// Ends the session `old` and its wait. With `new`, that session gets the records in `held`,
-    /// and the others were never seen (S5). Without it, all are released. If `new` is a
+    /// and the others were never seen (W5). Without it, all are released. If `new` is a
     /// [`SessionId::successor`], the sessions of earlier attempts end too. Replies with
     /// [`Reply::Changed`].
     Resume {
@@ -113,7 +113,7 @@ pub enum Request {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquire {
     pub session: SessionId,
-    /// A repeated request has the same grant, and gets the same records (S9).
+    /// A repeated request has the same grant, and gets the same records (W9).
     pub grant: Grant,
     pub max_records: u32,
     /// `None` means the queue's lock duration.
@@ -125,7 +125,7 @@ pub struct Acquire {
     pub actor: Option<Arc<Actor>>,
     /// If set, only these records may be granted. Each partition appears once, in order.
     pub only: Option<Vec<(TopicIdPartition, Span)>>,
-    /// If set, the wait ends once the queue has scanned up to these offsets, or cannot (S11).
+    /// If set, the wait ends once the queue has scanned up to these offsets, or cannot (W11).
     pub catch_up: Option<Vec<(TopicIdPartition, Offset)>>,
     /// True if a queue with order per key may grant several records of one key. The worker must
     /// then handle them in order.
@@ -156,11 +156,11 @@ pub enum Outcome {
     Reject { reason: Option<Arc<str>> },
     /// The lock begins again, with this duration or else the queue's.
     Renew { lock: Option<Duration> },
-    /// The worker never saw the record, so the delivery does not count (S5).
+    /// The worker never saw the record, so the delivery does not count (W5).
     Unused,
-    /// Like `Unused`, because the partition could not be read (S10).
+    /// Like `Unused`, because the partition could not be read (W10).
     Unread,
-    /// The offset has no record any more (S8).
+    /// The offset has no record any more (W8).
     Missing,
 }
 
@@ -199,7 +199,7 @@ pub enum Task {
     Clean(TopicIdPartition),
     /// Marks records dead that have used up their deliveries or their time.
     Expire(TopicIdPartition),
-    /// Removes the oldest dead records of a full list (S7).
+    /// Removes the oldest dead records of a full list (W7).
     MakeRoom(TopicIdPartition),
     /// Releases the records that deleted users have locked.
     Revoke(TopicIdPartition),

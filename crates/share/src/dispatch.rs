@@ -17,7 +17,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// True if an offset that the read did not return has no record (S8).
+    /// True if an offset that the read did not return has no record (W8).
     pub fn proves_missing(self, offset: Offset) -> bool {
         offset < self.until.max(self.log_start) || mutant::is_on(Mutant::AcceptUnread)
     }

@@ -6,11 +6,11 @@ use tidelog_types::{Offset, QueueId, TopicIdPartition};
 
 use crate::limits::MAX_RESUME_ATTEMPTS;
 
-/// Names one hand-out of records. The dispatcher draws it at random (S2).
+/// Names one hand-out of records. The dispatcher draws it at random (W2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Grant(pub u64);
 
-/// The owner of locks: one poll, or one stream of a worker (S3). The dispatcher draws it at random.
+/// The owner of locks: one poll, or one stream of a worker (W3). The dispatcher draws it at random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 

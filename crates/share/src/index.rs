@@ -124,7 +124,7 @@ impl Index {
     }
 
     /// Returns the end of a record's lock or delay. A lock that has ended is followed by the
-    /// back-off, like a release. That takes no write, and the receipt stays good (S2).
+    /// back-off, like a release. That takes no write, and the receipt stays good (W2).
     pub(crate) fn hidden_until(&self, state: &State) -> Duration {
         let visible = state.visible;
         let has_lapsed = state.holder.is_some() && visible.at_ms > 0 && visible.monotonic <= self.now;

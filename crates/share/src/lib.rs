@@ -26,25 +26,25 @@
 //! - [`dispatch`]: compares what was granted with what was read
 //! - `receipt`: the text by which a worker names a delivery
 //!
-//! # Rules
+//! # Rules of work
 //!
-//! - S1: A scan counts only if it begins at `end`. `end` goes back only on an operator's request,
+//! - W1: A scan counts only if it begins at `end`. `end` goes back only on an operator's request,
 //!   or if leader epochs show that the log diverged.
-//! - S2: A receipt is good until its record is given back or granted again, even after its lock has
+//! - W2: A receipt is good until its record is given back or granted again, even after its lock has
 //!   ended. Accepting twice is a success.
-//! - S3: Locks belong to a session. One that ends late cannot release what its worker got since.
-//! - S4: A record's last repetition goes alone to a session that holds nothing else, so that a
+//! - W3: Locks belong to a session. One that ends late cannot release what its worker got since.
+//! - W4: A record's last repetition goes alone to a session that holds nothing else, so that a
 //!   record that kills its worker takes no other along.
-//! - S5: A delivery that no worker saw does not count.
-//! - S6: A lock never ends early, not even if the next coordinator's clock is two minutes ahead.
+//! - W5: A delivery that no worker saw does not count.
+//! - W6: A lock never ends early, not even if the next coordinator's clock is two minutes ahead.
 //!   The one exception is the deletion of its user.
-//! - S7: Dead records stay in the list until they are copied. Only a full list drops the oldest,
+//! - W7: Dead records stay in the list until they are copied. Only a full list drops the oldest,
 //!   and only without a dead-letter topic and a hold.
-//! - S8: An offset counts as having no record only if a read covered it.
-//! - S9: A repeated request for records gets the same ones.
-//! - S10: A partition that has no leader, or just failed a read, is passed over.
-//! - S11: An empty poll can first wait for the scans to reach the leaders' high watermarks.
-//! - S12: A record that the log no longer has leaves the list, even if it is delayed or dead.
+//! - W8: An offset counts as having no record only if a read covered it.
+//! - W9: A repeated request for records gets the same ones.
+//! - W10: A partition that has no leader, or just failed a read, is passed over.
+//! - W11: An empty poll can first wait for the scans to reach the leaders' high watermarks.
+//! - W12: A record that the log no longer has leaves the list, even if it is delayed or dead.
 //!
 //! # Invariants
 //!

@@ -18,9 +18,9 @@ pub const MAX_REASON_BYTES: usize = 256;
 pub const RESUME_WINDOW: Duration = Duration::from_secs(5);
 /// Maximum number of attempts to resume one session.
 pub const MAX_RESUME_ATTEMPTS: u32 = 65_535;
-/// Largest difference between two brokers' clocks that locks allow for (S6), in milliseconds.
+/// Largest difference between two brokers' clocks that locks allow for (W6), in milliseconds.
 pub const CLOCK_SKEW_MS: i64 = 120_000;
-/// Time for which a partition is passed over after a failed read (S10).
+/// Time for which a partition is passed over after a failed read (W10).
 pub const UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of entries that one decision changes in bulk, which keeps it within one batch.
 pub(crate) const STEP_ENTRIES: usize = 2000;

@@ -34,7 +34,7 @@ pub(crate) enum Attempt {
     First,
     /// After this one, at least one delivery is left.
     Repeat,
-    /// The last repetition (S4). Tenants do not matter for it, so its lanes are those of tenant 0.
+    /// The last repetition (W4). Tenants do not matter for it, so its lanes are those of tenant 0.
     Last,
 }
 

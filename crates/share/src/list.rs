@@ -143,7 +143,7 @@ impl List {
         })
     }
 
-    /// True if the session works on the last repetition of a record (S4).
+    /// True if the session works on the last repetition of a record (W4).
     pub(crate) fn holds_last_chance(&self, session: SessionId) -> bool {
         let keys = (session, Offset::ZERO)..=(session, Offset::MAX);
         self.index.last_holders.range(keys).next().is_some()
@@ -159,7 +159,7 @@ impl List {
 
     /// True if delivering these records to their holder would break their key's order, because
     /// an older one of the key has gone to another worker (Q7). Their own lock proves nothing, nor
-    /// does that of a newer record: one that had ended may run again after a failover (S6).
+    /// does that of a newer record: one that had ended may run again after a failover (W6).
     pub(crate) fn is_overtaken(&self, span: Span, state: &State) -> bool {
         let Some(key) = self.index.key(span.last, state) else {
             return false;

@@ -32,7 +32,7 @@ pub(crate) struct Partition {
     pub(crate) copy: Job,
     /// Dead records that the dead-letter topic refused, and the time at which they are tried again.
     pub(crate) refused_copies: (BTreeSet<Offset>, Duration),
-    /// The end of the pause after a failed read (S10).
+    /// The end of the pause after a failed read (W10).
     pub(crate) unread_until: Option<Duration>,
 }
 

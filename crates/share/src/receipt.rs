@@ -16,7 +16,7 @@ use crate::ids::{Grant, Span};
 const PREFIX: char = 'r';
 const BYTES: usize = 56;
 
-/// Names a record and the hand-out that brought it (S2). It is no right: the caller needs the
+/// Names a record and the hand-out that brought it (W2). It is no right: the caller needs the
 /// rights on the queue and the topic as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {

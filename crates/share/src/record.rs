@@ -84,7 +84,7 @@ pub struct State {
     /// The last hand-out. It stays after a release, so that repeating the release is no error.
     pub grant: Option<Grant>,
     /// The session that got the last hand-out, until it gives the record back. It stays after the
-    /// lock has ended (S2).
+    /// lock has ended (W2).
     pub holder: Option<SessionId>,
     /// The holder's user.
     pub actor: Option<Arc<Actor>>,
@@ -158,7 +158,7 @@ impl Visibility {
     }
 
     /// Translates a stored time to this coordinator's clock. A lock or delay runs until its stored
-    /// time plus the largest clock skew, but at most for its whole length (S6).
+    /// time plus the largest clock skew, but at most for its whole length (W6).
     pub(crate) fn resume(&mut self, now: Now) {
         self.monotonic = if mutant::is_on(Mutant::ForgetStoredTimes) {
             Duration::ZERO

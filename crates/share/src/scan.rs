@@ -60,7 +60,7 @@ pub enum ScanStart {
 pub struct ScanResult {
     /// The offset that was asked for, or the one that was looked up.
     pub from: Offset,
-    /// The queue's new end. It is below `from` only if the log has diverged (S1).
+    /// The queue's new end. It is below `from` only if the log has diverged (W1).
     pub next: Offset,
     pub log_start: Offset,
     pub high_watermark: Offset,

@@ -79,7 +79,7 @@ impl Queue {
         })
     }
 
-    /// True if a poll waits until the queue has scanned more of this partition (S11).
+    /// True if a poll waits until the queue has scanned more of this partition (W11).
     pub(crate) fn is_awaited(&self, id: TopicIdPartition, partition: &Partition) -> bool {
         let waiters = self.waiters.catching_up();
         let mut ends = waiters.flat_map(|waiter| waiter.acquire.catch_up.iter().flatten());

@@ -98,7 +98,7 @@ impl Dispatcher {
         tokio::spawn(async move { drop(stop.run_until_cancelled(work).await) })
     }
 
-    /// Ends the wait of an `Acquire`, and gives back what it has got (S5).
+    /// Ends the wait of an `Acquire`, and gives back what it has got (W5).
     async fn cancel(&self, queue: QueueId, acquire: Acquire) {
         let grant = acquire.grant;
         let repeating = self
@@ -168,7 +168,7 @@ pub struct Resumption<T> {
     pub held: Vec<T>,
 }
 
-/// The owner of locks (S3). Dropping it gives back the records that were acquired and not read.
+/// The owner of locks (W3). Dropping it gives back the records that were acquired and not read.
 pub struct Session {
     dispatcher: Dispatcher,
     queue: QueueId,
@@ -245,7 +245,7 @@ impl Session {
         }
     }
 
-    /// Asks for records. Until [`Self::read`] has returned them, each call gets the same ones (S9).
+    /// Asks for records. Until [`Self::read`] has returned them, each call gets the same ones (W9).
     /// Cancel-safe.
     pub async fn acquire(&mut self, demand: Demand, patience: Duration) -> Result<Handout, Refusal> {
         let grant = *self.open_grant.get_or_insert_with(|| Grant(rand::random()));

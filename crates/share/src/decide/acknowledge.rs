@@ -209,7 +209,7 @@ impl Builder<'_> {
     }
 }
 
-/// Checks a receipt against the record's state (S2). Returns false for a repetition of an
+/// Checks a receipt against the record's state (W2). Returns false for a repetition of an
 /// acknowledgement that has taken effect.
 fn is_to_change(one: &Acknowledgement, span: Span, state: &State) -> Result<bool, Refusal> {
     let is_own =

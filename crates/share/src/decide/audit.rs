@@ -1,4 +1,4 @@
-//! Starts audits, and drops the records that they found missing (S12).
+//! Starts audits, and drops the records that they found missing (W12).
 
 use tidelog_types::TopicIdPartition;
 

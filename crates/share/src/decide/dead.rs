@@ -42,7 +42,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Drops the oldest dead records of a full list (S7).
+    /// Drops the oldest dead records of a full list (W7).
     pub(super) fn make_room(&mut self, id: TopicIdPartition) {
         let Some(partition) = self.partition(id) else {
             return;

@@ -19,7 +19,7 @@ use crate::report::Hindrance;
 use crate::waiters::Waiter;
 
 impl Builder<'_> {
-    /// Repeats an earlier hand-out (S9), or lets the worker wait.
+    /// Repeats an earlier hand-out (W9), or lets the worker wait.
     pub(super) fn acquire(
         &mut self,
         settings: &QueueSettings,
@@ -143,7 +143,7 @@ impl Builder<'_> {
         }
     }
 
-    /// True if no scan is to be expected for the records that the request knows of (S11).
+    /// True if no scan is to be expected for the records that the request knows of (W11).
     fn has_caught_up(&self, settings: &QueueSettings, acquire: &Acquire) -> bool {
         let at = self.context.at;
         acquire.catch_up.iter().flatten().all(|(id, end)| {
@@ -197,7 +197,7 @@ impl Builder<'_> {
     }
 
     /// Returns how many records each waiter holds that could take a last repetition. If all hold
-    /// some, also returns the one that holds fewest: it gets nothing until it is empty (S4).
+    /// some, also returns the one that holds fewest: it gets nothing until it is empty (W4).
     fn loads(&self, stock: &Stock<'_>) -> (BTreeMap<SessionId, u64>, Option<SessionId>) {
         if !stock.has_last_chances() {
             return (BTreeMap::new(), None);

@@ -132,7 +132,7 @@ impl Builder<'_> {
             leader_epoch: None,
             known_at: at.metadata_index,
         });
-        // S1: the end has moved since the scan began.
+        // W1: the end has moved since the scan began.
         if (found.from != old.end && !is_anywhere) || partition.has_void_entries() {
             return;
         }

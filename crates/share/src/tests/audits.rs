@@ -1,4 +1,4 @@
-//! Records that the log loses while they wait (S12).
+//! Records that the log loses while they wait (W12).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -51,7 +51,7 @@ impl Model {
         if known.holder != Some(got.grant) {
             return;
         }
-        assert!(is_done, "S2: {offset}");
+        assert!(is_done, "W2: {offset}");
         (known.holder, known.not_before) = (None, now);
         match outcome {
             Outcome::Accept => known.is_accepted = true,

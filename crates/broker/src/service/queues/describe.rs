@@ -351,7 +351,7 @@ impl QueueService {
     }
 
     /// Waits a moment for the queue to scan these offsets, because only a scan shows which records
-    /// match its filter (S11).
+    /// match its filter (W11).
     pub(super) async fn catch_up(&self, queue: &QueueImage, readable: &Readable) {
         let demand = Demand {
             wait: TIMEOUT / 2,

@@ -24,7 +24,7 @@ use crate::share::dispatcher::Session;
 
 /// Longest wait of a poll.
 pub const MAX_WAIT: Duration = Duration::from_secs(30);
-/// Time that the queue gets to catch up with its leaders for a short poll (S11). A poll that waits
+/// Time that the queue gets to catch up with its leaders for a short poll (W11). A poll that waits
 /// this long by itself needs no such step.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// Time for which a worker's request is repeated before it fails.
