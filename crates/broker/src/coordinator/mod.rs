@@ -18,6 +18,7 @@
 //! - `runtime`: the shards of one kind, and the handles to them
 //! - `reply`: carries replies to waiting callers
 //! - `leader`: finds the broker that coordinates a partition
+//! - `router`, `retry`: take a call to that broker, and repeat it
 //! - `actors`, `partition_sets`: parts of the stored records
 //! - `shard`, `load`: the shard task
 //! - `log`: a shard's interface to the replicated log
@@ -34,6 +35,8 @@ pub mod memory_log;
 pub(crate) mod partition_sets;
 mod replica_log;
 mod reply;
+mod retry;
+mod router;
 mod runtime;
 mod shard;
 
@@ -43,4 +46,6 @@ pub use list::{Coordinators, Host};
 pub use log::{ReadRecords, StateLog};
 pub use replica_log::ReplicaLog;
 pub use reply::{PendingReply, ReplySender, Waiters};
+pub(crate) use retry::Backoff;
+pub(crate) use router::{Reach, Route, RouteFailure, Router};
 pub use runtime::{Runtime, ShardHandle};

@@ -279,7 +279,7 @@ pub trait CopyRights: Send + Sync {
 /// Copies dead records, and returns the command that reports the result.
 pub(super) async fn copy(leaders: &PartitionLeaders, rights: &dyn CopyRights, job: DeadLetters) -> Command {
     let mut progress = Progress::default();
-    let image = leaders.metadata.image();
+    let image = leaders.brokers.metadata.image();
     if let Err(error) = progress.copy_all(leaders, rights, &image, &job).await {
         let tried: BTreeSet<_> = progress.copies.iter().map(|(offset, _)| *offset).collect();
         let rest = job.letters.iter().map(|letter| letter.offset);

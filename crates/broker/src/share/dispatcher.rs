@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::acknowledgements::Acknowledgements;
 pub use super::acknowledgements::Failures;
+use super::brokers::Brokers;
 use super::calls::{QueueRecord, Read, ReadResult, unexpected};
 use super::coordinators::QueueCoordinators;
 use super::leaders::PartitionLeaders;
@@ -58,6 +59,10 @@ impl Dispatcher {
             replicas,
             stop,
         }))
+    }
+
+    pub(crate) fn brokers(&self) -> &Brokers {
+        &self.0.leaders.brokers
     }
 
     pub fn coordinators(&self) -> &QueueCoordinators {

@@ -56,7 +56,7 @@ impl Jobs {
     }
 
     fn log_loss(&self, place: Place, records: u64) {
-        let image = self.leaders.metadata.image();
+        let image = self.leaders.brokers.metadata.image();
         let queue = image.queues.get(&place.queue);
         let Some((queue, topic)) = queue.zip(image.topic(place.partition.topic_id)) else {
             return;

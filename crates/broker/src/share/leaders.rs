@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_share::Span;
 use tidelog_share::command::AuditResult;
@@ -11,9 +10,9 @@ use tidelog_share::scan::{Scan, ScanResult};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::timeout;
 
+use super::brokers::Brokers;
 use super::calls::{Answer, Call, Content, QueueRecord, Read, ReadResult, unexpected};
-use super::leader::{Leader, PUBLISH_TIMEOUT};
-use super::link::Links;
+use super::leader::PUBLISH_TIMEOUT;
 use super::scans::MAX_SCAN_WAIT;
 use crate::partition::id_window;
 
@@ -23,40 +22,25 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The leaders of all partitions. Cheap to clone.
 #[derive(Clone)]
 pub struct PartitionLeaders {
-    pub(super) metadata: Metadata,
-    pub(super) local: Arc<Leader>,
-    pub(super) links: Arc<Links>,
+    pub(super) brokers: Arc<Brokers>,
 }
 
 impl PartitionLeaders {
     pub(super) async fn scan(&self, scan: Scan) -> Result<ScanResult, Refusal> {
-        let leader = scan.leader;
-        let scanning = async {
-            if scan.leader == self.metadata.broker() {
-                return self.local.scan(scan).await;
-            }
-            match self.links.call(scan.leader, Call::Scan(scan)).await? {
-                Answer::Scan(found) => Ok(found),
-                _ => Err(unexpected()),
-            }
-        };
-        within(MAX_SCAN_WAIT, leader, scanning).await
+        match self.call(scan.leader, Call::Scan(scan), MAX_SCAN_WAIT).await? {
+            Answer::Scan(found) => Ok(found),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Reads records at the partition's current leader.
     pub async fn read(&self, mut read: Read) -> Result<ReadResult, Refusal> {
         let leader;
         (leader, read.leader_epoch) = self.leader_of(read.partition)?;
-        let reading = async {
-            if leader == self.metadata.broker() {
-                return self.local.read(read).await;
-            }
-            match self.links.call(leader, Call::Read(read)).await? {
-                Answer::Read(found) => Ok(found),
-                _ => Err(unexpected()),
-            }
-        };
-        within(Duration::ZERO, leader, reading).await
+        match self.call(leader, Call::Read(read), Duration::ZERO).await? {
+            Answer::Read(found) => Ok(found),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Finds the log start, and the offsets among these that have no record.
@@ -108,16 +92,13 @@ impl PartitionLeaders {
     /// batch may be stored.
     pub async fn publish(&self, partition: TopicIdPartition, batch: Batch) -> Result<Offset, Refusal> {
         let ((leader, _), batch) = (self.leader_of(partition)?, batch.into_bytes());
-        let publishing = async {
-            if leader == self.metadata.broker() {
-                return self.local.publish(partition, batch).await;
-            }
-            match self.links.call(leader, Call::Publish(partition, batch)).await? {
-                Answer::Publish(offset) => Ok(offset),
-                _ => Err(unexpected()),
-            }
-        };
-        within(PUBLISH_TIMEOUT, leader, publishing).await
+        match self
+            .call(leader, Call::Publish(partition, batch), PUBLISH_TIMEOUT)
+            .await?
+        {
+            Answer::Publish(offset) => Ok(offset),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Like [`Self::publish`], but returns the offset of each record.
@@ -140,35 +121,25 @@ impl PartitionLeaders {
         batch: Batch,
     ) -> Result<Vec<RecordOffset>, Refusal> {
         let ((leader, _), batch) = (self.leader_of(partition)?, batch.into_bytes());
-        let publishing = async {
-            if leader == self.metadata.broker() {
-                return self.local.publish_once(partition, batch).await;
-            }
-            match self
-                .links
-                .call(leader, Call::PublishOnce(partition, batch))
-                .await?
-            {
-                Answer::PublishOnce(records) => Ok(records),
-                _ => Err(unexpected()),
-            }
-        };
         let has_window = || {
-            !id_window(&self.metadata.image(), partition.topic_id)
+            !id_window(&self.brokers.metadata.image(), partition.topic_id)
                 .length
                 .is_zero()
         };
-        match within(PUBLISH_TIMEOUT, leader, publishing).await {
+        let call = Call::PublishOnce(partition, batch);
+        match self.call(leader, call, PUBLISH_TIMEOUT).await {
+            Ok(Answer::PublishOnce(records)) => Ok(records),
+            Ok(_) => Err(unexpected()),
             Err(error) if error.code == ErrorCode::InvalidConfig && has_window() => {
                 let text = format!("broker {leader}, the partition's leader, has outdated metadata; retry");
                 Err(Refusal::new(ErrorCode::LeaderNotAvailable, text))
             }
-            result => result,
+            Err(error) => Err(error),
         }
     }
 
     fn leader_of(&self, partition: TopicIdPartition) -> Result<(BrokerId, LeaderEpoch), Refusal> {
-        let image = self.metadata.image();
+        let image = self.brokers.metadata.image();
         let found = image.partition(partition);
         found
             .and_then(|found| Some((found.leader?, found.leader_epoch)))
@@ -183,16 +154,14 @@ impl PartitionLeaders {
                 Refusal::new(ErrorCode::LeaderNotAvailable, text)
             })
     }
-}
 
-async fn within<T>(
-    wait: Duration,
-    leader: BrokerId,
-    call: impl Future<Output = Result<T, Refusal>>,
-) -> Result<T, Refusal> {
-    timeout(wait + TIMEOUT, call).await.unwrap_or_else(|_| {
-        let text =
-            format!("broker {leader}, the partition's leader, did not answer in time; check its health");
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
-    })
+    /// Makes a call that itself waits for up to `wait`.
+    async fn call(&self, leader: BrokerId, call: Call, wait: Duration) -> Result<Answer, Refusal> {
+        let calling = self.brokers.call(leader, call);
+        timeout(wait + TIMEOUT, calling).await.unwrap_or_else(|_| {
+            let text =
+                format!("broker {leader}, the partition's leader, did not answer in time; check its health");
+            Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        })
+    }
 }

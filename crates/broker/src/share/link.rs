@@ -105,7 +105,7 @@ impl Link {
         broker: BrokerId,
         calls: mpsc::Receiver<ShareCall>,
     ) -> Result<(), Status> {
-        let channel = peers.channel(broker, Lane::Queues);
+        let channel = peers.channel(broker, Lane::Coordinators);
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         let mut client = SharesClient::new(channel).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES);
         let mut answers = client.link(ReceiverStream::new(calls)).await?.into_inner();

@@ -18,17 +18,20 @@
 //!
 //! Between them:
 //! - [`calls`]: the calls and their answers
-//! - [`coordinators`], [`leaders`]: make a call at this broker or another
+//! - [`coordinators`], [`leaders`], `groups`: make them, by the role that answers
+//! - `brokers`: takes a call to this broker or another
 //! - `link`, `peer`, `wire`: the stream between two brokers, its service, and its messages
 //! - `start`: puts all together
 
 mod acknowledgements;
 mod batches;
+mod brokers;
 pub mod calls;
 pub(crate) mod codec;
 pub mod coordinators;
 pub mod dead_letters;
 pub mod dispatcher;
+mod groups;
 mod holds;
 mod jobs;
 mod kind;

@@ -21,10 +21,11 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::brokers::Brokers;
 use super::calls::{Answer, Call};
-use super::coordinators::QueueCoordinators;
-use super::leader::Leader;
+use super::kind::QueueKind;
 use super::wire;
+use crate::coordinator::Router;
 
 /// Maximum number of unsent answers of one stream.
 const MAX_UNSENT_ANSWERS: usize = 256;
@@ -36,8 +37,8 @@ type Answers = mpsc::Sender<Result<ShareAnswer, Status>>;
 /// The service of the peer listener. Cheap to clone.
 #[derive(Clone)]
 pub struct ShareService {
-    pub(super) coordinators: QueueCoordinators,
-    pub(super) leader: Arc<Leader>,
+    pub(super) router: Router<QueueKind>,
+    pub(super) brokers: Arc<Brokers>,
     /// Ends every stream.
     pub(super) stop: CancellationToken,
 }
@@ -100,36 +101,20 @@ impl ShareService {
         // The other broker has stopped or died. Its workers must not be granted further records.
         for (partition, queue, session) in waits.into_values() {
             let _ = self
-                .coordinators
-                .enqueue_here(partition, queue, end_of_wait(session))
+                .router
+                .enqueue_here(partition, (queue, end_of_wait(session)))
                 .await;
         }
     }
 
     /// Does the part of a call that must keep the stream's order, and returns the rest.
     async fn begin(&self, call: Call) -> BoxFuture<'static, Result<Answer, Refusal>> {
-        let leader = Arc::clone(&self.leader);
         match call {
             Call::Decide(partition, queue, request) => {
-                let reply = self.coordinators.enqueue_here(partition, queue, request).await;
+                let reply = self.router.enqueue_here(partition, (queue, request)).await;
                 async move { reply?.wait().await.map(Answer::Decision) }.boxed()
             }
-            Call::Scan(scan) => async move { leader.scan(scan).await.map(Answer::Scan) }.boxed(),
-            Call::Read(read) => async move { leader.read(read).await.map(Answer::Read) }.boxed(),
-            Call::Publish(to, batch) => {
-                async move { leader.publish(to, batch).await.map(Answer::Publish) }.boxed()
-            }
-            Call::PublishOnce(to, batch) => {
-                async move { leader.publish_once(to, batch).await.map(Answer::PublishOnce) }.boxed()
-            }
-            Call::HasReader(partition, topic) => {
-                let groups = self.coordinators.groups.clone();
-                async move { groups.has_reader(partition, topic).await.map(Answer::HasGroup) }.boxed()
-            }
-            Call::HasGroup(group) => {
-                let coordinators = self.coordinators.clone();
-                async move { coordinators.has_group_here(&group).await.map(Answer::HasGroup) }.boxed()
-            }
+            other => self.brokers.serve(other),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::brokers::Brokers;
 use super::coordinators::QueueCoordinators;
 use super::dead_letters::CopyRights;
 use super::dispatcher::Dispatcher;
@@ -12,7 +13,7 @@ use super::leader::Leader;
 use super::leaders::PartitionLeaders;
 use super::link::Links;
 use super::peer::ShareService;
-use crate::coordinator::{Coordinators, Host, ReplicaLog};
+use crate::coordinator::{Coordinators, Host, ReplicaLog, Router};
 use crate::group::Groups;
 use crate::ticks;
 use crate::validator::BatchValidator;
@@ -29,34 +30,36 @@ pub fn start(
     rights: Arc<dyn CopyRights>,
 ) -> (Dispatcher, ShareService) {
     let (metadata, replicas, stop) = (host.metadata, host.replicas, host.stop);
-    let links = Arc::new(Links::new(metadata.peers().clone(), stop.clone()));
     let leader = Arc::new(Leader::new(Arc::clone(replicas), metadata.clone(), validator));
-    let leaders = PartitionLeaders {
+    let brokers = Arc::new(Brokers {
         metadata: metadata.clone(),
-        local: Arc::clone(&leader),
-        links: Arc::clone(&links),
+        links: Links::new(metadata.peers().clone(), stop.clone()),
+        leader: Arc::clone(&leader),
+        groups,
+    });
+    let leaders = PartitionLeaders {
+        brokers: Arc::clone(&brokers),
     };
     let kind = QueueKind {
         leaders: leaders.clone(),
         rights,
     };
-    let coordinators = QueueCoordinators {
+    let router = Router {
         metadata: metadata.clone(),
         local: list.start(kind, host),
-        groups,
-        links,
+    };
+    let coordinators = QueueCoordinators {
+        router: router.clone(),
     };
     let questions = replicas.hold_retention(metadata.subscribe());
     let answering = holds::answer(questions, coordinators.clone(), Arc::clone(replicas));
     host.tasks
         .spawn(stop.clone().run_until_cancelled_owned(answering));
-    host.tasks.spawn(
-        stop.clone()
-            .run_until_cancelled_owned(close_batches(Arc::clone(&leader))),
-    );
+    host.tasks
+        .spawn(stop.clone().run_until_cancelled_owned(close_batches(leader)));
     let service = ShareService {
-        coordinators: coordinators.clone(),
-        leader,
+        router,
+        brokers,
         stop: stop.clone(),
     };
     let dispatcher = Dispatcher::new(coordinators, leaders, Arc::clone(replicas), stop.clone());

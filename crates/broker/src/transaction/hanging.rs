@@ -34,7 +34,7 @@ pub struct HangingTransactions(pub(super) TransactionCoordinators);
 
 impl HangingTransactions {
     fn markers(&self) -> &Markers {
-        &self.0.local.kind().markers
+        &self.0.router.local.kind().markers
     }
 
     /// Returns those of the selected transactions that hang, in the logs that this broker leads.
@@ -88,7 +88,7 @@ impl HangingTransactions {
         let (mut ticks, mut reported) = (ticks::every(INTERVAL), BTreeSet::new());
         loop {
             ticks.tick().await;
-            if TransactionCoordinators::exist(&self.0.metadata.image()) {
+            if TransactionCoordinators::exist(&self.0.router.metadata.image()) {
                 self.count().await;
                 // A coordinator that is missing has its own alert.
                 let _ = self.check_logs(&mut reported).await;
@@ -101,6 +101,7 @@ impl HangingTransactions {
         let (mut open, mut owed, mut oldest_ms) = (0, 0, i64::MAX);
         for shard in self
             .0
+            .router
             .local
             .shards()
             .into_values()
@@ -108,7 +109,7 @@ impl HangingTransactions {
         {
             let read =
                 shard.read(|coordinator: &Coordinator| coordinator.unfinished().cloned().collect::<Vec<_>>());
-            let image = self.0.metadata.image();
+            let image = self.0.router.metadata.image();
             for state in read.await.unwrap_or_default() {
                 open += i64::from(state.open.is_some());
                 owed += state
@@ -126,7 +127,7 @@ impl HangingTransactions {
             }
         }
         let (metrics, now_ms) = (
-            &self.0.local.kind().metrics,
+            &self.0.router.local.kind().metrics,
             self.markers().replicas.clock().stamp_ms(),
         );
         metrics.open.set(open);
@@ -146,7 +147,13 @@ impl HangingTransactions {
                 hanging.push(open);
             }
         }
-        self.0.local.kind().metrics.hanging.set(hanging.len() as i64);
+        self.0
+            .router
+            .local
+            .kind()
+            .metrics
+            .hanging
+            .set(hanging.len() as i64);
         let before = std::mem::take(reported);
         for open in hanging {
             if reported.insert(open.partition)
@@ -168,7 +175,7 @@ impl HangingTransactions {
     /// members, and no marker can tell their outcome any more.
     async fn check_groups(&self) -> Result<(), Refusal> {
         let Markers { groups, replicas, .. } = self.markers();
-        let image = self.0.metadata.image();
+        let image = self.0.router.metadata.image();
         let Some(topic) = image.topic_by_name(&TopicName::consumer_offsets()) else {
             return Ok(());
         };

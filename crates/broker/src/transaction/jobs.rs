@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use tidelog_transaction::{Command, Coordinator, Effect, EndCause, IdQuery, Reply, Request, RequestId};
-use tidelog_types::{Printable, Refusal, TransactionNumber, TransactionalId};
+use tidelog_types::{PartitionIndex, Printable, Refusal, TransactionNumber, TransactionalId};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -15,7 +15,7 @@ use crate::coordinator::{Replies, ReplySender};
 #[derive(Clone)]
 pub(super) enum Call {
     Request(TransactionalId, Request),
-    List(IdQuery),
+    List(PartitionIndex, IdQuery),
 }
 
 /// The waiting callers and the markers under way of one coordinator. Dropping it cancels them.
@@ -53,7 +53,7 @@ impl Replies<Coordinator> for Jobs {
         self.waiters.insert(request, reply);
         match call {
             Call::Request(id, body) => Command::Request(request, id, body),
-            Call::List(query) => Command::List(request, query),
+            Call::List(_, query) => Command::List(request, query),
         }
     }
 

@@ -67,7 +67,8 @@ impl Markers {
         marker: Marker,
         partitions: &[TopicIdPartition],
     ) -> Option<Vec<TopicIdPartition>> {
-        let mut client = TransactionsClient::new(self.metadata.peers().channel(leader, Lane::Queues).ok()?);
+        let mut client =
+            TransactionsClient::new(self.metadata.peers().channel(leader, Lane::Coordinators).ok()?);
         let call = client.write_markers(pb::MarkersToWrite {
             marker: Some(codec::marker_to(marker)),
             partitions: Some(partition_sets::encode(partitions)),

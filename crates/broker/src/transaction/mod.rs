@@ -3,7 +3,7 @@
 //! - `kind`, `codec`: run the state machine on `__transaction_state`
 //! - `jobs`: delivers its replies, and sends its markers
 //! - `markers`: writes a marker at this broker or another
-//! - `coordinators`: makes a request at this broker's coordinator or another
+//! - `coordinators`, `route`: make a request at this broker's coordinator or another
 //! - `peer`: serves both kinds of calls for other brokers
 //! - `hanging`: finds the transactions that no coordinator will end
 //! - `metrics`: the figures for operators
@@ -17,6 +17,7 @@ mod kind;
 mod markers;
 mod metrics;
 mod peer;
+mod route;
 mod start;
 
 #[cfg(any(test, feature = "fuzzing"))]

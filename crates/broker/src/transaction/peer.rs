@@ -10,13 +10,13 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
 use super::codec;
-use super::coordinators::TransactionCoordinators;
 use super::jobs::Call;
-use crate::coordinator::{actors, partition_sets};
+use super::kind::TransactionKind;
+use crate::coordinator::{Router, actors, partition_sets};
 
 /// The service of the peer listener. Cheap to clone.
 #[derive(Clone)]
-pub struct TransactionPeerService(pub(super) TransactionCoordinators);
+pub struct TransactionPeerService(pub(super) Router<TransactionKind>);
 
 impl TransactionPeerService {
     /// Adds the service to the peer listener's routes, for the callers that pass `check`.
@@ -77,12 +77,9 @@ impl Transactions for TransactionPeerService {
             only_unfinished: request.only_unfinished,
             producers: request.producer_ids.into_iter().map(ProducerId).collect(),
         };
+        let partition = PartitionIndex(request.partition);
         let mut listed = pb::TransactionsListed::default();
-        match self
-            .0
-            .call_here(PartitionIndex(request.partition), Call::List(query))
-            .await
-        {
+        match self.0.call_here(partition, Call::List(partition, query)).await {
             Ok(Reply::States(states, has_more)) => {
                 let states = states.into_iter();
                 listed.ids = states

@@ -10,7 +10,7 @@ use super::kind::TransactionKind;
 use super::markers::Markers;
 use super::metrics::TransactionMetrics;
 use super::peer::TransactionPeerService;
-use crate::coordinator::{Coordinators, Host, ReplicaLog};
+use crate::coordinator::{Coordinators, Host, ReplicaLog, Router};
 use crate::group::Groups;
 use crate::metrics::Metrics;
 
@@ -34,9 +34,12 @@ pub fn start(
         },
         metrics: TransactionMetrics::register(metrics),
     };
-    let coordinators = TransactionCoordinators {
+    let router = Router {
         metadata: host.metadata.clone(),
         local: list.start(kind, host),
+    };
+    let coordinators = TransactionCoordinators {
+        router: router.clone(),
     };
     let hanging = HangingTransactions(coordinators.clone());
     host.tasks.spawn(
@@ -44,9 +47,5 @@ pub fn start(
             .clone()
             .run_until_cancelled_owned(hanging.clone().watch()),
     );
-    (
-        coordinators.clone(),
-        hanging,
-        TransactionPeerService(coordinators),
-    )
+    (coordinators, hanging, TransactionPeerService(router))
 }

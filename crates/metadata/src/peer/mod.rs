@@ -59,8 +59,8 @@ pub enum Lane {
     Control,
     /// Replication of records.
     Bulk,
-    /// The calls of queues.
-    Queues,
+    /// The calls of queues and transactions.
+    Coordinators,
 }
 
 /// Error from creating a channel.

@@ -60,7 +60,7 @@ impl QueueService {
         {
             return Ok(true);
         }
-        self.shared.dispatcher.coordinators().has_reader(topic).await
+        self.shared.dispatcher.brokers().has_reader(topic).await
     }
 
     pub(super) async fn all_readable(

@@ -150,7 +150,7 @@ impl QueueService {
                 name.as_str()
             )));
         }
-        if self.shared.dispatcher.coordinators().has_group(name).await {
+        if self.shared.dispatcher.brokers().has_group(name).await {
             let text = format!(
                 "cannot create queue \"{name}\", because a consumer group has that name; choose another \
                  name, or delete the group"

@@ -1,0 +1,61 @@
+//! Makes a call at a given broker, which may be this one.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tidelog_metadata::Metadata;
+use tidelog_types::{BrokerId, GroupId, Refusal};
+
+use super::calls::{Answer, Call};
+use super::leader::Leader;
+use super::link::Links;
+use crate::coordinator::ReplicaLog;
+use crate::group::Groups;
+
+/// All brokers, as leaders of partitions and as coordinators of consumer groups.
+pub(crate) struct Brokers {
+    pub(super) metadata: Metadata,
+    pub(super) links: Links,
+    pub(super) leader: Arc<Leader>,
+    pub(super) groups: Groups<ReplicaLog>,
+}
+
+impl Brokers {
+    /// Makes a call once. Dropping the future cancels it.
+    pub(super) async fn call(&self, broker: BrokerId, call: Call) -> Result<Answer, Refusal> {
+        if broker == self.metadata.broker() {
+            self.serve(call).await
+        } else {
+            self.links.call(broker, call).await
+        }
+    }
+
+    /// Serves a call that this broker or another has made.
+    pub(super) fn serve(&self, call: Call) -> BoxFuture<'static, Result<Answer, Refusal>> {
+        let leader = Arc::clone(&self.leader);
+        match call {
+            Call::Decide(..) => unreachable!("requests to a queue's coordinator go through the router"),
+            Call::Scan(scan) => async move { leader.scan(scan).await.map(Answer::Scan) }.boxed(),
+            Call::Read(read) => async move { leader.read(read).await.map(Answer::Read) }.boxed(),
+            Call::Publish(to, batch) => {
+                async move { leader.publish(to, batch).await.map(Answer::Publish) }.boxed()
+            }
+            Call::PublishOnce(to, batch) => {
+                async move { leader.publish_once(to, batch).await.map(Answer::PublishOnce) }.boxed()
+            }
+            Call::HasReader(partition, topic) => {
+                let groups = self.groups.clone();
+                async move { groups.has_reader(partition, topic).await.map(Answer::HasGroup) }.boxed()
+            }
+            Call::HasGroup(group) => has_group(self.groups.clone(), group).boxed(),
+        }
+    }
+}
+
+async fn has_group(groups: Groups<ReplicaLog>, group: GroupId) -> Result<Answer, Refusal> {
+    let read = groups.read(&group, |coordinator, group| {
+        Ok(coordinator.describe(group).is_ok())
+    });
+    read.await.map(Answer::HasGroup)
+}
