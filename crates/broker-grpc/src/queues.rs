@@ -95,7 +95,7 @@ impl Queues for QueuesApi {
         let response = v1::ReceiveResponse {
             error: None,
             messages: encode::messages(delivery.messages, &delivery.image, delivery.locked_until),
-            hindrance: delivery.obstacle.as_ref().map(encode::hindrance),
+            hindrance: delivery.hindrance.as_ref().map(encode::hindrance),
         };
         let message = encoded::message(&response, response.encoded_len(), delivery.permit);
         Ok(encoded::response(

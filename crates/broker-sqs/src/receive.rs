@@ -6,14 +6,15 @@ use futures::future::join_all;
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::log::FetchPermit;
 use tidelog_broker::service::queues::work::{Delivery, WorkerOptions};
-use tidelog_broker::service::queues::{Demand, Message as QueueMessage, Obstacle, Origin};
+use tidelog_broker::service::queues::{Demand, Message as QueueMessage, Origin};
+use tidelog_share::report::Hindrance;
 use tidelog_sqs::attributes::Attribute;
 use tidelog_sqs::message::TRACE_HEADER;
 use tidelog_sqs::names::ACCOUNT;
 use tidelog_sqs::request::Receive;
 use tidelog_sqs::response::Message;
 use tidelog_sqs::{Error, ErrorKind};
-use tidelog_types::MESSAGE_ID_HEADER;
+use tidelog_types::{HindranceKind, MESSAGE_ID_HEADER};
 use tokio::time::{Instant, sleep};
 
 use crate::attributes;
@@ -76,9 +77,9 @@ async fn poll(call: &Call<'_>, queue: &Queue, request: &Receive) -> Result<Deliv
         let result = call.queues().receive(&call.caller, options, demand).await;
         let result = result.map_err(refused).and_then(|delivery| {
             let error = delivery
-                .obstacle
+                .hindrance
                 .as_ref()
-                .and_then(|obstacle| error_for(obstacle, wait));
+                .and_then(|hindrance| error_for(hindrance, wait));
             error.map_or(Ok(delivery), Err)
         });
         let may_pass = result
@@ -92,15 +93,23 @@ async fn poll(call: &Call<'_>, queue: &Queue, request: &Receive) -> Result<Deliv
 }
 
 /// Returns the error that stands for an empty answer, unless the queue works as it should.
-fn error_for(obstacle: &Obstacle, wait: Duration) -> Option<Error> {
-    let kind = match obstacle.kind {
-        "throttled" => ErrorKind::RequestThrottled,
+fn error_for(hindrance: &Hindrance, wait: Duration) -> Option<Error> {
+    let kind = match hindrance.kind() {
+        HindranceKind::Throttled => ErrorKind::RequestThrottled,
         // AWS reports too many messages in flight only to a short poll.
-        "lock_limit" if wait.is_zero() => ErrorKind::OverLimit,
-        "lock_limit" | "list_full" | "dead_letters_stuck" => return None,
-        _ => ErrorKind::ServiceUnavailable,
+        HindranceKind::LockLimit if wait.is_zero() => ErrorKind::OverLimit,
+        HindranceKind::LockLimit
+        | HindranceKind::ListFull
+        | HindranceKind::DeadLettersStuck
+        | HindranceKind::DeadLettersUnread
+        | HindranceKind::NoOwner => return None,
+        HindranceKind::TopicDeleted
+        | HindranceKind::NoLeader
+        | HindranceKind::Unreadable
+        | HindranceKind::OpenTransaction
+        | HindranceKind::Unavailable => ErrorKind::ServiceUnavailable,
     };
-    Some(Error::new(kind, obstacle.message.clone()))
+    Some(Error::new(kind, hindrance.to_string()))
 }
 
 async fn message(call: &Call<'_>, queue: &Queue, delivered: &QueueMessage, request: &Receive) -> Message {

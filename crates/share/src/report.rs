@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use tidelog_cluster::image::MetadataIndex;
-use tidelog_types::{Offset, TopicIdPartition};
+use tidelog_types::{HindranceKind, Offset, TopicIdPartition, TopicName, plural};
 
 use crate::record::{DeadCause, Fate};
 
@@ -110,7 +110,8 @@ impl AddAssign for Totals {
     }
 }
 
-/// The reason why a partition of a queue is held up.
+/// The reason why a queue is held up, or needs attention. A coordinator reports those up to
+/// `DeadLettersStuck`, and the broker that serves a call finds the others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hindrance {
     TopicDeleted,
@@ -121,18 +122,37 @@ pub enum Hindrance {
     ListFull(Counts),
     /// The last copy of dead records failed with this error.
     DeadLettersStuck(Arc<str>),
+    /// A topic is deleted and cannot be restored.
+    TopicLost,
+    /// The leader of the partition with this name did not answer.
+    SilentLeader(String),
+    OpenTransaction,
+    Throttled,
+    /// A request failed with this error.
+    Unavailable(Arc<str>),
+    /// The dead-letter topic has so many records, and no reader.
+    DeadLettersUnread(TopicName, u64),
+    /// The queue copies to this topic without any user's rights.
+    NoOwner(TopicName),
+    /// A hindrance of the partition with this name.
+    InPartition(String, Box<Self>),
 }
 
 impl Hindrance {
-    /// Returns the name by which programs know it.
-    pub const fn name(&self) -> &'static str {
+    pub fn kind(&self) -> HindranceKind {
         match self {
-            Self::TopicDeleted => "topic_deleted",
-            Self::NoLeader => "no_leader",
-            Self::Unreadable(_) => "unreadable",
-            Self::LockLimit(_) => "lock_limit",
-            Self::ListFull(_) => "list_full",
-            Self::DeadLettersStuck(_) => "dead_letters_stuck",
+            Self::TopicDeleted | Self::TopicLost => HindranceKind::TopicDeleted,
+            Self::NoLeader => HindranceKind::NoLeader,
+            Self::Unreadable(_) | Self::SilentLeader(_) => HindranceKind::Unreadable,
+            Self::LockLimit(_) => HindranceKind::LockLimit,
+            Self::ListFull(_) => HindranceKind::ListFull,
+            Self::DeadLettersStuck(_) => HindranceKind::DeadLettersStuck,
+            Self::OpenTransaction => HindranceKind::OpenTransaction,
+            Self::Throttled => HindranceKind::Throttled,
+            Self::Unavailable(_) => HindranceKind::Unavailable,
+            Self::DeadLettersUnread(..) => HindranceKind::DeadLettersUnread,
+            Self::NoOwner(_) => HindranceKind::NoOwner,
+            Self::InPartition(_, hindrance) => hindrance.kind(),
         }
     }
 }
@@ -161,6 +181,37 @@ impl fmt::Display for Hindrance {
                     "dead records cannot be copied to the dead-letter topic, because {error}"
                 )
             }
+            Self::TopicLost => write!(
+                f,
+                "one of the queue's topics was deleted permanently; delete the queue and create it again, \
+                 even if the topic has been re-created"
+            ),
+            Self::SilentLeader(partition) => write!(
+                f,
+                "the leader of {partition} did not answer; check the cluster's health"
+            ),
+            Self::OpenTransaction => write!(
+                f,
+                "records wait for an open transaction; if that lasts, see `tidelog transaction list`, also \
+                 with --hanging"
+            ),
+            Self::Throttled => write!(
+                f,
+                "the user has exceeded its fetch quota; wait, or raise the quota"
+            ),
+            Self::Unavailable(error) => f.write_str(error),
+            Self::DeadLettersUnread(topic, records) => write!(
+                f,
+                "its dead-letter topic {topic} has {}, and no queue or group reads it; to keep and redrive \
+                 them, run `tidelog queue alter` on this queue with `--dead-letters {topic}`",
+                plural(*records, "record")
+            ),
+            Self::NoOwner(topic) => write!(
+                f,
+                "no rule can stop it from copying dead records to topic {topic}; check who reads that \
+                 topic, and run `tidelog queue take-over`"
+            ),
+            Self::InPartition(partition, hindrance) => write!(f, "in partition {partition}, {hindrance}"),
         }
     }
 }

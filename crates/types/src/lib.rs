@@ -21,6 +21,7 @@
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
+//! - [`HindranceKind`]: the reasons why a queue is held up
 //! - [`GroupLag`]: the rule for a consumer group's lag
 //! - [`message_id()`]: the id by which a record counts as a duplicate
 //! - [`limits`]: limits shared by several crates
@@ -37,6 +38,7 @@ pub mod advice;
 pub mod batch;
 pub mod crash;
 pub mod error_code;
+mod hindrance_kind;
 pub mod host_port;
 pub mod ids;
 mod lag;
@@ -62,6 +64,7 @@ pub use acl_host::{AclHost, InvalidAclHost};
 pub use actor::Actor;
 pub use batch::{BatchInfo, BatchKind, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
+pub use hindrance_kind::HindranceKind;
 pub use host_port::{HostPort, InvalidHostPort};
 pub use ids::{
     BrokerId, ClusterId, DirectoryId, LocalPartition, PartitionIndex, ProducerId, QueueId, SchemaGuid,

@@ -2,11 +2,11 @@
 
 use tidelog_broker::service::queues::describe::{PartitionDescription, QueueDescription};
 use tidelog_broker::service::queues::inspect::{Absence, RecordStatus};
-use tidelog_broker::service::queues::{Failures, Message, Obstacle, kept_topic};
+use tidelog_broker::service::queues::{Failures, Message, kept_topic};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1::{self, RecordState};
 use tidelog_share::record::Fate;
-use tidelog_share::report::{Counts, Phase};
+use tidelog_share::report::{Counts, Hindrance, Phase};
 use tidelog_types::Refusal;
 use tokio::time::Instant;
 
@@ -43,10 +43,10 @@ pub(super) fn messages(
     all.into_iter().map(message).collect()
 }
 
-pub(super) fn hindrance(obstacle: &Obstacle) -> v1::Hindrance {
+pub(super) fn hindrance(hindrance: &Hindrance) -> v1::Hindrance {
     v1::Hindrance {
-        kind: obstacle.kind.to_owned(),
-        message: obstacle.message.clone(),
+        kind: hindrance.kind().name().to_owned(),
+        message: hindrance.to_string(),
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) fn summary(one: &QueueDescription) -> v1::QueueSummary {
         counts: one.counts.map(counts),
         oldest_timestamp_ms: one.oldest_ms,
         worker_count: one.worker_count,
-        hindrance: one.obstacle.as_ref().map(hindrance),
+        hindrance: one.hindrance.as_ref().map(hindrance),
         dead_letter_topic: one
             .dead_letter_topic
             .as_ref()
@@ -106,7 +106,7 @@ pub(super) fn description(one: &QueueDescription) -> v1::DescribeQueueResponse {
         start_offset: one.start.map(|offset| offset.0),
         high_watermark: one.high_watermark.map(|offset| offset.0),
         counts: Some(counts(one.counts)),
-        hindrance: one.obstacle.as_ref().map(hindrance),
+        hindrance: one.hindrance.as_ref().map(hindrance),
     };
     let mut partitions = Vec::new();
     Page::of(None).fill(

@@ -10,10 +10,11 @@ use futures::stream::{FuturesUnordered, Stream, StreamExt as _, iter};
 use prost::Message as _;
 use tidelog_broker::service::Caller;
 use tidelog_broker::service::queues::work::{Resumption, Worker};
-use tidelog_broker::service::queues::{Demand, Obstacle, QueueService};
+use tidelog_broker::service::queues::{Demand, QueueService};
 use tidelog_proto::v1;
 use tidelog_proto::v1::work_event::Event;
 use tidelog_share::SessionId;
+use tidelog_share::report::Hindrance;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -34,7 +35,7 @@ const MAX_UNSENT: (usize, usize) = (16, 2);
 /// Size up to which events that are ready together are sent in one frame, in bytes.
 const FRAME_BYTES: usize = 64 * 1024;
 /// The wait for messages after some have come, and later waits. Each ends with a check of rights
-/// and obstacles.
+/// and hindrances.
 const WAITS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// Time for which a stream stays at a broker that cannot reach the queue's coordinator.
 const MAX_OUTAGE: Duration = Duration::from_secs(10);
@@ -178,12 +179,12 @@ impl WorkStream {
                 wait,
                 ..Demand::default()
             };
-            let obstacle = match worker.next(demand).await {
+            let hindrance = match worker.next(demand).await {
                 Ok(delivery) => {
                     failing_since = None;
                     let messages =
                         encode::messages(delivery.messages, &delivery.image, delivery.locked_until);
-                    let is_idle = messages.is_empty() && delivery.obstacle.is_none();
+                    let is_idle = messages.is_empty() && delivery.hindrance.is_none();
                     wait = if is_idle { WAITS.1 } else { WAITS.0 };
                     if !messages.is_empty() {
                         self.credit
@@ -194,7 +195,7 @@ impl WorkStream {
                         )
                         .await;
                     }
-                    delivery.obstacle
+                    delivery.hindrance
                 }
                 Err(error) => {
                     let is_lasting = failing_since.get_or_insert_with(Instant::now).elapsed() > MAX_OUTAGE;
@@ -203,12 +204,12 @@ impl WorkStream {
                     }
                     sleep(RETRY_PAUSE).await;
                     wait = WAITS.0;
-                    Some(Obstacle::unavailable(error))
+                    Some(Hindrance::Unavailable(error.message.into()))
                 }
             };
-            let kind = obstacle.as_ref().map(|obstacle| obstacle.kind);
-            if let Some(obstacle) = obstacle.filter(|_| kind != reported) {
-                self.send(Event::Hindrance(encode::hindrance(&obstacle)), ())
+            let kind = hindrance.as_ref().map(Hindrance::kind);
+            if let Some(hindrance) = hindrance.filter(|_| kind != reported) {
+                self.send(Event::Hindrance(encode::hindrance(&hindrance)), ())
                     .await;
             }
             reported = kind;

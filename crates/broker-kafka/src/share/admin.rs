@@ -175,9 +175,9 @@ async fn queue_of(call: &Call, id: &str) -> Result<Option<QueueDescription>, Ref
     match call.api.queues.describe(&call.caller, &group_id(id)?).await {
         Ok(QueueDescription {
             counts: None,
-            obstacle: Some(why),
+            hindrance: Some(why),
             ..
-        }) => Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, why.message)),
+        }) => Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, why.to_string())),
         Err(error) if error.code == ErrorCode::GroupIdNotFound => Ok(None),
         other => other.map(Some),
     }

@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_types::HindranceKind;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -155,7 +156,7 @@ impl Driver {
             }
             if began.elapsed() >= STEADY_AFTER {
                 self.hindered(Some(Hindrance {
-                    kind: "unavailable".to_owned(),
+                    kind: HindranceKind::Unavailable.name().to_owned(),
                     message: format!("the worker is reconnecting: {}", error.message()),
                 }));
             }

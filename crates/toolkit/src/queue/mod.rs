@@ -5,13 +5,25 @@ mod options;
 
 pub use options::QueueOptions;
 use tidelog_client::{Hindrance, RecordPosition};
+use tidelog_types::HindranceKind;
 
 /// Returns the code of a hindrance as a finding, and the words that follow the queue's name.
 pub fn condition(hindrance: &Hindrance) -> (&'static str, &'static str) {
-    match hindrance.kind.as_str() {
-        "dead_letters_unread" => ("DeadLettersUnread", "has unread dead letters"),
-        "no_owner" => ("QueueWithoutOwner", "has no owner"),
-        _ => ("QueueHeldUp", "is held up"),
+    match HindranceKind::from_name(&hindrance.kind) {
+        Some(HindranceKind::DeadLettersUnread) => ("DeadLettersUnread", "has unread dead letters"),
+        Some(HindranceKind::NoOwner) => ("QueueWithoutOwner", "has no owner"),
+        Some(
+            HindranceKind::TopicDeleted
+            | HindranceKind::NoLeader
+            | HindranceKind::Unreadable
+            | HindranceKind::LockLimit
+            | HindranceKind::ListFull
+            | HindranceKind::DeadLettersStuck
+            | HindranceKind::OpenTransaction
+            | HindranceKind::Throttled
+            | HindranceKind::Unavailable,
+        )
+        | None => ("QueueHeldUp", "is held up"),
     }
 }
 

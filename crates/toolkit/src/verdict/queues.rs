@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use futures::StreamExt;
 use tidelog_client::{Admin, QueueSummary};
+use tidelog_types::HindranceKind;
 
 use super::{HealthFinding, sentence};
 use crate::units::rough_duration;
@@ -75,7 +76,7 @@ fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
     let hindrance = queue
         .hindrance
         .as_ref()
-        .filter(|it| it.kind != "open_transaction")?;
+        .filter(|it| it.kind != HindranceKind::OpenTransaction.name())?;
     let (name, message) = (&queue.name, &hindrance.message);
     let (effect, action) = (message.split_once("; ")).unwrap_or((message, "look at the queue's partitions"));
     let (code, state) = crate::queue::condition(hindrance);

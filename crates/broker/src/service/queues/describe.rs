@@ -11,11 +11,13 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::{QueueImage, configs};
 use tidelog_share::report::{Counts, Hindrance, PartitionReport, QueueReport, Totals, WorkerReport};
 use tidelog_share::{Place, Reply, Request, Span};
-use tidelog_types::{GroupId, Isolation, Offset, Refusal, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{
+    GroupId, HindranceKind, Isolation, Offset, Refusal, TopicId, TopicIdPartition, TopicName,
+};
 use tokio::time::{Instant, timeout};
 
-use super::letter_state::owner_obstacle;
-use super::{Obstacle, QueueService, Readable, dead_letter_queue, kept_topic, topics_of};
+use super::letter_state::owner_hindrance;
+use super::{QueueService, Readable, dead_letter_queue, in_partition, kept_topic, lost_topic, topics_of};
 use crate::metrics::{QueueStat, QueueStats};
 use crate::service::Caller;
 use crate::service::access::Operation;
@@ -37,11 +39,11 @@ const CONCURRENCY: usize = 200;
 pub struct QueueDescription {
     pub queue: Arc<QueueImage>,
     pub topics: Vec<TopicName>,
-    /// `None` if the coordinator did not answer. `obstacle` then says why.
+    /// `None` if the coordinator did not answer. `hindrance` then says why.
     pub counts: Option<Counts>,
     /// The timestamp of the oldest record that is neither finished nor dead.
     pub oldest_ms: Option<i64>,
-    pub obstacle: Option<Obstacle>,
+    pub hindrance: Option<Hindrance>,
     /// `None` without one, or if the caller may not know it.
     pub dead_letter_topic: Option<TopicName>,
     /// Number of unfinished records of the dead-letter queue, or of a topic that nothing reads.
@@ -63,7 +65,7 @@ pub struct PartitionDescription {
     /// `None` if the leader did not answer.
     pub high_watermark: Option<Offset>,
     pub counts: Counts,
-    pub obstacle: Option<Obstacle>,
+    pub hindrance: Option<Hindrance>,
 }
 
 /// Returns a partition's counts, with the records that are not scanned yet as available.
@@ -164,11 +166,7 @@ impl QueueService {
         let now_ms = self.shared.replicas.clock().stamp_ms();
         let stat = |one: QueueDescription| {
             let is_full = |partition: &PartitionDescription| {
-                let full = Hindrance::ListFull(Counts::default());
-                partition
-                    .obstacle
-                    .as_ref()
-                    .is_some_and(|it| it.kind == full.name())
+                partition.hindrance.as_ref().map(Hindrance::kind) == Some(HindranceKind::ListFull)
             };
             Some(QueueStat {
                 counts: one.counts?,
@@ -234,7 +232,8 @@ impl QueueService {
         let (report, letters) = tokio::join!(self.report(queue, TIMEOUT), letters);
         let (dead_letters, unread) = letters.unzip();
         let dead_letter_topic = queue.settings.dead_letter_topic.clone().filter(may_know);
-        let error = report.as_ref().err().cloned();
+        let error = report.as_ref().err();
+        let unavailable = error.map(|error| Hindrance::Unavailable(error.message.as_str().into()));
         let report = report.unwrap_or_default();
         let partition = |one: &PartitionReport| {
             let topic = kept_topic(image, one.partition.topic_id).filter(|topic| may_know(&topic.name))?;
@@ -264,9 +263,9 @@ impl QueueService {
                 start: one.offsets.map(|(first, _)| first),
                 high_watermark,
                 counts,
-                obstacle: hindrance
-                    .map(|why| Obstacle::of(image, one.partition, &why))
-                    .or_else(|| is_held_up.then(|| Obstacle::of_transaction(&topic.name, one.partition))),
+                hindrance: hindrance
+                    .or(is_held_up.then_some(Hindrance::OpenTransaction))
+                    .map(|why| in_partition(image, one.partition, why)),
             })
         };
         let mut partitions: Vec<_> = report.partitions.iter().filter_map(partition).collect();
@@ -286,13 +285,17 @@ impl QueueService {
                 .map(|topic| topic.name.clone())
                 .filter(may_know)
                 .collect(),
-            counts: error.is_none().then_some(counts),
+            counts: unavailable.is_none().then_some(counts),
             oldest_ms: ages.into_iter().flatten().min(),
-            obstacle: error.map(Obstacle::unavailable).or_else(|| {
-                let all = partitions.iter().filter_map(|one| one.obstacle.clone());
-                let all = all.chain(Obstacle::of_lost_topic(image, queue));
-                let of_letters = || unread.flatten().or_else(|| owner_obstacle(caller?, image, queue));
-                all.min_by_key(|it| it.kind == Obstacle::OPEN_TRANSACTION)
+            hindrance: unavailable.or_else(|| {
+                let all = partitions.iter().filter_map(|one| one.hindrance.clone());
+                let all = all.chain(lost_topic(image, queue));
+                let of_letters = || {
+                    unread
+                        .flatten()
+                        .or_else(|| owner_hindrance(caller?, image, queue))
+                };
+                all.min_by_key(|it| it.kind() == HindranceKind::OpenTransaction)
                     .or_else(of_letters)
             }),
             dead_letter_topic,

@@ -7,10 +7,10 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level::FIFTH;
 use tidelog_cluster::queue::QueueImage;
 use tidelog_share::report::Hindrance;
-use tidelog_types::{TopicId, plural};
+use tidelog_types::TopicId;
 use tokio::time::Instant;
 
-use super::{Obstacle, QueueService, Readable, dead_letter_queue, topics_of};
+use super::{QueueService, Readable, dead_letter_queue, topics_of};
 use crate::service::Caller;
 use crate::service::access::Operation;
 use crate::share::dead_letters::CopyRights as _;
@@ -19,7 +19,7 @@ use crate::share::dead_letters::CopyRights as _;
 const READER_TTL: Duration = Duration::from_secs(10);
 
 impl QueueService {
-    /// Returns the number of dead letters that wait, and an obstacle if nothing reads them. The
+    /// Returns the number of dead letters that wait, and a hindrance if nothing reads them. The
     /// number is unknown if only groups or other queues read them.
     pub(super) async fn waiting_letters(
         &self,
@@ -27,7 +27,7 @@ impl QueueService {
         (image, readable): (&ClusterImage, &Readable),
         queue: &QueueImage,
         patience: Duration,
-    ) -> Option<(u64, Option<Obstacle>)> {
+    ) -> Option<(u64, Option<Hindrance>)> {
         let topic = image.topic_by_name(queue.settings.dead_letter_topic.as_ref()?)?;
         caller
             .is_none_or(|caller| caller.may_know(&topic.name))
@@ -46,17 +46,8 @@ impl QueueService {
         if stored == 0 {
             return Some((0, None));
         }
-        let message = format!(
-            "its dead-letter topic {name} has {}, and no queue or group reads it; to keep and redrive them, \
-             run `tidelog queue alter` on this queue with `--dead-letters {name}`",
-            plural(stored, "record"),
-            name = topic.name
-        );
-        let obstacle = Obstacle {
-            kind: "dead_letters_unread",
-            message,
-        };
-        (!self.is_read(image, queue, topic.id).await?).then_some((stored, Some(obstacle)))
+        let hindrance = Hindrance::DeadLettersUnread(topic.name.clone(), stored);
+        (!self.is_read(image, queue, topic.id).await?).then_some((stored, Some(hindrance)))
     }
 
     /// Queues that share a topic wait for one answer, because it takes a call to every coordinator.
@@ -75,29 +66,24 @@ impl QueueService {
     }
 }
 
-/// Returns an obstacle if the queue's owner lacks a right, even before a record has died, or if the
+/// Returns a hindrance if the queue's owner lacks a right, even before a record has died, or if the
 /// queue copies without any user's rights.
-pub(super) fn owner_obstacle(caller: &Caller, image: &ClusterImage, queue: &QueueImage) -> Option<Obstacle> {
+pub(super) fn owner_hindrance(
+    caller: &Caller,
+    image: &ClusterImage,
+    queue: &QueueImage,
+) -> Option<Hindrance> {
     let to = queue
         .settings
         .dead_letter_topic
         .as_ref()
         .filter(|to| caller.may_know(to))?;
     if queue.extras.owner.is_none() {
-        return (caller.is_restricted() && image.feature_level >= FIFTH).then(|| Obstacle {
-            kind: "no_owner",
-            message: format!(
-                "no rule can stop it from copying dead records to topic {to}; check who reads that topic, and \
-                 run `tidelog queue take-over`"
-            ),
-        });
+        return (caller.is_restricted() && image.feature_level >= FIFTH)
+            .then(|| Hindrance::NoOwner(to.clone()));
     }
     let rights = caller.listener.authorizer.as_ref()?;
     let mut known = topics_of(image, queue).filter(|topic| caller.may_know(&topic.name));
     let refusal = known.find_map(|topic| rights.check(queue, &topic.name).err())?;
-    let stuck = Hindrance::DeadLettersStuck(refusal.message.into());
-    Some(Obstacle {
-        kind: stuck.name(),
-        message: stuck.to_string(),
-    })
+    Some(Hindrance::DeadLettersStuck(refusal.message.into()))
 }

@@ -45,7 +45,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_metadata::Metadata;
 use tidelog_share::report::Hindrance;
 use tidelog_share::{Place, Reply, Request};
-use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition, TopicName};
+use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
@@ -90,62 +90,6 @@ struct Shared {
 type ReaderLookup = (Instant, Arc<OnceCell<Option<bool>>>);
 /// The offsets that each partition's leader can return. For queues, they end at the stable offset.
 type Readable = BTreeMap<TopicIdPartition, Range<Offset>>;
-
-/// The reason why a queue is held up.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Obstacle {
-    /// The name by which programs know it.
-    pub kind: &'static str,
-    pub message: String,
-}
-
-impl Obstacle {
-    const OPEN_TRANSACTION: &'static str = "open_transaction";
-
-    fn of_transaction(topic: &TopicName, partition: TopicIdPartition) -> Self {
-        Self {
-            kind: Self::OPEN_TRANSACTION,
-            message: format!(
-                "in partition {topic}-{}, records wait for an open transaction; if that lasts, see \
-                 `tidelog transaction list`, also with --hanging",
-                partition.partition
-            ),
-        }
-    }
-
-    fn of(image: &ClusterImage, partition: TopicIdPartition, hindrance: &Hindrance) -> Self {
-        let name = kept_topic(image, partition.topic_id).map(|topic| topic.name.as_str());
-        Self {
-            kind: hindrance.name(),
-            message: format!(
-                "in partition {}-{}, {hindrance}",
-                name.unwrap_or("?"),
-                partition.partition
-            ),
-        }
-    }
-
-    /// Returns an obstacle if a topic of the queue is deleted and cannot be restored. The queue's
-    /// coordinator has dropped all about it.
-    fn of_lost_topic(image: &ClusterImage, queue: &QueueImage) -> Option<Self> {
-        let has_lost = topics_of(image, queue).count() < queue.topics.len().max(1);
-        (has_lost && !queue.follows_members).then(|| Self {
-            kind: Hindrance::TopicDeleted.name(),
-            message:
-                "one of the queue's topics was deleted permanently; delete the queue and create it again, \
-                 even if the topic has been re-created"
-                    .to_owned(),
-        })
-    }
-
-    /// Returns the obstacle that an error is, if the call is repeated.
-    pub fn unavailable(error: Refusal) -> Self {
-        Self {
-            kind: "unavailable",
-            message: error.message,
-        }
-    }
-}
 
 impl QueueService {
     /// Creates the service of one broker.
@@ -224,6 +168,19 @@ fn topics_of<'a>(
         .topics
         .iter()
         .filter_map(|topic| kept_topic(image, topic.id))
+}
+
+/// Adds the name of its partition to a hindrance.
+fn in_partition(image: &ClusterImage, partition: TopicIdPartition, hindrance: Hindrance) -> Hindrance {
+    let topic = kept_topic(image, partition.topic_id).map_or("?", |topic| topic.name.as_str());
+    Hindrance::InPartition(format!("{topic}-{}", partition.partition), Box::new(hindrance))
+}
+
+/// Returns a hindrance if a topic of the queue is deleted and cannot be restored. The queue's
+/// coordinator has dropped all about it.
+fn lost_topic(image: &ClusterImage, queue: &QueueImage) -> Option<Hindrance> {
+    let has_lost = topics_of(image, queue).count() < queue.topics.len().max(1);
+    (has_lost && !queue.follows_members).then_some(Hindrance::TopicLost)
 }
 
 /// Refuses a caller that lacks a right on any of a queue's topics.

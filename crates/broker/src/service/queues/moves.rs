@@ -16,7 +16,7 @@ use tidelog_cluster::queue::{MoveState, MoveTask, QueueImage};
 use tidelog_share::command::Outcome;
 use tidelog_share::report::Counts;
 use tidelog_share::{Receipt, Span};
-use tidelog_types::{ErrorCode, GroupId, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, GroupId, HindranceKind, Offset, Refusal, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
@@ -244,8 +244,11 @@ impl Mover {
             ..Demand::default()
         };
         let delivery = self.service.receive(&self.caller, options, demand).await?;
-        if let Some(obstacle) = delivery.obstacle.filter(|it| it.kind != "dead_letters_stuck") {
-            return Err(Refusal::new(ErrorCode::RequestTimedOut, obstacle.message));
+        if let Some(hindrance) = delivery
+            .hindrance
+            .filter(|it| it.kind() != HindranceKind::DeadLettersStuck)
+        {
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, hindrance.to_string()));
         }
         if delivery.messages.is_empty() {
             return self.check_nothing_waits().await.map(|()| false);

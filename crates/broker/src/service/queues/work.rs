@@ -14,7 +14,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::describe::unanswered;
-use super::{Demand, Message, Obstacle, PATIENCE, QueueService, authorize_topics, invalid, kept_topic};
+use super::{
+    Demand, Message, PATIENCE, QueueService, authorize_topics, in_partition, invalid, kept_topic, lost_topic,
+};
 use crate::partition::FetchPermit;
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
@@ -53,7 +55,7 @@ pub struct Delivery {
     /// Counts the messages' memory. It must be held until they are handed to the transport.
     pub permit: FetchPermit,
     /// Set if there are no messages although the queue may have some.
-    pub obstacle: Option<Obstacle>,
+    pub hindrance: Option<Hindrance>,
 }
 
 /// A poll or a stream. If a stream is dropped without [`Self::close`], its records are released
@@ -79,7 +81,7 @@ pub(super) fn check_lock(lock: Option<Duration>) -> Result<(), Refusal> {
 }
 
 impl QueueService {
-    /// Polls once. After a short wait, an empty result without an obstacle means that the queue had
+    /// Polls once. After a short wait, an empty result without a hindrance means that the queue had
     /// no available record when the call began.
     pub async fn receive(
         &self,
@@ -117,21 +119,13 @@ impl QueueService {
             if was_granted && Instant::now() < deadline + CATCH_UP {
                 continue;
             }
-            if !std::mem::take(&mut catches_up)
-                || delivery
-                    .obstacle
-                    .as_ref()
-                    .is_some_and(|it| it.kind == "throttled")
-            {
-                delivery.obstacle = delivery.obstacle.or(silent);
+            if !std::mem::take(&mut catches_up) || delivery.hindrance == Some(Hindrance::Throttled) {
+                delivery.hindrance = delivery.hindrance.or(silent);
                 return Ok(delivery);
             }
             let queue = worker.current(&delivery.image)?;
             let ends = self.readable(&delivery.image, &[queue], CATCH_UP).await;
-            silent = unanswered(&delivery.image, queue, &ends).map(|partition| Obstacle {
-                kind: "unreadable",
-                message: format!("the leader of {partition} did not answer; check the cluster's health"),
-            });
+            silent = unanswered(&delivery.image, queue, &ends).map(Hindrance::SilentLeader);
             let ends = ends.into_iter();
             demand.catch_up = Some(
                 ends.map(|(partition, offsets)| (partition, offsets.end))
@@ -234,12 +228,12 @@ impl Worker {
         let image = self.authorize(only.as_deref())?;
         self.session.act_for(self.caller.actor(&image));
         self.service.check_current()?;
-        let nothing = |image, obstacle| Delivery {
+        let nothing = |image, hindrance| Delivery {
             messages: Vec::new(),
             image,
             locked_until: Instant::now(),
             permit: FetchPermit::default(),
-            obstacle,
+            hindrance,
         };
         // The quota's wait comes first, so that no lock runs meanwhile.
         if let Some(meter) = self.caller.meter(Direction::Fetch)
@@ -247,17 +241,7 @@ impl Worker {
                 .admit_delivery(&mut demand.wait, &mut demand.max_bytes)
                 .await
         {
-            let message = "the user has exceeded its fetch quota; wait, or raise the quota".to_owned();
-            return Ok((
-                nothing(
-                    image,
-                    Some(Obstacle {
-                        kind: "throttled",
-                        message,
-                    }),
-                ),
-                false,
-            ));
+            return Ok((nothing(image, Some(Hindrance::Throttled)), false));
         }
         let max_bytes = demand.max_bytes;
         let handout = self.session.acquire(demand, WORKER_PATIENCE).await?;
@@ -271,12 +255,12 @@ impl Worker {
         topics.dedup();
         let image = self.authorize(Some(&topics))?;
         if handout.ranges.is_empty() {
-            let obstacle = handout
+            let hindrance = handout
                 .hindrance
-                .map(|(partition, why)| Obstacle::of(&image, partition, &why));
+                .map(|(partition, why)| in_partition(&image, partition, why));
             let queue = self.current(&image)?;
-            let obstacle = obstacle.or_else(|| Obstacle::of_lost_topic(&image, queue));
-            return Ok((nothing(image, obstacle), false));
+            let hindrance = hindrance.or_else(|| lost_topic(&image, queue));
+            return Ok((nothing(image, hindrance), false));
         }
         let read = self.session.read(&handout, max_bytes).await;
         let size_bytes = read
@@ -295,16 +279,13 @@ impl Worker {
         };
         if let Some((partition, error)) = read.failure.filter(|_| delivery.messages.is_empty()) {
             let why = Hindrance::Unreadable(error.message.into());
-            delivery.obstacle = Some(Obstacle::of(&delivery.image, partition, &why));
+            delivery.hindrance = Some(in_partition(&delivery.image, partition, why));
         }
         if read.is_out_of_memory {
             sleep(MEMORY_PAUSE).await;
             let text = "the broker cannot deliver messages now, because slow consumers are holding all of \
                         its fetch memory; retry";
-            delivery.obstacle = Some(Obstacle::unavailable(Refusal::new(
-                ErrorCode::RequestTimedOut,
-                text,
-            )));
+            delivery.hindrance = Some(Hindrance::Unavailable(text.into()));
         }
         Ok((delivery, true))
     }

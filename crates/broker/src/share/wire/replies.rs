@@ -70,7 +70,7 @@ fn handout_to(handout: Handout) -> peer::ShareHandout {
         lock_ms: ms(handout.lock),
         ranges: handout.ranges.into_iter().map(range).collect(),
         hindered: hindered.map(partition_to),
-        hindrance: hindrance.map(hindrance_to),
+        hindrance: hindrance.and_then(hindrance_to),
     }
 }
 
@@ -94,7 +94,8 @@ fn handout_from(handout: peer::ShareHandout) -> Option<Handout> {
     })
 }
 
-fn hindrance_to(hindrance: Hindrance) -> peer::ShareHindrance {
+/// Returns `None` for a hindrance that no coordinator reports.
+fn hindrance_to(hindrance: Hindrance) -> Option<peer::ShareHindrance> {
     let kind = match hindrance {
         Hindrance::TopicDeleted => Kind::TopicDeleted(true),
         Hindrance::NoLeader => Kind::NoLeader(true),
@@ -102,8 +103,16 @@ fn hindrance_to(hindrance: Hindrance) -> peer::ShareHindrance {
         Hindrance::LockLimit(limit) => Kind::LockLimit(limit),
         Hindrance::ListFull(counts) => Kind::ListFull(counts_to(counts)),
         Hindrance::DeadLettersStuck(why) => Kind::DeadLettersStuck(why.to_string()),
+        Hindrance::TopicLost
+        | Hindrance::SilentLeader(_)
+        | Hindrance::OpenTransaction
+        | Hindrance::Throttled
+        | Hindrance::Unavailable(_)
+        | Hindrance::DeadLettersUnread(..)
+        | Hindrance::NoOwner(_)
+        | Hindrance::InPartition(..) => return None,
     };
-    peer::ShareHindrance { kind: Some(kind) }
+    Some(peer::ShareHindrance { kind: Some(kind) })
 }
 
 fn hindrance_from(hindrance: peer::ShareHindrance) -> Option<Hindrance> {
@@ -144,7 +153,7 @@ fn queue_to(report: QueueReport) -> peer::ShareQueueReport {
             start: one.start.0,
             counts: Some(counts_to(one.counts)),
             entries: one.entries,
-            hindrance: one.hindrance.map(hindrance_to),
+            hindrance: one.hindrance.and_then(hindrance_to),
             density_records: one.density.records,
             density_offsets: one.density.offsets,
             is_filter_pending: one.is_filter_pending,
