@@ -25,6 +25,7 @@
 //!
 //! - [`dispatch`]: compares what was granted with what was read
 //! - `receipt`: the text by which a worker names a delivery
+//! - [`moves`]: the worker that empties a dead-letter queue for SQS
 //!
 //! # Rules of work
 //!
@@ -76,6 +77,7 @@ pub mod labels;
 pub mod limits;
 mod line;
 mod list;
+pub mod moves;
 mod partition;
 mod queue;
 mod receipt;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::try_join_all;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
+use tidelog_share::moves::{ReturningLetter, prefer_copies};
 use tidelog_types::{GroupId, Refusal};
 
 use super::originals::Original;
@@ -125,17 +126,19 @@ impl MoveStep<'_> {
         }
         self.authorize_reopening(image, queue)?;
         let mut originals = self.service.originals(image, &letters).await?;
-        let is_short_lived = |original: &Original<'_>| self.is_short_lived(queue, original);
-        // A copy goes to the log's end, so the later records of its key must be copied too.
-        let copies_all = queue.settings.ranking.orders_by_key
-            && (originals.len() < letters.len()
-                || originals.iter().any(is_short_lived)
-                || self.has_copied_in_order.load(Ordering::Relaxed));
-        let prefers_copy =
-            |original: &Original<'_>| original.origin.has_content && (copies_all || is_short_lived(original));
-        if originals.iter().any(prefers_copy) {
+        let returning: Vec<_> = originals
+            .iter()
+            .map(|original| self.letter_of(original))
+            .collect();
+        let copies_others =
+            originals.len() < letters.len() || self.has_copied_in_order.load(Ordering::Relaxed);
+        let copies = prefer_copies(&queue.settings, &returning, copies_others);
+        if copies.contains(&true) {
             match self.service.check_copy(self.caller, image, queue).await {
-                Ok(()) => originals.retain(|original| !prefers_copy(original)),
+                Ok(()) => {
+                    let mut copies = copies.into_iter();
+                    originals.retain(|_| copies.next() == Some(false));
+                }
                 Err(error) if error.code.is_retriable() => return Err(error),
                 Err(_) => {}
             }
@@ -174,16 +177,14 @@ impl MoveStep<'_> {
         )
     }
 
-    /// True if an original has used up half its retention, and the queue would not hold it. A
-    /// copy's retention begins again, as at AWS.
-    fn is_short_lived(&self, queue: &QueueImage, original: &Original<'_>) -> bool {
+    fn letter_of(&self, original: &Original<'_>) -> ReturningLetter {
         let topic = self.image.topic(original.origin.place.partition.topic_id);
-        let retention_ms = topic.and_then(|topic| topic.configs.retention_ms());
-        let age_ms = self
-            .service
-            .now_ms()
-            .saturating_sub(original.timestamp_ms.unwrap_or(0));
-        !queue.settings.holds_retention && retention_ms.is_some_and(|retention_ms| age_ms > retention_ms / 2)
+        let now_ms = self.service.now_ms();
+        ReturningLetter {
+            has_content: original.origin.has_content,
+            age_ms: now_ms.saturating_sub(original.timestamp_ms.unwrap_or(0)),
+            retention_ms: topic.and_then(|topic| topic.configs.retention_ms()),
+        }
     }
 }
 
