@@ -10,6 +10,10 @@ use crate::broker::Process;
 use crate::config::queues::{QueueSpec, dead_letter_partition};
 use crate::world::World;
 
+/// Number of records by which a backlog must shrink to get another period (Q11). That is about a
+/// third of the pace of slow workers, which finish 30 records a second.
+const WORKED_OFF_AT_LEAST: u64 = 2000;
+
 /// The unfinished records of one queue.
 pub(crate) struct Backlog {
     pub(crate) queue: QueueId,
@@ -17,14 +21,32 @@ pub(crate) struct Backlog {
     pub(crate) dead: Vec<Place>,
     /// The first other record of each partition, scanned or not.
     pub(crate) unfinished: Vec<Place>,
+    /// The end offsets of the queue's partitions.
+    ends: BTreeMap<TopicIdPartition, Offset>,
 }
 
 impl Backlog {
     /// Returns the number of offsets from each partition's first unfinished record to its end.
-    pub(crate) fn length(&self, ends: &BTreeMap<TopicIdPartition, Offset>) -> u64 {
+    fn length(&self, ends: &BTreeMap<TopicIdPartition, Offset>) -> u64 {
         let behind = |first: &Place| Some(ends.get(&first.partition)?.0.saturating_sub(first.offset.0));
         self.unfinished.iter().filter_map(behind).sum()
     }
+}
+
+/// True if the queues get another period. Each must have finished the records that it had before
+/// this one, or many of them. So a busy queue does not excuse one that is stuck.
+pub(crate) fn earn_more_time(before: &[Backlog], after: &[Backlog]) -> bool {
+    let mut is_any_busy = false;
+    for (before, after) in before.iter().zip(after) {
+        // Dead letters that came during the period do not count yet.
+        let left = after.length(&before.ends);
+        let is_busy = before.length(&before.ends).saturating_sub(left) >= WORKED_OFF_AT_LEAST;
+        if left > 0 && !is_busy {
+            return false;
+        }
+        is_any_busy |= is_busy;
+    }
+    is_any_busy
 }
 
 impl World {
@@ -81,11 +103,36 @@ impl World {
             queue: queue.id(),
             dead,
             unfinished: unfinished.collect(),
+            ends: ends.clone(),
         }
     }
 
     fn leading_process(&self, partition: TopicIdPartition) -> Option<&Process> {
         let leader = self.newest_image()?.partition(partition)?.leader?;
         self.hosts[Self::index_of(leader)].process.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backlog((first, end): (u64, u64)) -> Backlog {
+        let (partition, offset) = (dead_letter_partition(), Offset(first));
+        Backlog {
+            queue: QueueId::from_slice(&[1; 16]).unwrap(),
+            dead: Vec::new(),
+            unfinished: vec![Place { partition, offset }],
+            ends: BTreeMap::from([(partition, Offset(end))]),
+        }
+    }
+
+    #[test]
+    fn busy_queue_earns_no_time_for_a_stuck_one() {
+        let before = [(0, 9000), (0, 5)].map(backlog);
+        let earn = |work, letters| earn_more_time(&before, &[work, letters].map(backlog));
+        assert!(earn((2000, 9000), (5, 8)), "only new dead letters wait");
+        assert!(!earn((8000, 9000), (4, 8)), "an old dead letter waits");
+        assert!(!earn((1999, 9000), (5, 8)), "the work is too slow");
     }
 }

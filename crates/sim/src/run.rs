@@ -7,7 +7,7 @@ use tidelog_history::event::{Obligation, QueueEvent};
 use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{BrokerId, Offset, TopicIdPartition};
 
-use crate::backlog::Backlog;
+use crate::backlog::{Backlog, earn_more_time};
 use crate::config::TopicSpec;
 use crate::panics;
 use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
@@ -26,12 +26,9 @@ const UNREACHABLE_PER_MILLE: u64 = 150;
 /// Timeout for each step of a run's final phase, in which the clients finish their work and the
 /// brokers converge.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
-/// Time within which workers must finish all records, or `WORKED_OFF_AT_LEAST` of a long backlog
-/// (Q11). Dead records that their topic refused wait for a minute of it.
+/// Time within which workers must finish all records, or a good part of a long backlog (Q11).
+/// Dead records that their topic refused wait for a minute of it.
 const WORKED_OFF_WITHIN: Duration = Duration::from_mins(3);
-/// Number of records by which a backlog must shrink to get another `WORKED_OFF_WITHIN`. That is
-/// about a third of the pace of slow workers, which finish 30 records a second.
-const WORKED_OFF_AT_LEAST: u64 = 2000;
 /// Interval between checks of a wait condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -262,11 +259,10 @@ impl World {
     fn settle_queues(&mut self, ends: &BTreeMap<TopicIdPartition, Offset>) {
         let is_done = |backlog: &Backlog| backlog.unfinished.is_empty();
         let are_done = |world: &mut Self| world.backlogs(ends).iter().all(is_done);
-        let length = |world: &Self| -> u64 { world.backlogs(ends).iter().map(|own| own.length(ends)).sum() };
         loop {
-            let before = length(self);
+            let before = self.backlogs(ends);
             let is_in_time = self.wait(WORKED_OFF_WITHIN, are_done).is_some();
-            if is_in_time || before.saturating_sub(length(self)) < WORKED_OFF_AT_LEAST {
+            if is_in_time || !earn_more_time(&before, &self.backlogs(ends)) {
                 break;
             }
         }
@@ -275,6 +271,7 @@ impl World {
             queue,
             dead,
             unfinished,
+            ..
         } in self.backlogs(ends).into_iter().rev()
         {
             self.context
