@@ -31,6 +31,9 @@ const FORGET_INTERVAL: Duration = Duration::from_mins(10);
 pub const MIN_IDLE: Duration = Duration::from_hours(1);
 /// Size of the records in one reply to a query, in bytes.
 const LISTING_BYTES: usize = 256 * 1024;
+/// The id under which a proof of leadership is stored. A client may use it too, because the proof
+/// repeats the id's state.
+const PROOF_ID: &str = "-";
 
 /// The coordinator of one partition of `__transaction_state`, for one leadership.
 #[derive(Debug)]
@@ -167,6 +170,11 @@ impl Coordinator {
         Record { id, state }
     }
 
+    /// Returns a record that changes nothing, for a reply that concerns no single id.
+    fn proof_of_leadership(&self) -> Record {
+        self.unchanged(PROOF_ID.parse().expect("the constant is a valid id"))
+    }
+
     fn request(&self, request: RequestId, id: &TransactionalId, body: &Request, now: Now) -> Decision {
         let mut draft = self.draft(id, now);
         let displaced = self.to_displace(now).filter(|_| draft.state.is_none());
@@ -236,9 +244,9 @@ impl Coordinator {
             states.push((id.clone(), Arc::clone(&self.ids[id])));
         }
         let reply = Reply::States(states, wanted.peek().is_some());
-        let any_id = "-".parse().ok().filter(|_| !query.producers.is_empty());
+        let proof = (!query.producers.is_empty()).then(|| self.proof_of_leadership());
         Decision {
-            records: any_id.map(|id| self.unchanged(id)).into_iter().collect(),
+            records: proof.into_iter().collect(),
             effects: vec![Effect::Reply(request, Ok(reply))],
             ..Decision::default()
         }
