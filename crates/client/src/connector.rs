@@ -12,8 +12,8 @@ use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tidelog_tls::{ClientCerts, Identity, Stream, TlsFailure};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tidelog_tls::{ClientCerts, HookedStream, Identity, ReadHook, Stream, TlsFailure};
+use tokio::io::{AsyncRead, ReadBuf};
 use tonic::codegen::Service;
 use tonic::codegen::http::{HeaderValue, Uri};
 
@@ -99,7 +99,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Connection>;
+    type Response = TokioIo<HookedStream<FailureRecorder>>;
     type Error = Box<dyn std::error::Error + Send + Sync>;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
@@ -124,57 +124,25 @@ impl Service<Uri> for Connector {
                 Err(TlsFailure::Hangup) | Ok(_) => None,
             };
             let stream = stream?;
-            Ok(TokioIo::new(Connection { stream, failure }))
+            Ok(TokioIo::new(HookedStream::new(stream, FailureRecorder(failure))))
         })
     }
 }
 
-/// A connection that records why the broker refused its certificate.
-pub(crate) struct Connection {
-    stream: Stream,
-    failure: SecurityFailure,
-}
+/// Records why the broker refused a connection's certificate.
+pub(crate) struct FailureRecorder(SecurityFailure);
 
-impl AsyncRead for Connection {
+impl ReadHook for FailureRecorder {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        &mut self,
+        stream: Pin<&mut Stream>,
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = Pin::new(&mut self.stream).poll_read(context, into);
+        let read = stream.poll_read(context, into);
         if let Poll::Ready(Err(error)) = &read {
-            *self.failure.lock() = TlsFailure::of_read(error).map(|failure| failure.to_string());
+            *self.0.lock() = TlsFailure::of_read(error).map(|failure| failure.to_string());
         }
         read
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

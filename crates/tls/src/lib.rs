@@ -7,6 +7,7 @@
 //! - `folder`, `key`: read such a folder
 //! - `trust`, `der`: the certificates that a `ca.crt` vouches for
 //! - `stream`: a connection, encrypted or not
+//! - `hooked`: a connection whose owner sees every read
 //! - `failure`: explains a failed handshake
 //! - `client`: dials a broker as a client
 //! - `certificate`, `expiry`, `broker`: a broker's side (feature `broker`)
@@ -22,6 +23,7 @@ mod der;
 mod expiry;
 mod failure;
 mod folder;
+mod hooked;
 #[cfg(feature = "issue")]
 mod issue;
 mod key;
@@ -37,6 +39,7 @@ pub use client::ClientCerts;
 pub use expiry::ChainLink;
 pub use failure::TlsFailure;
 pub use folder::{CA_FILE, CERTIFICATE_FILE, CertsError, Identity, KEY_FILE};
+pub use hooked::{HookedStream, ReadHook};
 #[cfg(feature = "issue")]
 pub use issue::{Authority, CA_KEY_FILE, PREVIOUS_FILE, Validity};
 pub use stream::Stream;

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use tidelog_tls::{BrokerCerts, Certificate, Stream, TlsFailure};
+use tidelog_tls::{BrokerCerts, Certificate, HookedStream, ReadHook, Stream, TlsFailure};
 use tidelog_types::BrokerId;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::Service;
@@ -109,7 +109,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Connection>;
+    type Response = TokioIo<HookedStream<State>>;
     type Error = io::Error;
     type Future = ConnectFuture<Self::Response>;
 
@@ -122,7 +122,7 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let (stream, certificate) = connector.stream(&address).await?;
             let state = State::Open(Box::pin(connector.abort_reason(certificate)));
-            Ok(TokioIo::new(Connection { stream, state }))
+            Ok(TokioIo::new(HookedStream::new(stream, state)))
         })
     }
 }
@@ -139,72 +139,38 @@ fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
     None
 }
 
-/// A connection that fails after it is aborted.
-pub(super) struct Connection {
-    stream: Stream,
-    state: State,
-}
-
-enum State {
+/// The state of a connection, whose reads fail after it is aborted.
+pub(super) enum State {
     /// The future completes when the connection is aborted.
     Open(Pin<Box<dyn Future<Output = &'static str> + Send>>),
     Aborted(&'static str),
 }
 
-impl Connection {
+impl State {
     /// Returns an error if the connection is aborted. Otherwise registers the task to be woken by
     /// the abort.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        if let State::Open(abort) = &mut self.state
+        if let Self::Open(abort) = self
             && let Poll::Ready(reason) = abort.as_mut().poll(context)
         {
-            self.state = State::Aborted(reason);
+            *self = Self::Aborted(reason);
         }
-        match self.state {
-            State::Open(_) => Ok(()),
-            State::Aborted(reason) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason)),
+        match *self {
+            Self::Open(_) => Ok(()),
+            Self::Aborted(reason) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason)),
         }
     }
 }
 
-impl AsyncRead for Connection {
+impl ReadHook for State {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        &mut self,
+        stream: Pin<&mut Stream>,
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         // HTTP/2 always has a read pending, so checking here is enough to notice the abort.
         self.check(context)?;
-        Pin::new(&mut self.stream).poll_read(context, into)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        stream.poll_read(context, into)
     }
 }
