@@ -183,7 +183,7 @@ pub(crate) fn monotonic_at(at_ms: i64, now: Now) -> Duration {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FinishedEntry {
     pub first: Offset,
-    pub ending: Fate,
+    pub ending: Disposition,
     pub deliveries: u32,
     /// Milliseconds since 1970.
     pub at_ms: i64,
@@ -191,7 +191,7 @@ pub struct FinishedEntry {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum Disposition {
     Accepted,
     /// The record is a dead letter, at this place in the dead-letter topic.
     DeadLetter(PartitionIndex, Offset),

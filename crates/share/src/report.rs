@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_types::{HindranceKind, Offset, TopicIdPartition, TopicName, plural};
 
-use crate::record::{DeadCause, Fate};
+use crate::record::{DeadCause, Disposition};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QueueReport {
@@ -245,5 +245,5 @@ pub enum Phase {
     Acquired,
     Dead(DeadCause),
     /// The record is done. The details may be forgotten.
-    Done(Option<Fate>),
+    Done(Option<Disposition>),
 }

@@ -5,7 +5,7 @@ use tidelog_broker::service::queues::inspect::{Absence, RecordStatus};
 use tidelog_broker::service::queues::{Failures, Message, kept_topic};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1::{self, RecordState};
-use tidelog_share::record::Fate;
+use tidelog_share::record::Disposition;
 use tidelog_share::report::{Counts, Hindrance, Phase};
 use tidelog_types::Refusal;
 use tokio::time::Instant;
@@ -153,12 +153,12 @@ pub(super) fn status(status: RecordStatus) -> v1::RecordStatus {
         (None, Phase::Acquired) => RecordState::Acquired,
         (None, Phase::Dead(_)) => RecordState::Dead,
         (None, Phase::Done(None)) => RecordState::Done,
-        (None, Phase::Done(Some(Fate::Accepted))) => RecordState::Accepted,
-        (None, Phase::Done(Some(Fate::Discarded))) => RecordState::Discarded,
-        (None, Phase::Done(Some(Fate::DeadLetter(..)))) => RecordState::DeadLetter,
+        (None, Phase::Done(Some(Disposition::Accepted))) => RecordState::Accepted,
+        (None, Phase::Done(Some(Disposition::Discarded))) => RecordState::Discarded,
+        (None, Phase::Done(Some(Disposition::DeadLetter(..)))) => RecordState::DeadLetter,
     };
     let dead_letter = match report.phase {
-        Phase::Done(Some(Fate::DeadLetter(partition, offset))) => Some(v1::RecordPosition {
+        Phase::Done(Some(Disposition::DeadLetter(partition, offset))) => Some(v1::RecordPosition {
             topic: status
                 .dead_letter_topic
                 .map(|topic| topic.to_string())

@@ -11,7 +11,9 @@ use tidelog_cluster::queue::Filter;
 use tidelog_proto::storage::v1 as stored;
 use tidelog_proto::storage::v1::share_key::Kind as Key;
 use tidelog_proto::storage::v1::share_value::Kind as Value;
-use tidelog_share::record::{Bounds, Change, DeadCause, Entry, Fate, FinishedEntry, State, Visibility};
+use tidelog_share::record::{
+    Bounds, Change, DeadCause, Disposition, Entry, FinishedEntry, State, Visibility,
+};
 use tidelog_share::{Filters, Grant, Labels, Place, Record, SessionId};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, TopicId, TopicIdPartition};
 
@@ -103,7 +105,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>,
         (Key::Finished(last), Some(Value::Finished(finished))) => {
             let entry = FinishedEntry {
                 first: first(last, finished.further)?,
-                ending: fate_from(finished.fate.unwrap_or_default()),
+                ending: disposition_from(finished.fate.unwrap_or_default()),
                 deliveries: finished.deliveries,
                 at_ms: finished.at_ms,
                 reason: finished.reason.map(Into::into),
@@ -231,7 +233,7 @@ fn open_from(last: u64, open: stored::ShareOpen) -> Result<Entry, CodecError> {
 fn finished_to(last: Offset, entry: &FinishedEntry) -> Value {
     Value::Finished(stored::ShareFinished {
         further: last.0 - entry.first.0,
-        fate: Some(fate_to(entry.ending)),
+        fate: Some(disposition_to(entry.ending)),
         deliveries: entry.deliveries,
         at_ms: entry.at_ms,
         reason: entry.reason.as_deref().map(Into::into),
@@ -256,24 +258,24 @@ pub(super) const fn cause_from(cause: stored::ShareDeadCause) -> Option<DeadCaus
     }
 }
 
-pub(super) fn fate_to(fate: Fate) -> stored::ShareFate {
+pub(super) fn disposition_to(fate: Disposition) -> stored::ShareFate {
     stored::ShareFate {
-        is_discarded: fate == Fate::Discarded,
+        is_discarded: fate == Disposition::Discarded,
         dead_letter: match fate {
-            Fate::DeadLetter(partition, offset) => Some(stored::ShareCopy {
+            Disposition::DeadLetter(partition, offset) => Some(stored::ShareCopy {
                 partition: partition.0,
                 offset: offset.0,
             }),
-            Fate::Accepted | Fate::Discarded => None,
+            Disposition::Accepted | Disposition::Discarded => None,
         },
     }
 }
 
-pub(super) const fn fate_from(fate: stored::ShareFate) -> Fate {
+pub(super) const fn disposition_from(fate: stored::ShareFate) -> Disposition {
     match fate.dead_letter {
-        Some(copy) => Fate::DeadLetter(PartitionIndex(copy.partition), Offset(copy.offset)),
-        None if fate.is_discarded => Fate::Discarded,
-        None => Fate::Accepted,
+        Some(copy) => Disposition::DeadLetter(PartitionIndex(copy.partition), Offset(copy.offset)),
+        None if fate.is_discarded => Disposition::Discarded,
+        None => Disposition::Accepted,
     }
 }
 

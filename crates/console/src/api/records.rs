@@ -14,15 +14,15 @@ use tidelog_toolkit::filter::Filter;
 use tidelog_toolkit::position::Position;
 use tokio::time::Instant;
 
+#[cfg(test)]
+pub(super) use self::parameters::PARAMETERS;
+use self::parameters::{Parameters, Start};
 pub(super) use self::render::whole;
 use self::scan::Scan;
 pub(super) use self::scan::{now_ms, partition};
 use self::single::MAX_DELAY;
 pub(super) use self::single::SingleRecord;
 pub(super) use self::source::TopicSource;
-#[cfg(test)]
-pub(super) use self::wish::PARAMETERS;
-use self::wish::{Start, Wish};
 use super::input::{PathParts, Query};
 use crate::error::ApiError;
 use crate::limits::room::Claim;
@@ -32,11 +32,11 @@ use crate::records::merge::{Budget, MERGE_BYTES, Page, merge};
 use crate::records::{Selection, cursor};
 use crate::sessions::Session;
 
+mod parameters;
 mod render;
 mod scan;
 mod single;
 mod source;
-mod wish;
 
 /// The work of one request. A search is a series of requests, so it ends when its caller stops.
 const BUDGET: Budget = Budget {
@@ -59,15 +59,15 @@ pub(super) async fn list(
     PathParts(name): PathParts<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let mut wish = Wish::read(&query)?;
+    let mut parameters = Parameters::read(&query)?;
     let (began, mut previous) = (Instant::now(), None);
     let (mut searched_records, mut searched_bytes) = (0, 0);
     loop {
-        let round = Round::run(&session, &name, &wish, previous).await?;
+        let round = Round::run(&session, &name, &parameters, previous).await?;
         let Round { scan, page, .. } = &round;
-        let [before, after] =
-            <[_; 2]>::from(scan.cursors(wish.order)).map(|one| cursor::encode(round.topic.topic_id, &one));
-        let remaining = count(scan.lanes.iter().map(|lane| lane.rest(wish.order)));
+        let [before, after] = <[_; 2]>::from(scan.cursors(parameters.order))
+            .map(|one| cursor::encode(round.topic.topic_id, &one));
+        let remaining = count(scan.lanes.iter().map(|lane| lane.rest(parameters.order)));
         searched_records += count(scan.planned.iter().cloned()) - remaining;
         searched_bytes += page.read_bytes;
         let delayed = scan.lanes.iter().filter(|lane| lane.is_delayed);
@@ -77,10 +77,10 @@ pub(super) async fn list(
             continue;
         }
         let is_idle = page.records.is_empty() && page.single.is_none() && remaining == 0;
-        if is_idle && !scan.gaps.is_passing() && began.elapsed() + POLL < wish.wait {
+        if is_idle && !scan.gaps.is_passing() && began.elapsed() + POLL < parameters.wait {
             // A time that no record has reached yet is not a place in the log.
-            if searched_records > 0 || !matches!(wish.start, Start::At(Position::Time(_))) {
-                wish.start = Start::After(after);
+            if searched_records > 0 || !matches!(parameters.start, Start::At(Position::Time(_))) {
+                parameters.start = Start::After(after);
             }
             drop(round);
             previous = Some(Outcome::Idle);
@@ -90,14 +90,14 @@ pub(super) async fn list(
         let mut rest = json!(scan.gaps);
         (rest["before"], rest["after"]) = (before.into(), after.into());
         (rest["more"], rest["remaining"]) = ((remaining > 0).into(), remaining.into());
-        if !wish.filters.is_empty() {
+        if !parameters.filters.is_empty() {
             rest["searched"] =
                 json!({"records": searched_records, "bytes": searched_bytes, "reached": page.reached_ms});
         }
         if !delayed.is_empty() {
             rest["partitions_delayed"] = json!(delayed);
         }
-        let body = round.into_body(&session, &wish, &rest).await?;
+        let body = round.into_body(&session, &parameters, &rest).await?;
         return Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response());
     }
 }
@@ -113,10 +113,10 @@ impl Round {
     async fn run(
         session: &Session,
         name: &str,
-        wish: &Wish,
+        parameters: &Parameters,
         previous: Option<Outcome>,
     ) -> Result<Self, ApiError> {
-        let (limits, is_search) = (&session.limits, !wish.filters.is_empty());
+        let (limits, is_search) = (&session.limits, !parameters.filters.is_empty());
         let turn = if is_search {
             Some(limits.searches.take(&session.user, 1).await)
         } else {
@@ -125,23 +125,23 @@ impl Round {
         let claim = limits.downloads.take(&session.user, MERGE_BYTES).await;
         let topic = session.topic(name).await?;
         let mut source = TopicSource::of(session, &topic)?;
-        let mut scan = Scan::plan(&source, &topic, wish).await?;
+        let mut scan = Scan::plan(&source, &topic, parameters).await?;
         if previous == Some(Outcome::Delay) {
             scan.lanes.iter_mut().for_each(Lane::shorten);
         }
         let mut filter = Filter::default();
         // Compiled filters are large, so they last for one round. The first one reports mistakes.
         if let Some(turn) = turn.filter(|_| previous.is_none() || scan.lanes.iter().any(Lane::needs_step)) {
-            let filters = wish.filters.clone();
+            let filters = parameters.filters.clone();
             let (compiled, turn) = work(move |_| (filters.compile(), turn)).await;
             filter = compiled?;
             source.search_in(turn);
         }
         let wanted = Arc::new(Selection {
-            order: wish.order,
+            order: parameters.order,
             filter,
-            limit: wish.limit,
-            render: wish.render,
+            limit: parameters.limit,
+            render: parameters.render,
             decoder: Some(session.decoder.clone()),
         });
         let page = merge(&source, &mut scan.lanes, &wanted, BUDGET).await?;
@@ -154,14 +154,19 @@ impl Round {
     }
 
     /// Puts the records in front of the fields of the object `rest`.
-    async fn into_body(mut self, session: &Session, wish: &Wish, rest: &Value) -> Result<Body, ApiError> {
+    async fn into_body(
+        mut self,
+        session: &Session,
+        parameters: &Parameters,
+        rest: &Value,
+    ) -> Result<Body, ApiError> {
         drop(self.scan);
         let head = Bytes::from_static(br#"{"records":["#);
         let tail = Bytes::from(format!("],{}", &rest.to_string()[1..]));
         if let Some(place) = self.page.single {
             drop(self.claim);
             return Ok(match SingleRecord::read(session, &self.topic, place).await? {
-                Some(single) => single.json(session, wish.render, [head, tail]).await?,
+                Some(single) => single.json(session, parameters.render, [head, tail]).await?,
                 None => [head, tail].concat().into(),
             });
         }

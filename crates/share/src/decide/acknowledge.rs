@@ -13,7 +13,7 @@ use crate::command::{Acknowledgement, Outcome};
 use crate::ids::{SessionId, Span};
 use crate::index::Rules;
 use crate::limits::{MAX_ACKNOWLEDGED_RECORDS, MAX_HELD_RECEIPTS, UNREADABLE_PAUSE};
-use crate::record::{DeadCause, Fate, State, Visibility};
+use crate::record::{DeadCause, Disposition, State, Visibility};
 use crate::refusals::{self, stale};
 
 impl Builder<'_> {
@@ -90,7 +90,7 @@ impl Builder<'_> {
         match outcome {
             Outcome::Accept => {
                 self.totals.accepted += span.count();
-                return self.finish(partition, span, &state, Fate::Accepted);
+                return self.finish(partition, span, &state, Disposition::Accepted);
             }
             Outcome::Missing => {
                 self.totals.lost_to_deletion += span.count();

@@ -27,7 +27,7 @@ pub(super) struct Choice<'a> {
 }
 
 /// The records that one partition can still give in this decision.
-struct Supply<'a> {
+struct Pool<'a> {
     id: TopicIdPartition,
     list: &'a List,
     /// Number of locks that may still be taken.
@@ -49,7 +49,7 @@ struct Offer {
     span: Span,
 }
 
-impl<'a> Supply<'a> {
+impl<'a> Pool<'a> {
     /// Returns a tenant's oldest records of its highest priority.
     fn offer(&self, tenant: u64, wanted: Span) -> Option<Offer> {
         self.find(self.attempts, &self.next, Lane::first_of(tenant), wanted)
@@ -154,7 +154,7 @@ pub(super) fn wanted(acquire: &Acquire, partition: TopicIdPartition) -> Option<S
 /// The records that a queue can still give in one decision.
 pub(super) struct Stock<'a> {
     /// In the order of their turns.
-    supplies: Vec<Supply<'a>>,
+    pools: Vec<Pool<'a>>,
     /// The tenants that the decision has not looked at.
     ranks: Peekable<btree_set::Iter<'a, Rank>>,
     /// The others, each with the highest priority that any request may still find.
@@ -173,7 +173,7 @@ impl<'a> Stock<'a> {
         let earlier = partitions
             .iter()
             .take_while(|(id, _)| turn.is_some_and(|turn| **id <= turn));
-        let supply = |(id, partition): (&TopicIdPartition, &'a Partition)| {
+        let pool = |(id, partition): (&TopicIdPartition, &'a Partition)| {
             let (list, index) = (&partition.list, partition.list.index());
             let gives =
                 index.counts.available > 0 && partition.is_usable() && partition.unread_until.is_none();
@@ -185,7 +185,7 @@ impl<'a> Stock<'a> {
             } else {
                 &[Attempt::Repeat]
             };
-            gives.then(|| Supply {
+            gives.then(|| Pool {
                 id: *id,
                 list,
                 locks: u64::from(settings.max_locks).saturating_sub(index.counts.acquired),
@@ -205,7 +205,7 @@ impl<'a> Stock<'a> {
             tenant: 0,
         });
         Self {
-            supplies: later.chain(earlier).filter_map(supply).collect(),
+            pools: later.chain(earlier).filter_map(pool).collect(),
             ranks: queue.tenants.ranks().iter().peekable(),
             changed: all.into_iter().map(|rank| (rank, priority)).collect(),
             clock: queue.tenants.clock(),
@@ -216,14 +216,14 @@ impl<'a> Stock<'a> {
 
     /// Drops the partitions that have nothing left, and returns true if none remains.
     pub(super) fn is_used_up(&mut self) -> bool {
-        let supplies = &mut self.supplies;
-        supplies.retain(|supply| supply.has_entries() || supply.last_chance(Span::ALL).is_some());
-        supplies.is_empty()
+        let pools = &mut self.pools;
+        pools.retain(|pool| pool.has_entries() || pool.last_chance(Span::ALL).is_some());
+        pools.is_empty()
     }
 
     pub(super) fn has_last_chances(&self) -> bool {
-        let mut supplies = self.supplies.iter();
-        supplies.any(|supply| supply.last_chance(Span::ALL).is_some())
+        let mut pools = self.pools.iter();
+        pools.any(|pool| pool.last_chance(Span::ALL).is_some())
     }
 
     pub(super) fn has_last_chance_for(&self, acquire: &Acquire) -> bool {
@@ -232,28 +232,26 @@ impl<'a> Stock<'a> {
 
     /// Returns a last repetition that the request may get, unless other records are more urgent.
     fn last_chance_for(&self, acquire: &Acquire) -> Option<(usize, Offer)> {
-        let supplies = self.supplies.iter().enumerate();
-        let own = supplies.filter_map(|(index, supply)| Some((index, supply, wanted(acquire, supply.id)?)));
+        let pools = self.pools.iter().enumerate();
+        let own = pools.filter_map(|(index, pool)| Some((index, pool, wanted(acquire, pool.id)?)));
         let offers = own
             .clone()
-            .filter_map(|(index, supply, span)| Some((index, supply.last_chance(span)?)));
+            .filter_map(|(index, pool, span)| Some((index, pool.last_chance(span)?)));
         let (index, offer) = offers.min_by_key(|(_, offer)| offer.lane)?;
-        let mut others = own
-            .map(|(_, supply, _)| supply)
-            .filter(|supply| supply.has_entries());
-        let is_urgent = others.all(|supply| supply.list.index().line.top_priority() <= offer.lane.priority.0);
+        let mut others = own.map(|(_, pool, _)| pool).filter(|pool| pool.has_entries());
+        let is_urgent = others.all(|pool| pool.list.index().line.top_priority() <= offer.lane.priority.0);
         is_urgent.then_some((index, offer))
     }
 
     pub(super) fn take_last_chance(&mut self, acquire: &Acquire) -> Option<Choice<'a>> {
         let (index, offer) = self.last_chance_for(acquire)?;
-        let supply = &mut self.supplies[index];
-        let (span, (_, state)) = (offer.span.take(1), supply.list.get(offer.last));
-        let key = supply.list.index().key(offer.last, state);
+        let pool = &mut self.pools[index];
+        let (span, (_, state)) = (offer.span.take(1), pool.list.get(offer.last));
+        let key = pool.list.index().key(offer.last, state);
         let passed = key.map_or(span.last, |_| offer.last);
-        supply.next_last_chance.insert(offer.lane, passed.next());
-        supply.locks -= 1;
-        let partition = supply.id;
+        pool.next_last_chance.insert(offer.lane, passed.next());
+        pool.locks -= 1;
+        let partition = pool.id;
         Some(Choice {
             partition,
             span,
@@ -266,9 +264,9 @@ impl<'a> Stock<'a> {
     pub(super) fn take(&mut self, acquire: &Acquire) -> Vec<Choice<'a>> {
         let mut left = u64::from(acquire.max_records.clamp(1, MAX_ACQUIRED_RECORDS));
         let (mut chosen, mut passed, mut current) = (Vec::new(), Vec::new(), None);
-        let is_of_use = |supply: &Supply<'_>| supply.has_entries() && wanted(acquire, supply.id).is_some();
+        let is_of_use = |pool: &Pool<'_>| pool.has_entries() && wanted(acquire, pool.id).is_some();
         while left > 0
-            && self.supplies.iter().rev().any(is_of_use)
+            && self.pools.iter().rev().any(is_of_use)
             && let Some((mut rank, mut top)) = self.pop_rank()
         {
             let Some((index, wanted, offer)) = self.best_offer(rank, acquire, current.unwrap_or(0)) else {
@@ -282,7 +280,7 @@ impl<'a> Stock<'a> {
             let rival = self.first_rank().filter(|rival| rival.priority <= rank.priority);
             if rival.is_none_or(|rival| rank < rival) {
                 let (most, together) = (rival.map_or(left, |_| 1), acquire.keeps_key_together);
-                let count = self.supplies[index].take(offer, most, together.then_some(wanted), &mut chosen);
+                let count = self.pools[index].take(offer, most, together.then_some(wanted), &mut chosen);
                 self.clock += 1;
                 (rank.acquired, rank.served) = (rank.acquired + count, self.clock);
                 (left, current) = (left - count, Some(index));
@@ -297,8 +295,8 @@ impl<'a> Stock<'a> {
             self.changed = passed.into_iter().map(restore).collect();
         }
         if let Some(index) = current {
-            self.turn = Some(self.supplies[index].id);
-            self.supplies.rotate_left(index + 1);
+            self.turn = Some(self.pools[index].id);
+            self.pools.rotate_left(index + 1);
         }
         by_partition(chosen)
     }
@@ -320,14 +318,14 @@ impl<'a> Stock<'a> {
         }
     }
 
-    /// Returns a tenant's records of the highest priority, in the first supply from `start` on that
+    /// Returns a tenant's records of the highest priority, in the first pool from `start` on that
     /// has some.
     fn best_offer(&self, rank: Rank, acquire: &Acquire, start: usize) -> Option<(usize, Span, Offer)> {
         let mut best: Option<(usize, Span, Offer)> = None;
-        for index in (start..self.supplies.len()).chain(0..start) {
-            let supply = &self.supplies[index];
+        for index in (start..self.pools.len()).chain(0..start) {
+            let pool = &self.pools[index];
             let found =
-                wanted(acquire, supply.id).and_then(|span| Some((span, supply.offer(rank.tenant, span)?)));
+                wanted(acquire, pool.id).and_then(|span| Some((span, pool.offer(rank.tenant, span)?)));
             let Some((span, offer)) = found else { continue };
             if offer.lane.priority <= rank.priority {
                 return Some((index, span, offer));

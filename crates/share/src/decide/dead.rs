@@ -10,7 +10,7 @@ use crate::ids::Span;
 use crate::labels::Labels;
 use crate::limits::STEP_ENTRIES;
 use crate::partition::Job;
-use crate::record::{DeadCause, Fate, State, Visibility};
+use crate::record::{DeadCause, Disposition, State, Visibility};
 
 /// Maximum number of records that one job copies.
 const COPIES_PER_JOB: usize = 200;
@@ -51,7 +51,7 @@ impl Builder<'_> {
         for last in partition.list.index().dead.iter().take(step) {
             let (span, state) = partition.list.get(*last);
             self.totals.lost_to_full_list += span.count();
-            self.finish(id, span, state, Fate::Discarded);
+            self.finish(id, span, state, Disposition::Discarded);
         }
     }
 
@@ -79,7 +79,7 @@ impl Builder<'_> {
                 records += span.count();
                 match action {
                     DeadAction::Redrive => self.revive(id, span, state.labels),
-                    DeadAction::Discard => self.finish(id, span, &state, Fate::Discarded),
+                    DeadAction::Discard => self.finish(id, span, &state, Disposition::Discarded),
                 }
             }
         }
@@ -91,7 +91,8 @@ impl Builder<'_> {
         let mut failures = Vec::new();
         for (index, &(id, offset, labels)) in (0..).zip(records) {
             let partition = self.partition(id);
-            if partition.is_some_and(|own| own.endings(offset).any(|one| one.ending == Fate::Accepted)) {
+            if partition.is_some_and(|own| own.endings(offset).any(|one| one.ending == Disposition::Accepted))
+            {
                 let text = format!("a worker has accepted the original record at offset {offset}");
                 failures.push((index, Refusal::new(ErrorCode::InvalidRecordState, text)));
                 continue;
@@ -180,7 +181,7 @@ impl Builder<'_> {
             };
             match result {
                 CopyResult::Written(index, at) => {
-                    self.finish(id, span, &state, Fate::DeadLetter(index, at));
+                    self.finish(id, span, &state, Disposition::DeadLetter(index, at));
                 }
                 CopyResult::Missing => {
                     self.totals.lost_to_deletion += 1;

@@ -13,7 +13,7 @@ use crate::draft::Draft;
 use crate::ids::{Place, RequestId, SessionId, Span};
 use crate::partition::{Job, Partition};
 use crate::queue::Queue;
-use crate::record::{Bounds, Change, Fate, FinishedEntry, Record, State};
+use crate::record::{Bounds, Change, Disposition, FinishedEntry, Record, State};
 use crate::report::Totals;
 use crate::schedule::Circumstances;
 use crate::waiters::Waiter;
@@ -141,7 +141,13 @@ impl<'a> Builder<'a> {
     }
 
     /// Removes records from the list. Remembers how they ended, unless the first attempt succeeded.
-    pub(super) fn finish(&mut self, partition: TopicIdPartition, span: Span, state: &State, ending: Fate) {
+    pub(super) fn finish(
+        &mut self,
+        partition: TopicIdPartition,
+        span: Span,
+        state: &State,
+        ending: Disposition,
+    ) {
         self.list(partition).set(span, None);
         let earlier = &self.context.queue.partitions[&partition].finished;
         let was_redriven = earlier.range(span.first..=span.last).next().is_some();

@@ -10,7 +10,7 @@ use super::{REJECT, RELEASE};
 use crate::command::{CopyResult, DeadAction, DeadLetters, Outcome};
 use crate::dispatch::{self, Coverage};
 use crate::holds::Holds;
-use crate::record::Fate;
+use crate::record::Disposition;
 use crate::report::Phase;
 use crate::scan::{Run, ScanResult};
 use crate::{Command, Labels, Reply, Request, SessionId, Span};
@@ -269,7 +269,7 @@ fn q8_refused_dead_letter_stays_and_holds_up_no_other() {
     finish(&mut rig, 1, written);
     assert_eq!(
         rig.phase(1),
-        Phase::Done(Some(Fate::DeadLetter(PartitionIndex(0), Offset(7))))
+        Phase::Done(Some(Disposition::DeadLetter(PartitionIndex(0), Offset(7))))
     );
     assert!(rig.counts() == [0, 0, 0, 1] && rig.report().partitions[0].hindrance.is_some());
     rig.pass(60 * SECOND);

@@ -8,7 +8,7 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use super::rig::{LOCK, Rig, metadata, place};
 use super::{REJECT, RELEASE};
 use crate::command::{CopyResult, Outcome};
-use crate::record::{DeadCause, Fate};
+use crate::record::{DeadCause, Disposition};
 use crate::report::{Hindrance, Phase};
 use crate::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use crate::{Command, Grant, Labels, Limits, Receipt, Reply, Request, SessionId, Span};
@@ -281,7 +281,7 @@ fn second_copy_of_a_dead_letter_opens_no_accepted_record() {
     rig.fail_over(0);
     let reply = rig.call(reopen);
     assert!(matches!(&reply, Reply::Acknowledged(all) if all[0].1.code == ErrorCode::InvalidRecordState));
-    assert_eq!(rig.phase(0), Phase::Done(Some(Fate::Accepted)));
+    assert_eq!(rig.phase(0), Phase::Done(Some(Disposition::Accepted)));
 }
 
 #[test]

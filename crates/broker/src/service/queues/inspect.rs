@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
 use tidelog_share::Request;
-use tidelog_share::record::Fate;
+use tidelog_share::record::Disposition;
 use tidelog_share::report::{Phase, RecordReport};
 use tidelog_types::{
     ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicIdPartition, TopicName, plural,
@@ -153,7 +153,7 @@ impl QueueService {
         (image, queue): (&ClusterImage, &QueueImage),
         report: &RecordReport,
     ) -> bool {
-        let Phase::Done(Some(Fate::DeadLetter(partition, offset))) = report.phase else {
+        let Phase::Done(Some(Disposition::DeadLetter(partition, offset))) = report.phase else {
             return true;
         };
         let topic = queue
@@ -227,7 +227,10 @@ impl QueueService {
                     let report = RecordReport {
                         partition: origin.place.partition,
                         offset: origin.offset,
-                        phase: Phase::Done(Some(Fate::DeadLetter(copy.partition.partition, copy.offset))),
+                        phase: Phase::Done(Some(Disposition::DeadLetter(
+                            copy.partition.partition,
+                            copy.offset,
+                        ))),
                         deliveries: origin.deliveries,
                         first_delivery_ms: 0,
                         time_ms: letter.preview.timestamp_ms.unwrap_or(0),

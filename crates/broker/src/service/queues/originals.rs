@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_share::record::Fate;
+use tidelog_share::record::Disposition;
 use tidelog_share::report::Phase;
 use tidelog_share::{Reply, Request};
 use tidelog_types::{ErrorCode, QueueId, Refusal};
@@ -74,7 +74,7 @@ impl QueueService {
         let reports = self.records(queue, Request::Inspect(partition, offset)).await?;
         if reports
             .iter()
-            .all(|report| report.phase != Phase::Done(Some(Fate::Accepted)))
+            .all(|report| report.phase != Phase::Done(Some(Disposition::Accepted)))
         {
             return Ok(false);
         }

@@ -14,7 +14,7 @@ use tidelog_types::{LeaderEpoch, Offset};
 use super::parts::{
     duration, ms, partition_from, partition_to, position_from, position_to, range_from, range_to,
 };
-use crate::share::codec::{cause_from, cause_to, fate_from, fate_to};
+use crate::share::codec::{cause_from, cause_to, disposition_from, disposition_to};
 
 pub(super) fn to(reply: Reply) -> Wire {
     match reply {
@@ -238,7 +238,7 @@ fn record_to(report: &RecordReport) -> peer::ShareRecordReport {
             _ => None,
         },
         dead: cause_to(dead).into(),
-        fate: fate.map(fate_to),
+        fate: fate.map(disposition_to),
         deliveries: report.deliveries,
         first_delivery_ms: report.first_delivery_ms,
         time_ms: report.time_ms,
@@ -256,7 +256,7 @@ fn record_from(report: peer::ShareRecordReport) -> Option<RecordReport> {
         SharePhase::Delayed => Phase::Delayed,
         SharePhase::Acquired => Phase::Acquired,
         SharePhase::Dead => Phase::Dead(cause_from(report.dead())?),
-        SharePhase::Done => Phase::Done(report.fate.map(fate_from)),
+        SharePhase::Done => Phase::Done(report.fate.map(disposition_from)),
     };
     let (partition, offset) = position_from(&report.position?)?;
     Some(RecordReport {

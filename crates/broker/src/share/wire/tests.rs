@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tidelog_cluster::queue::Filter;
 use tidelog_share::command::{Acknowledgement, Acquire, AcquiredRange, DeadAction, Handout, Outcome};
-use tidelog_share::record::{DeadCause, Fate};
+use tidelog_share::record::{DeadCause, Disposition};
 use tidelog_share::report::{
     Counts, Density, Hindrance, PartitionReport, Phase, QueueReport, RecordReport, Totals, WorkerReport,
 };
@@ -152,7 +152,7 @@ fn replies() -> Vec<Reply> {
         Phase::Behind(Offset(0)),
         Phase::Dead(DeadCause::Rejected),
         Phase::Done(None),
-        Phase::Done(Some(Fate::Accepted)),
+        Phase::Done(Some(Disposition::Accepted)),
     ];
     let report = QueueReport {
         partitions: vec![PartitionReport {

@@ -12,8 +12,8 @@ use serde::Serialize;
 use tidelog_client::{ErrorCode, OffsetAt, PartitionDescription, TopicDescription};
 use tidelog_toolkit::position::Position;
 
+use super::parameters::{Parameters, Start};
 use super::source::TopicSource;
-use super::wish::{Start, Wish};
 use crate::error::ApiError;
 use crate::records::Order;
 use crate::records::cursor::{self, Cursor, Place};
@@ -76,9 +76,9 @@ impl Scan {
     pub(super) async fn plan(
         source: &TopicSource<'_>,
         topic: &TopicDescription,
-        wish: &Wish,
+        parameters: &Parameters,
     ) -> Result<Self, ApiError> {
-        let (mut readable, missing) = readable(topic, wish.partition)?;
+        let (mut readable, missing) = readable(topic, parameters.partition)?;
         let mut held_up = source.admin.held_up_partitions(topic).await?;
         held_up.retain(|partition, _| readable.contains_key(partition));
         for (partition, Readable { offsets, .. }) in &mut readable {
@@ -88,10 +88,13 @@ impl Scan {
         }
         let has_leader = |partition: &u32| readable.contains_key(partition);
         let now = Place::Time(now_ms());
-        let lower = lower(source, wish, (&readable, &missing), now).await?;
-        let before = wish.before.as_ref().map(|text| cursor::decode(source.id, text));
+        let lower = lower(source, parameters, (&readable, &missing), now).await?;
+        let before = parameters
+            .before
+            .as_ref()
+            .map(|text| cursor::decode(source.id, text));
         let before = before.transpose().map_err(ApiError::invalid)?;
-        let until = wish.until_ms.map(Place::Time);
+        let until = parameters.until_ms.map(Place::Time);
         let mut ends = Vec::new();
         if let Some(before) = &before {
             // A partition that is newer than the cursor has nothing before it.
@@ -103,14 +106,14 @@ impl Scan {
         }
         let starts = lower.iter().filter(|(partition, _)| has_leader(partition));
         let mut starts = source.offsets(starts.map(|(key, place)| (*key, *place))).await?;
-        if !matches!(wish.start, Start::At(_)) && !lower.is_empty() {
+        if !matches!(parameters.start, Start::At(_)) && !lower.is_empty() {
             // The reader has missed whatever was deleted from a partition that is newer than it.
             for partition in readable.keys().filter(|key| !lower.contains_key(key)) {
                 starts.insert(*partition, 0);
             }
         }
-        let mut gaps = gaps(source, &wish.start, &starts, &readable).await?;
-        if matches!(wish.start, Start::After(_)) {
+        let mut gaps = gaps(source, &parameters.start, &starts, &readable).await?;
+        if matches!(parameters.start, Start::After(_)) {
             let estimated = lower.iter().filter(|(_, place)| matches!(place, Place::Time(_)));
             gaps.partitions_estimated = estimated.map(|(key, _)| *key).filter(has_leader).collect();
         }
@@ -120,7 +123,7 @@ impl Scan {
             let start = starts.get(partition).copied().unwrap_or(0).max(offsets.start);
             start..ends.fold(offsets.end, u64::min).max(start)
         };
-        let unread = match (wish.order, before) {
+        let unread = match (parameters.order, before) {
             (Order::OldestFirst, _) => (lower.clone(), lower),
             (Order::NewestFirst, Some(before)) => (before.clone(), before),
             (Order::NewestFirst, None) => {
@@ -128,14 +131,14 @@ impl Scan {
                 for partition in &missing {
                     before.insert(*partition, until.unwrap_or(Place::END));
                     // A reader that follows a cursor must still get what it has not seen.
-                    if matches!(wish.start, Start::At(_)) {
+                    if matches!(parameters.start, Start::At(_)) {
                         after.insert(*partition, until.unwrap_or(now));
                     }
                 }
                 (before, after)
             }
         };
-        let span = (wish.limit / readable.len() + 2) as u64;
+        let span = (parameters.limit / readable.len() + 2) as u64;
         let lane =
             |one @ (key, own): (&u32, &Readable)| Lane::new(*key, range(one), span, own.bytes_per_offset);
         gaps.partitions_missing = missing;
@@ -215,7 +218,7 @@ fn readable(
 /// Returns the request's start. A partition without a place starts at its beginning.
 async fn lower(
     source: &TopicSource<'_>,
-    wish: &Wish,
+    parameters: &Parameters,
     (readable, missing): (&BTreeMap<u32, Readable>, &[u32]),
     now: Place,
 ) -> Result<Cursor, ApiError> {
@@ -226,7 +229,7 @@ async fn lower(
             .map(|key| (*key, place))
             .collect::<Cursor>()
     };
-    Ok(match &wish.start {
+    Ok(match &parameters.start {
         Start::At(Position::Beginning) => Cursor::new(),
         Start::At(Position::End) => {
             let ends = readable

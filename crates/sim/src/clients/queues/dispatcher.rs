@@ -26,7 +26,7 @@ pub(super) struct Dispatcher {
     state_partition: TopicIdPartition,
     queue_lock: Duration,
     pub(super) leaders: Leaders,
-    errands: Vec<Errand>,
+    open_requests: Vec<OpenRequest>,
     fetch: Option<Fetch>,
     /// True once no response is lost on purpose.
     pub(super) is_calm: bool,
@@ -52,7 +52,7 @@ pub(super) enum Notice {
 }
 
 /// A request to the coordinator that has no reply yet.
-struct Errand {
+struct OpenRequest {
     request: Request,
     purpose: Purpose,
     pending: Option<PendingRequest<()>>,
@@ -86,7 +86,7 @@ impl Dispatcher {
             state_partition: queue.state_partition(),
             queue_lock: queue.settings.lock,
             leaders: Leaders::default(),
-            errands: Vec::new(),
+            open_requests: Vec::new(),
             fetch: None,
             is_calm: false,
         }
@@ -102,9 +102,9 @@ impl Dispatcher {
 
     /// True if a request from [`Self::submit`] has no reply yet.
     pub(super) fn is_submitting(&self) -> bool {
-        self.errands
+        self.open_requests
             .iter()
-            .any(|errand| matches!(errand.purpose, Purpose::Client))
+            .any(|open| matches!(open.purpose, Purpose::Client))
     }
 
     /// Returns a request for records with a new grant.
@@ -150,8 +150,8 @@ impl Dispatcher {
         };
         let (request, messages) = (event::Request(acquire.grant.0), Vec::new());
         self.record(QueueEvent::Received { request, messages }, context);
-        self.errands
-            .retain(|errand| !matches!(errand.purpose, Purpose::Acquire));
+        self.open_requests
+            .retain(|open| !matches!(open.purpose, Purpose::Acquire));
         let purpose = Purpose::Cancel(acquire.grant);
         let again = Acquire {
             only: Some(Vec::new()),
@@ -164,8 +164,8 @@ impl Dispatcher {
     /// Forgets the dispatcher's own work. Its client repeats its verdicts at another broker.
     pub(super) fn die(&mut self, context: &mut Context) {
         self.cancel(context);
-        self.errands
-            .retain(|errand| matches!(errand.purpose, Purpose::Verdicts(_) | Purpose::Client));
+        self.open_requests
+            .retain(|open| matches!(open.purpose, Purpose::Verdicts(_) | Purpose::Client));
     }
 
     /// Releases the records of a broken stream at the given time.
@@ -214,7 +214,7 @@ impl Dispatcher {
     }
 
     fn add(&mut self, request: Request, purpose: Purpose, not_before: Duration) {
-        self.errands.push(Errand {
+        self.open_requests.push(OpenRequest {
             request,
             purpose,
             pending: None,
@@ -226,28 +226,28 @@ impl Dispatcher {
     /// Sends the requests that are due, and ends the reads that are overdue.
     pub(super) fn tick(&mut self, context: &mut Context) -> Option<Notice> {
         self.leaders.refresh(self.address, context);
-        for errand in &mut self.errands {
-            if errand
+        for open in &mut self.open_requests {
+            if open
                 .pending
                 .take_if(|pending| pending.is_expired(context))
                 .is_some()
             {
                 self.leaders.refused(self.state_partition, None);
             }
-            if errand.pending.is_some() || errand.not_before > context.now {
+            if open.pending.is_some() || open.not_before > context.now {
                 continue;
             }
             let Some((coordinator, _)) = self.leaders.of(self.state_partition) else {
                 continue;
             };
-            let wait = match &errand.request {
+            let wait = match &open.request {
                 Request::Acquire(acquire) => acquire.wait,
                 _ => Duration::ZERO,
             };
-            let call = ClientRequest::Queue(Box::new(QueueCall::Decide(self.queue, errand.request.clone())));
+            let call = ClientRequest::Queue(Box::new(QueueCall::Decide(self.queue, open.request.clone())));
             let pending = PendingRequest::request(self.address, coordinator, call, wait, (), context);
-            errand.attempts += 1;
-            errand.pending = (self.is_calm || !context.random.per_mille(HASTY_PER_MILLE)).then_some(pending);
+            open.attempts += 1;
+            open.pending = (self.is_calm || !context.random.per_mille(HASTY_PER_MILLE)).then_some(pending);
         }
         let fetch = self.fetch.as_mut()?;
         for late in fetch
@@ -269,8 +269,8 @@ impl Dispatcher {
         if self.leaders.take(id, &response) {
             return None;
         }
-        let has_id = |errand: &Errand| errand.pending.as_ref().is_some_and(|pending| pending.has_id(id));
-        if let Some(index) = self.errands.iter().position(has_id) {
+        let has_id = |open: &OpenRequest| open.pending.as_ref().is_some_and(|pending| pending.has_id(id));
+        if let Some(index) = self.open_requests.iter().position(has_id) {
             return self.answered(index, response, context);
         }
         let fetch = self.fetch.as_mut()?;
@@ -288,20 +288,20 @@ impl Dispatcher {
     }
 
     fn answered(&mut self, index: usize, response: ClientResponse, context: &mut Context) -> Option<Notice> {
-        let errand = &mut self.errands[index];
-        errand.pending = None;
+        let open = &mut self.open_requests[index];
+        open.pending = None;
         let reply = match response.into_queue_answer() {
             _ if !self.is_calm && context.random.per_mille(LOST_PER_MILLE) => return None,
             Ok(QueueAnswer::Reply(reply)) if !has_moved(&reply) => reply,
             answer => {
-                errand.not_before = context.now + context.random.millis(50, 400);
+                open.not_before = context.now + context.random.millis(50, 400);
                 self.leaders.refused(self.state_partition, answer.err().as_ref());
                 return None;
             }
         };
         context.history.stats.operations += 1;
-        let errand = self.errands.remove(index);
-        match (errand.purpose, reply) {
+        let open = self.open_requests.remove(index);
+        match (open.purpose, reply) {
             (Purpose::Acquire, Reply::Handout(handout)) => self.read(handout, context),
             (Purpose::Cancel(grant), Reply::Handout(handout)) => {
                 let unused = handout.ranges.iter().map(|range| Acknowledgement {
@@ -324,7 +324,7 @@ impl Dispatcher {
                 for ((request, ..), index) in sent.iter().zip(0..) {
                     let has_failed = failures.iter().any(|(failed, _)| *failed == index);
                     context.history.stats.stale_receipts += u64::from(has_failed);
-                    let result = match (has_failed, errand.attempts) {
+                    let result = match (has_failed, open.attempts) {
                         (false, _) => CommitResult::Acknowledged,
                         (true, 1) => CommitResult::Refused,
                         (true, _) => CommitResult::Unknown,
@@ -339,7 +339,7 @@ impl Dispatcher {
             }
             (Purpose::Own, _) => None,
             (Purpose::Client, reply) => Some(Notice::Reply(reply)),
-            (_, reply) => unreachable!("{:?} is answered with {reply:?}", errand.request),
+            (_, reply) => unreachable!("{:?} is answered with {reply:?}", open.request),
         }
     }
 

@@ -42,7 +42,7 @@ pub(super) enum Start {
     Group(String),
 }
 
-pub(super) struct Wish {
+pub(super) struct Parameters {
     pub(super) order: Order,
     pub(super) filters: FilterTexts,
     pub(super) limit: usize,
@@ -64,7 +64,7 @@ pub(super) struct FilterTexts {
     header: Vec<String>,
 }
 
-impl Wish {
+impl Parameters {
     pub(super) fn read(query: &Query) -> Result<Self, ApiError> {
         query.allow(&PARAMETERS)?;
         let starts = [
