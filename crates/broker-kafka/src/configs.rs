@@ -8,7 +8,9 @@ use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::cluster::BrokerConfigs;
 use tidelog_broker::service::topics::ConfigChanges;
 use tidelog_broker::service::{MAX_CHANGE_WAIT, TopicRef};
-use tidelog_cluster::configs::{EffectiveConfig, NEW_TOPIC_RETENTION_MS, is_known, is_list};
+use tidelog_cluster::configs::{
+    EffectiveConfig, MAX_MESSAGE_BYTES, SETTINGS, is_known, is_list, new_topic_retention_ms,
+};
 use tidelog_cluster::image::TopicImage;
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::alter_configs_request::AlterableConfig as NewConfig;
@@ -23,7 +25,6 @@ use tidelog_kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, GroupId, PartitionRegistration, Refusal};
 use tracing::{Level, enabled};
 
@@ -58,7 +59,7 @@ pub(crate) fn source(config: &EffectiveConfig) -> i8 {
 }
 
 fn new_retention() -> String {
-    NEW_TOPIC_RETENTION_MS.to_string()
+    new_topic_retention_ms().to_string()
 }
 
 pub(crate) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -186,7 +187,10 @@ fn broker_configs(call: &Call, broker: &BrokerConfigs) -> Vec<EffectiveConfig> {
         config("log.dirs", broker.data_dir.to_string()),
         config("log.cleanup.policy", "delete".to_owned()),
         config("log.retention.ms", new_retention()),
-        config("message.max.bytes", DEFAULT_MAX_MESSAGE_BYTES.to_string()),
+        config(
+            "message.max.bytes",
+            SETTINGS.default_of(MAX_MESSAGE_BYTES).to_owned(),
+        ),
         config("delete.topic.enable", true.to_string()),
         config(
             "auto.create.topics.enable",

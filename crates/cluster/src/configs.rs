@@ -1,4 +1,4 @@
-//! Topic configs by Kafka's names: which exist, which are honoured, and their defaults.
+//! Topic configs by Kafka's names: their typed values, and the rules between them.
 //!
 //! Kafka applications set any config that a Kafka broker accepts. So all of those are accepted,
 //! stored and shown, and configs without effect here are reported as such. A config is refused only
@@ -6,59 +6,22 @@
 //! `message.timestamp.type=LogAppendTime`.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use std::time::Duration;
 
-use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
+pub use tidelog_types::setting::topic::*;
 use tidelog_types::{ErrorCode, RecordPart, Refusal, SchemaValidation};
 
 pub(crate) use self::values::FILE_CONFIGS;
 pub use self::values::{WITHOUT_EFFECT, with_lowercase_flags};
-use self::values::{check_name, honoured_value, invalid, quoted, validate};
+use self::values::{check_name, invalid, quoted, validate};
 use crate::ids::FeatureLevel;
 
 mod values;
 
-pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-pub const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
-pub const CLEANUP_POLICY: &str = "cleanup.policy";
-pub const DELETE_RETENTION_MS: &str = "delete.retention.ms";
-pub const MIN_CLEANABLE_DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
-pub const MIN_COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
-pub const MAX_COMPACTION_LAG_MS: &str = "max.compaction.lag.ms";
-pub const COMPRESSION_TYPE: &str = "compression.type";
-pub const DELETE_DELAY_MS: &str = "delete.delay.ms";
-pub const MESSAGE_ID_WINDOW_MS: &str = "message.id.window.ms";
-pub const MESSAGE_TIMESTAMP_TYPE: &str = "message.timestamp.type";
-pub const RETENTION_BYTES: &str = "retention.bytes";
-pub const RETENTION_MS: &str = "retention.ms";
-pub const KEY_SCHEMA_VALIDATION: &str = "key.schema.validation";
-pub const VALUE_SCHEMA_VALIDATION: &str = "value.schema.validation";
-
-/// Names of the configs that every topic has.
-pub const NAMES: &[&str] = &[
-    CLEANUP_POLICY,
-    COMPRESSION_TYPE,
-    DELETE_DELAY_MS,
-    DELETE_RETENTION_MS,
-    KEY_SCHEMA_VALIDATION,
-    MAX_COMPACTION_LAG_MS,
-    MAX_MESSAGE_BYTES,
-    MESSAGE_ID_WINDOW_MS,
-    MESSAGE_TIMESTAMP_TYPE,
-    MIN_CLEANABLE_DIRTY_RATIO,
-    MIN_COMPACTION_LAG_MS,
-    MIN_INSYNC_REPLICAS,
-    RETENTION_BYTES,
-    RETENTION_MS,
-    UNCLEAN_LEADER_ELECTION,
-    VALUE_SCHEMA_VALIDATION,
-];
-
 /// Values of `cleanup.policy`, which decides what happens to old records.
 const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
-const POLICIES: &[&str] = &[DELETE, COMPACT, "compact,delete", "delete,compact"];
 /// First feature level that accepts every config that Kafka's brokers accept.
 const ALL_CONFIGS_LEVEL: FeatureLevel = FeatureLevel(3);
 /// The feature level from which a topic records whether a user set its `retention.ms`.
@@ -74,16 +37,20 @@ const POLICY_CONFIGS: [(&str, &str); 6] = [
     (MAX_COMPACTION_LAG_MS, COMPACT),
 ];
 
-/// Default `retention.ms` of a new topic: seven days. The value is written into the topic's configs
-/// at creation. An older topic without this config keeps all records.
-pub const NEW_TOPIC_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// Value of `retention.ms` and `retention.bytes` that means no limit.
 pub(crate) const UNLIMITED: &str = "-1";
-/// Default time for which a deleted topic can be restored (`delete.delay.ms`): one hour.
-const DEFAULT_DELETE_DELAY_MS: u32 = 60 * 60 * 1000;
 
 /// Maximum number of configs that a topic may set. Larger than the number of known names.
 const MAX_CONFIGS: usize = 64;
+
+/// Returns the `retention.ms` that is written into a topic's configs at its creation. An older
+/// topic without this config keeps all records.
+pub fn new_topic_retention_ms() -> i64 {
+    SETTINGS
+        .initial_of(RETENTION_MS)
+        .parse()
+        .expect("the table's retention is a number")
+}
 
 /// True if the config's value is a comma-separated list.
 pub fn is_list(name: &str) -> bool {
@@ -185,8 +152,7 @@ impl TopicConfigs {
     /// the policy under which it would take effect.
     fn without_effect(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_idle = |(key, policy): &(&str, &str)| {
-            let value = self.set.get(*key).map(String::as_str);
-            value.is_some() && value != honoured_value(key) && !self.cleans_up_by(policy)
+            self.text(key) != SETTINGS.default_of(key) && !self.cleans_up_by(policy)
         };
         POLICY_CONFIGS.into_iter().filter(is_idle)
     }
@@ -196,7 +162,7 @@ impl TopicConfigs {
     #[must_use]
     pub fn with_default_retention(mut self) -> Self {
         if self.expires() {
-            let week = || NEW_TOPIC_RETENTION_MS.to_string();
+            let week = || new_topic_retention_ms().to_string();
             self.set.entry(RETENTION_MS.to_owned()).or_insert_with(week);
         }
         self
@@ -288,15 +254,17 @@ impl TopicConfigs {
 
     /// Maximum size of a batch, in bytes.
     pub fn max_message_bytes(&self) -> u32 {
-        self.number(MAX_MESSAGE_BYTES)
-            .unwrap_or(DEFAULT_MAX_MESSAGE_BYTES)
+        self.value(MAX_MESSAGE_BYTES)
     }
 
     /// Number of in-sync replicas that an `acks=all` write needs. Defaults to 2 with three or more
     /// replicas, else to 1.
     pub fn min_insync_replicas(&self, replication_factor: u32) -> u32 {
-        let default = if replication_factor >= 3 { 2 } else { 1 };
-        self.number(MIN_INSYNC_REPLICAS).unwrap_or(default)
+        if replication_factor >= 3 {
+            self.value(MIN_INSYNC_REPLICAS)
+        } else {
+            self.number(MIN_INSYNC_REPLICAS).unwrap_or(1)
+        }
     }
 
     /// Time for which records are kept after their append, in milliseconds. `None` means forever,
@@ -323,11 +291,10 @@ impl TopicConfigs {
 
     /// Returns the check that new records' keys or values must pass.
     pub fn schema_validation(&self, part: RecordPart) -> SchemaValidation {
-        let set = self.set.get(match part {
+        self.value(match part {
             RecordPart::Key => KEY_SCHEMA_VALIDATION,
             RecordPart::Value => VALUE_SCHEMA_VALIDATION,
-        });
-        set.and_then(|word| word.parse().ok()).unwrap_or_default()
+        })
     }
 
     /// Size of a partition's log above which its oldest records are deleted, in bytes. `None` means
@@ -349,9 +316,7 @@ impl TopicConfigs {
 
     /// Fraction of a log that must be uncompacted before a compaction starts, from 0 to 1.
     pub fn min_cleanable_dirty_ratio(&self) -> f64 {
-        let set = self.set.get(MIN_CLEANABLE_DIRTY_RATIO).map(String::as_str);
-        let ratio = set.or(honoured_value(MIN_CLEANABLE_DIRTY_RATIO));
-        ratio.and_then(|value| value.parse().ok()).unwrap_or_default()
+        self.value(MIN_CLEANABLE_DIRTY_RATIO)
     }
 
     /// Minimum time between a record's append and its removal by compaction, in milliseconds. It
@@ -368,13 +333,11 @@ impl TopicConfigs {
 
     /// Minimum time for which a tombstone stays visible to readers, in milliseconds.
     pub fn delete_retention_ms(&self) -> i64 {
-        let set = self.set.get(DELETE_RETENTION_MS).map(String::as_str);
-        let ms = set.or(honoured_value(DELETE_RETENTION_MS));
-        ms.and_then(|value| value.parse().ok()).unwrap_or_default()
+        self.value(DELETE_RETENTION_MS)
     }
 
     fn cleanup_policy(&self) -> &str {
-        self.set.get(CLEANUP_POLICY).map_or(DELETE, String::as_str)
+        self.text(CLEANUP_POLICY)
     }
 
     fn cleans_up_by(&self, policy: &str) -> bool {
@@ -384,15 +347,13 @@ impl TopicConfigs {
     /// Time for which the topic can be restored after deletion, in milliseconds. 0 disables
     /// restoring.
     pub fn delete_delay_ms(&self) -> u32 {
-        self.number(DELETE_DELAY_MS).unwrap_or(DEFAULT_DELETE_DELAY_MS)
+        self.value(DELETE_DELAY_MS)
     }
 
     /// True if a replica that may lack acknowledged records can be elected when there is no other
     /// candidate.
     pub fn unclean_leader_election(&self) -> bool {
-        self.set
-            .get(UNCLEAN_LEADER_ELECTION)
-            .is_some_and(|value| value == "true")
+        self.value(UNCLEAN_LEADER_ELECTION)
     }
 
     /// Returns the effective configs of a topic with `replication_factor` replicas, in the order of
@@ -405,11 +366,7 @@ impl TopicConfigs {
                 MAX_MESSAGE_BYTES => self.max_message_bytes().to_string(),
                 MIN_INSYNC_REPLICAS => self.min_insync_replicas(replication_factor).to_string(),
                 UNCLEAN_LEADER_ELECTION => self.unclean_leader_election().to_string(),
-                other => set
-                    .map(String::as_str)
-                    .or(honoured_value(other))
-                    .unwrap_or_default()
-                    .to_owned(),
+                other => self.text(other).to_owned(),
             };
             EffectiveConfig {
                 name,
@@ -439,7 +396,8 @@ impl TopicConfigs {
             value: (*value).to_owned(),
             is_default: true,
         });
-        let is_given = !self.is_retention_chosen && self.limit(RETENTION_MS) == Some(NEW_TOPIC_RETENTION_MS);
+        let is_given =
+            !self.is_retention_chosen && self.limit(RETENTION_MS) == Some(new_topic_retention_ms());
         let mut configs = self.effective(replication_factor);
         for config in &mut configs {
             config.is_default |= is_given && config.name == RETENTION_MS;
@@ -448,8 +406,24 @@ impl TopicConfigs {
         configs
     }
 
+    /// Returns a config's override, or else its default.
+    fn text(&self, key: &str) -> &str {
+        match self.set.get(key) {
+            Some(value) => value,
+            None => SETTINGS.default_of(key),
+        }
+    }
+
+    /// Parses a config's value. An override that this version cannot parse counts as the default.
+    fn value<T: FromStr + Default>(&self, key: &str) -> T {
+        let value = self.text(key).parse::<T>();
+        value
+            .or_else(|_| SETTINGS.default_of(key).parse())
+            .unwrap_or_default()
+    }
+
     fn limit(&self, key: &str) -> Option<i64> {
-        let limit: i64 = self.set.get(key)?.parse().ok()?;
+        let limit: i64 = self.text(key).parse().ok()?;
         (limit >= 0).then_some(limit)
     }
 

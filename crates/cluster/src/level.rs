@@ -14,14 +14,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_types::setting::queue::SETTINGS as QUEUE_SETTINGS;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
 use crate::broker::DiskPace;
 use crate::command::{AddPartitions, AlterTopicConfigs, Command, CreateTopic};
 use crate::configs::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, KEY_SCHEMA_VALIDATION, MAX_MESSAGE_BYTES,
-    MESSAGE_ID_WINDOW_MS, MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS,
-    UNCLEAN_LEADER_ELECTION, UNLIMITED, VALUE_SCHEMA_VALIDATION, is_known,
+    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, RETENTION_BYTES, RETENTION_MS, SETTINGS, UNLIMITED,
+    is_known,
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
@@ -44,18 +44,6 @@ pub const FOURTH: FeatureLevel = FeatureLevel(4);
 pub const FIFTH: FeatureLevel = FeatureLevel(5);
 
 const REGISTRY: &str = "the schema registry";
-
-/// Names of the topic configs that exist at feature level 1.
-const FIRST_NAMES: [&str; 8] = [
-    CLEANUP_POLICY,
-    COMPRESSION_TYPE,
-    MAX_MESSAGE_BYTES,
-    MESSAGE_TIMESTAMP_TYPE,
-    MIN_INSYNC_REPLICAS,
-    RETENTION_BYTES,
-    RETENTION_MS,
-    UNCLEAN_LEADER_ELECTION,
-];
 
 /// The feature level that each broker supports, according to its last heartbeat.
 pub type SupportedLevels = BTreeMap<BrokerId, FeatureLevel>;
@@ -200,9 +188,9 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => {
             return Some((FOURTH, "a transaction".to_owned()));
         }
-        Command::CreateQueue(_) | Command::AlterQueue(_) | Command::DeleteQueue(_) => {
-            return Some((FOURTH, "a queue".to_owned()));
-        }
+        Command::CreateQueue(create) => return Some(level_of_queue(&create.configs, &[])),
+        Command::AlterQueue(alter) => return Some(level_of_queue(&alter.set, &alter.remove)),
+        Command::DeleteQueue(_) => return Some((FOURTH, "a queue".to_owned())),
         Command::MovePartitions(_) | Command::SetMoveRate(_) | Command::ForgetRemoved { .. } => {
             return Some((FOURTH, "moving partitions".to_owned()));
         }
@@ -260,21 +248,24 @@ fn newest_config(set: &BTreeMap<String, String>, remove: &[String]) -> Option<(F
     newest.filter(|(level, _)| *level > FeatureLevel::FIRST)
 }
 
+/// Returns the level that a queue with these configs needs, and the reason.
+fn level_of_queue(set: &BTreeMap<String, String>, remove: &[String]) -> (FeatureLevel, String) {
+    let settings = set
+        .keys()
+        .chain(remove)
+        .filter_map(|name| QUEUE_SETTINGS.get(name));
+    match settings.max_by_key(|setting| setting.level) {
+        Some(newest) if newest.level > FOURTH.0 => (FeatureLevel(newest.level), newest.name.to_owned()),
+        _ => (FOURTH, "a queue".to_owned()),
+    }
+}
+
 fn level_of_name(name: &str) -> FeatureLevel {
-    if FIRST_NAMES.contains(&name) || !is_known(name) {
-        FeatureLevel::FIRST
-    } else if [
-        MESSAGE_ID_WINDOW_MS,
-        KEY_SCHEMA_VALIDATION,
-        VALUE_SCHEMA_VALIDATION,
-    ]
-    .contains(&name)
-    {
-        FOURTH
-    } else if NAMES.contains(&name) || FILE_CONFIGS.contains(&name) {
-        SECOND
-    } else {
-        THIRD
+    match SETTINGS.get(name) {
+        Some(setting) => FeatureLevel(setting.level),
+        None if FILE_CONFIGS.contains(&name) => SECOND,
+        None if is_known(name) => THIRD,
+        None => FeatureLevel::FIRST,
     }
 }
 

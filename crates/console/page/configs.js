@@ -9,42 +9,11 @@ import { exactSize, exactTime } from './units.js';
 
 /** @typedef {{name: string, value: string, default: boolean}} Config */
 
-const MEANINGS = new Map([
-  ['cleanup.policy', 'With delete, old records go. With compact, the newest record of each key stays.'],
-  ['compression.type', 'Has no effect: batches are stored as producers compress them.'],
-  ['delete.delay.ms', 'Time for which the topic can be restored after it is deleted.'],
-  ['delete.retention.ms', 'Time for which compaction keeps a record whose value is null.'],
-  ['key.schema.validation', 'Like value.schema.validation, for keys.'],
-  ['max.compaction.lag.ms', 'Time after which a record is due for compaction, whatever the ratio.'],
-  ['max.message.bytes', 'Size of the largest batch that a producer may send.'],
-  ['message.id.window.ms', 'Time in which a repeated message id is left out. 0 is off.'],
-  ['message.timestamp.type', 'Records keep the time that their producer gave them.'],
-  ['min.cleanable.dirty.ratio', 'Share of a log that must be new before it is compacted again.'],
-  ['min.compaction.lag.ms', 'Time for which compaction leaves a new record alone.'],
-  ['min.insync.replicas', 'Replicas that must be in sync for a write to be acknowledged.'],
-  ['retention.bytes', 'Size of one partition beyond which the policy delete removes its oldest records.'],
-  ['retention.ms', 'Age at which the policy delete removes a record.'],
-  ['unclean.leader.election.enable', 'If true, a replica that lacks records may lead, and these are lost.'],
-  ['value.schema.validation', 'With id, record or json, values must suit the schema of the topic.'],
-
-  ['errors.deadletterqueue.copy.record.enable', 'If false, a dead letter only points to its original.'],
-  ['errors.deadletterqueue.topic.name', 'Topic for dead records. Without one, they stay in the queue.'],
-  ['share.auto.offset.reset', 'Position at which the queue begins to read its topics.'],
-  ['share.delay.ms', "Time from a record's timestamp until its first delivery."],
-  ['share.delivery.count.limit', 'Deliveries after which a record is dead. -1 is no limit.'],
-  ['share.fair', 'With key or header:NAME, the tenant with the fewest acquired records goes first.'],
-  ['share.filter.headers', 'Headers that a record needs for this queue, such as type=paid.'],
-  ['share.filter.subjects', 'Patterns of the subjects that this queue delivers.'],
-  ['share.isolation.level', 'Always read_committed: a queue delivers only committed records.'],
-  ['share.message.ttl.ms', "Time from a record's timestamp until it is dead, unless it is acquired."],
-  ['share.order', 'With key, a record waits for the older records of its key.'],
-  ['share.partition.max.record.locks', 'Records of one partition that workers may hold at once.'],
-  ['share.priority.max', 'Highest priority. Higher ones count as this one, and 0 is off.'],
-  ['share.record.lock.duration.ms', 'Time for which a worker holds a record, unless it asks for another.'],
-  ['share.retention.hold', "If true, the topics' retention.ms waits for unfinished records."],
-  ['share.retry.backoff.max.ms', 'Longest pause before a released record is delivered again.'],
-  ['share.retry.backoff.ms', "Pause after a record's first release. It doubles with each delivery."],
-]);
+/**
+ * The explanation of each config, by its name. `src/files.rs` fills the map as it serves this file.
+ * @type {Map<string, string>}
+ */
+const MEANINGS = new Map();
 
 const UNITS = [
   { ending: '.ms', exact: exactTime, hint: 'A time such as 30s, 12h or 7d. A plain number is milliseconds.' },

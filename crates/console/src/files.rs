@@ -12,6 +12,8 @@ use axum::Router;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use serde_json::{Value, json};
+use tidelog_types::setting::{queue, topic};
 
 /// The page may run only its own scripts, and they cannot turn text into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -49,11 +51,25 @@ fn text(name: &str) -> Option<Cow<'static, str>> {
     Some((*embedded).into())
 }
 
+/// Returns a file as browsers get it. `configs.js` gets the explanations of all settings.
+fn served_text(name: &str) -> Option<Cow<'static, str>> {
+    let text = text(name)?;
+    if name != "configs.js" {
+        return Some(text);
+    }
+    let settings = topic::SETTINGS.rows.iter().chain(queue::SETTINGS.rows);
+    let meanings: Value = settings
+        .map(|setting| json!([setting.name, setting.meaning]))
+        .collect();
+    let filled = format!("MEANINGS = new Map({meanings})");
+    Some(text.replace("MEANINGS = new Map()", &filled).into())
+}
+
 /// Returns the checksum of all files.
 fn version() -> String {
     let mut hasher = DefaultHasher::new();
     for (name, _) in FILES {
-        text(name).hash(&mut hasher);
+        served_text(name).hash(&mut hasher);
     }
     format!("{:016x}", hasher.finish())
 }
@@ -82,7 +98,7 @@ fn file(uri: &Uri) -> Response {
         Some("svg") => Some("image/svg+xml"),
         _ => None,
     };
-    match kind.zip(text(name)) {
+    match kind.zip(served_text(name)) {
         Some((kind, text)) => (
             [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, caching)],
             text,
@@ -122,6 +138,14 @@ mod tests {
         assert!(caching(&format!("files/{}", version())).contains("immutable"));
         assert_eq!(caching("files/0123456789abcdef"), "no-store");
         assert_eq!(caching("0123456789abcdef"), "no-store");
+    }
+
+    #[test]
+    fn page_gets_the_meaning_of_every_setting() {
+        let script = served_text("configs.js").unwrap();
+        for name in topic::NAMES.iter().chain(queue::NAMES) {
+            assert!(script.contains(&format!("[{name:?},")), "{name}");
+        }
     }
 
     #[test]

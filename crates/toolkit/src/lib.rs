@@ -7,6 +7,7 @@
 //! - [`filter`]: selects records by regular expressions
 //! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
 //! - [`queue`]: a queue's options, and its JSON forms
+//! - [`settings`]: the values of settings as users write them
 //! - [`moves`]: how far the moves of partitions have come
 //! - [`verdict`]: decides whether a cluster is well
 //! - [`units`]: durations, and sizes in configs
@@ -22,6 +23,7 @@ pub mod record_input;
 pub mod record_output;
 pub mod reset;
 pub mod schemas;
+pub mod settings;
 pub mod suggest;
 pub mod units;
 pub mod verdict;

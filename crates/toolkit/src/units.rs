@@ -44,6 +44,24 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Formats milliseconds in the largest unit that divides them, such as `90s` or `14d`.
+pub(crate) fn exact_duration(millis: u128) -> String {
+    let units = [
+        ("d", 86_400_000_u128),
+        ("h", 3_600_000),
+        ("m", 60_000),
+        ("s", 1000),
+    ];
+    match units
+        .into_iter()
+        .find(|(_, length)| millis.is_multiple_of(*length))
+    {
+        _ if millis == 0 => "0".to_owned(),
+        Some((unit, length)) => format!("{}{unit}", millis / length),
+        None => format!("{millis}ms"),
+    }
+}
+
 /// Formats an age in one unit, such as `45s` or `3d`. A negative age counts as 0.
 pub fn rough_duration(millis: i64) -> String {
     match millis.max(0) / 1000 {

@@ -14,6 +14,7 @@
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
 //! - [`transaction`]: markers, outcomes, and a log's notes of aborts
 //! - [`schema`]: subjects, schema ids and the registry's settings
+//! - [`setting`]: the configs of queues and topics, with their defaults and meanings
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`shell`]: quoting for suggested commands
@@ -55,6 +56,7 @@ pub mod partition;
 mod plural;
 pub mod printable;
 pub mod schema;
+pub mod setting;
 pub mod shell;
 mod topic_id_check;
 pub mod transaction;

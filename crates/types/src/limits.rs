@@ -1,7 +1,5 @@
 //! Limits shared by several crates. A limit that only one crate uses is defined in that crate.
 
-/// Default maximum size of a record batch (max.message.bytes), in bytes. Matches Kafka.
-pub const DEFAULT_MAX_MESSAGE_BYTES: u32 = 1_048_588;
 /// Highest allowed value of max.message.bytes, in bytes. A batch must fit in a gRPC message with
 /// room to spare.
 pub const MAX_MAX_MESSAGE_BYTES: u32 = 16 * 1024 * 1024;

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use tidelog_types::QueueId;
+use tidelog_types::setting::queue::DEAD_LETTER_TOPIC;
 
 use crate::queue_types::{Hindrance, QueueRecord, RecordPosition};
-
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// A queue to create. It gets the records that are produced from then on, unless
 /// `share.auto.offset.reset` is set.

@@ -326,7 +326,7 @@ fn config_applies_again_when_its_policy_returns() {
     assert_eq!(back.unwrap().retention_ms(), Some(3_600_000));
     let compacted = check(CLEANUP_POLICY, "compact").unwrap();
     let back = compacted.altered(&policy("delete"), &[], FeatureLevel::NEWEST);
-    assert_eq!(back.unwrap().retention_ms(), Some(NEW_TOPIC_RETENTION_MS));
+    assert_eq!(back.unwrap().retention_ms(), Some(new_topic_retention_ms()));
 }
 
 #[test]

@@ -1,16 +1,11 @@
-//! Allowed values and defaults of individual configs.
+//! Checks single configs: those of the table, and Kafka's that have no effect here.
 
 use std::collections::BTreeMap;
 
-use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
+use tidelog_types::setting::topic::{COMPRESSION_TYPE, MESSAGE_TIMESTAMP_TYPE, SETTINGS};
 use tidelog_types::{ErrorCode, Refusal};
 
-use super::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, DELETE, DELETE_DELAY_MS, DELETE_RETENTION_MS, KEY_SCHEMA_VALIDATION,
-    MAX_COMPACTION_LAG_MS, MAX_MESSAGE_BYTES, MESSAGE_ID_WINDOW_MS, MESSAGE_TIMESTAMP_TYPE,
-    MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS, MIN_INSYNC_REPLICAS, POLICIES, RETENTION_BYTES,
-    RETENTION_MS, UNCLEAN_LEADER_ELECTION, UNLIMITED, VALUE_SCHEMA_VALIDATION, is_known,
-};
+use super::is_known;
 
 /// Kafka configs that have no effect here, with Kafka's defaults. They cover segment files, tiered
 /// storage, compression, replication throttling and timestamp validation. The last two exist only
@@ -58,18 +53,6 @@ pub(crate) const FILE_CONFIGS: [&str; 9] = [
     "segment.ms",
 ];
 
-/// Compression types that Kafka's brokers accept. Tidelog stores records as the producer sent them.
-const COMPRESSIONS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
-/// Maximum time for which a deleted topic can be restored: thirty days. A deleted topic uses disk
-/// space until it is purged.
-const MAX_DELETE_DELAY_MS: u32 = 30 * 24 * 60 * 60 * 1000;
-/// Maximum time for which a leader remembers a message id: one hour.
-const MAX_MESSAGE_ID_WINDOW_MS: u32 = 60 * 60 * 1000;
-/// Default time for which tombstones are kept (`delete.retention.ms`): one day.
-const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
-/// Default of `max.compaction.lag.ms`: no limit.
-const DEFAULT_MAX_COMPACTION_LAG_MS: &str = "9223372036854775807";
-
 /// Writes booleans as `true` and `false`. Kafka takes any case, and Python and YAML tools send
 /// `True`. Call this before proposing a command: stored ones must be decided as they always were.
 pub fn with_lowercase_flags(mut configs: BTreeMap<String, String>) -> BTreeMap<String, String> {
@@ -85,25 +68,16 @@ pub fn with_lowercase_flags(mut configs: BTreeMap<String, String>) -> BTreeMap<S
 /// only the configs and values that are allowed at feature level 2.
 pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal> {
     let without_effect = WITHOUT_EFFECT.iter().find(|(name, _)| *name == key);
-    match key {
-        MAX_MESSAGE_BYTES => in_range(key, value, 1, MAX_MAX_MESSAGE_BYTES),
-        DELETE_DELAY_MS => in_range(key, value, 0, MAX_DELETE_DELAY_MS),
-        MESSAGE_ID_WINDOW_MS => in_range(key, value, 0, MAX_MESSAGE_ID_WINDOW_MS),
-        MIN_INSYNC_REPLICAS => in_range(key, value, 1, i16::MAX as u32),
-        UNCLEAN_LEADER_ELECTION => one_of(key, value, &["true", "false"]),
-        KEY_SCHEMA_VALIDATION | VALUE_SCHEMA_VALIDATION => {
-            one_of(key, value, &["none", "id", "record", "json"])
-        }
-        CLEANUP_POLICY => one_of(key, value, POLICIES),
-        MESSAGE_TIMESTAMP_TYPE => honoured_only(key, value, "timestamping at log append time"),
-        COMPRESSION_TYPE if all => one_of(key, value, COMPRESSIONS),
-        COMPRESSION_TYPE => honoured_only(key, value, "broker-side compression"),
-        RETENTION_MS => limit(key, value, "milliseconds"),
-        RETENTION_BYTES => limit(key, value, "bytes"),
-        MIN_CLEANABLE_DIRTY_RATIO => share(key, value),
-        DELETE_RETENTION_MS | MIN_COMPACTION_LAG_MS => in_range(key, value, 0, u32::MAX),
-        MAX_COMPACTION_LAG_MS => in_range(key, value, 1, i64::MAX.unsigned_abs()),
-        _ => match without_effect {
+    match (key, SETTINGS.get(key)) {
+        (MESSAGE_TIMESTAMP_TYPE, _) => default_only(key, value, "timestamping at log append time"),
+        (COMPRESSION_TYPE, _) if !all => default_only(key, value, "broker-side compression"),
+        (_, Some(setting)) => setting.kind.check(value).map_err(|allowed| {
+            invalid(format!(
+                "{key} = {:?} is not allowed; use {allowed}",
+                quoted(value)
+            ))
+        }),
+        (_, None) => match without_effect {
             Some((_, default)) if all => check_type(key, value, default),
             Some(_) if FILE_CONFIGS.contains(&key) => number_or_flag(key, value),
             _ => Err(no_config(key)),
@@ -170,89 +144,15 @@ fn no_config(key: &str) -> Refusal {
     ))
 }
 
-fn in_range(key: &str, value: &str, min: u64, max: impl Into<u64>) -> Result<(), Refusal> {
-    let max = max.into();
-    let fits = value
-        .parse::<u64>()
-        .is_ok_and(|number| (min..=max).contains(&number));
-    if fits {
-        Ok(())
-    } else {
-        Err(invalid(format!(
-            "{key} = {:?} is not allowed; use a number from {min} to {max}",
-            quoted(value)
-        )))
-    }
-}
-
-fn share(key: &str, value: &str) -> Result<(), Refusal> {
-    if value
-        .parse::<f64>()
-        .is_ok_and(|share| (0.0..=1.0).contains(&share))
-    {
-        Ok(())
-    } else {
-        Err(invalid(format!(
-            "{key} = {:?} is not a number from 0 to 1",
-            quoted(value)
-        )))
-    }
-}
-
-fn limit(key: &str, value: &str, unit: &str) -> Result<(), Refusal> {
-    let is_limit = value.parse::<i64>().is_ok_and(|number| number >= 0);
-    if is_limit || value == UNLIMITED {
-        Ok(())
-    } else {
-        Err(invalid(format!(
-            "{key} = {:?} must be a number of {unit} from 0 to {}, or {UNLIMITED} for no limit",
-            quoted(value),
-            i64::MAX
-        )))
-    }
-}
-
-fn one_of(key: &str, value: &str, allowed: &[&str]) -> Result<(), Refusal> {
-    if allowed.contains(&value) {
-        Ok(())
-    } else {
-        Err(invalid(format!(
-            "{key} = {:?} must be one of {}",
-            quoted(value),
-            allowed
-                .iter()
-                .map(|one| format!("{one:?}"))
-                .collect::<Vec<_>>()
-                .join(", ")
-        )))
-    }
-}
-
-/// Returns the default value of a config. For some configs only the default behaviour is
-/// implemented, so the default is also the only accepted value.
-pub(super) fn honoured_value(key: &str) -> Option<&'static str> {
-    match key {
-        CLEANUP_POLICY => Some(DELETE),
-        MIN_CLEANABLE_DIRTY_RATIO => Some("0.5"),
-        MIN_COMPACTION_LAG_MS | MESSAGE_ID_WINDOW_MS => Some("0"),
-        MAX_COMPACTION_LAG_MS => Some(DEFAULT_MAX_COMPACTION_LAG_MS),
-        DELETE_RETENTION_MS => Some(DEFAULT_DELETE_RETENTION_MS),
-        KEY_SCHEMA_VALIDATION | VALUE_SCHEMA_VALIDATION => Some("none"),
-        COMPRESSION_TYPE => Some("producer"),
-        MESSAGE_TIMESTAMP_TYPE => Some("CreateTime"),
-        RETENTION_BYTES | RETENTION_MS => Some(UNLIMITED),
-        _ => None,
-    }
-}
-
-fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
-    let honoured = honoured_value(key).unwrap_or_default();
-    if value == honoured {
+/// Refuses every value but the default, whose behaviour is the only one that is implemented.
+fn default_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
+    let default = SETTINGS.default_of(key);
+    if value == default {
         Ok(())
     } else {
         Err(invalid(format!(
             "{key} = {:?} is not allowed, because {what} is not supported yet; omit {key}, or set it to \
-             {honoured}",
+             {default}",
             quoted(value)
         )))
     }

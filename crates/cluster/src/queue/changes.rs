@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::QueueImage;
-use super::configs::{BACKOFF_MS, DELAY_MS, MAX_BACKOFF_MS, QueueSettings, RETENTION_HOLD, TIME_TO_LIVE_MS};
+use super::configs::{
+    BACKOFF_MS, DELAY_MS, MAX_BACKOFF_MS, QueueSettings, RETENTION_HOLD, SETTINGS, TIME_TO_LIVE_MS,
+};
 
 /// Prepares the configs of a new queue, and returns their meaning.
 pub fn prepare_new(configs: &mut BTreeMap<String, String>) -> Result<QueueSettings, Refusal> {
@@ -28,7 +30,10 @@ pub fn prepare(
         && remove.iter().any(|name| name == RETENTION_HOLD)
     {
         remove.retain(|name| name != RETENTION_HOLD);
-        set.insert(RETENTION_HOLD.to_owned(), "true".to_owned());
+        set.insert(
+            RETENTION_HOLD.to_owned(),
+            SETTINGS.initial_of(RETENTION_HOLD).to_owned(),
+        );
     }
     let mut kept = queue.configs.clone();
     kept.retain(|name, _| !remove.contains(name));

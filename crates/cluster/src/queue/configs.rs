@@ -1,54 +1,15 @@
-//! A queue's configs: their names, values and meaning. Where Kafka has the config, it has Kafka's
-//! name.
+//! A queue's configs as typed values, and the rules that their table cannot state.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_types::setting::Kind;
+pub use tidelog_types::setting::queue::*;
 use tidelog_types::{ErrorCode, Refusal, TopicName};
 
 use super::filter::Filter;
 use crate::configs::EffectiveConfig;
-
-pub const LOCK_MS: &str = "share.record.lock.duration.ms";
-pub const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
-pub const MAX_LOCKS: &str = "share.partition.max.record.locks";
-pub const START: &str = "share.auto.offset.reset";
-pub const ISOLATION_LEVEL: &str = "share.isolation.level";
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-pub const COPY_CONTENT: &str = "errors.deadletterqueue.copy.record.enable";
-pub const BACKOFF_MS: &str = "share.retry.backoff.ms";
-pub const MAX_BACKOFF_MS: &str = "share.retry.backoff.max.ms";
-pub const DELAY_MS: &str = "share.delay.ms";
-pub const TIME_TO_LIVE_MS: &str = "share.message.ttl.ms";
-pub const RETENTION_HOLD: &str = "share.retention.hold";
-pub const SUBJECTS: &str = "share.filter.subjects";
-pub const HEADERS: &str = "share.filter.headers";
-pub const ORDER: &str = "share.order";
-pub const FAIR: &str = "share.fair";
-pub const MAX_PRIORITY: &str = "share.priority.max";
-
-/// The configs of every queue, with their defaults. An empty value means none.
-const DEFAULTS: [(&str, &str); 17] = [
-    (COPY_CONTENT, "true"),
-    (DEAD_LETTER_TOPIC, ""),
-    (START, "latest"),
-    (DELAY_MS, "0"),
-    (DELIVERY_LIMIT, "5"),
-    (FAIR, ""),
-    (HEADERS, ""),
-    (SUBJECTS, ""),
-    (ISOLATION_LEVEL, "read_committed"),
-    (TIME_TO_LIVE_MS, ""),
-    (ORDER, ""),
-    (MAX_LOCKS, "2000"),
-    (MAX_PRIORITY, "0"),
-    (LOCK_MS, "30000"),
-    (RETENTION_HOLD, "false"),
-    (MAX_BACKOFF_MS, "900000"),
-    (BACKOFF_MS, "0"),
-];
 
 /// Kafka's configs of share groups that are stored without effect.
 pub const WITHOUT_EFFECT: [&str; 3] = [
@@ -57,10 +18,6 @@ pub const WITHOUT_EFFECT: [&str; 3] = [
     "share.session.timeout.ms",
 ];
 
-pub const MAX_LOCK: Duration = Duration::from_hours(12);
-/// Maximum delay of a record, and maximum back-off.
-pub const MAX_DELAY: Duration = Duration::from_hours(14 * 24);
-const MAX_TIME_TO_LIVE: Duration = Duration::from_hours(10 * 366 * 24);
 /// Maximum length of a value, in bytes. It is also the most that an error quotes.
 const MAX_VALUE_BYTES: usize = 255;
 /// Maximum length of either part of a filter, in bytes.
@@ -128,45 +85,54 @@ pub enum QueueStart {
 
 impl Default for QueueSettings {
     fn default() -> Self {
-        Self {
-            lock: Duration::from_secs(30),
-            delivery_limit: Some(5),
-            max_locks: 2000,
-            start: QueueStart::Latest,
-            backoff: Duration::ZERO,
-            max_backoff: Duration::from_mins(15),
-            delay: Duration::ZERO,
-            time_to_live: None,
-            dead_letter_topic: None,
-            copies_content: true,
-            holds_retention: false,
-            filter: Arc::default(),
-            ranking: Precedence::default(),
-        }
+        Self::trusted(&BTreeMap::new())
     }
 }
 
 impl QueueSettings {
     /// Validates configs, and returns their meaning.
     pub fn validated(configs: &BTreeMap<String, String>) -> Result<Self, Refusal> {
-        let mut settings = Self::default();
         for (name, value) in configs {
             check_name(name)?;
-            settings.set(name, value).map_err(|allowed| {
+            check_value(name, value).map_err(|allowed| {
                 let text = format!("{name} cannot be \"{value:.MAX_VALUE_BYTES$}\"; use {allowed}");
                 Refusal::new(ErrorCode::InvalidConfig, text)
             })?;
         }
-        Ok(settings)
+        Ok(Self::trusted(configs))
     }
 
     /// Returns the meaning of stored configs. Those that this version does not know are skipped.
     pub fn trusted(configs: &BTreeMap<String, String>) -> Self {
-        let mut settings = Self::default();
-        for (name, value) in configs {
-            let _ = settings.set(name, value);
+        let text = |name: &'static str| match configs.get(name) {
+            Some(value) if check_value(name, value).is_ok() => value.as_str(),
+            _ => SETTINGS.default_of(name),
+        };
+        let time = |name| text(name).parse().ok().map(Duration::from_millis);
+        let flag = |name| text(name).eq_ignore_ascii_case("true");
+        let mut filter = Filter::default();
+        // Neither can fail, because `text` returns only valid values.
+        let _ = filter.set_subjects(text(SUBJECTS));
+        let _ = filter.set_headers(text(HEADERS));
+        Self {
+            lock: time(LOCK_MS).unwrap_or_default(),
+            delivery_limit: text(DELIVERY_LIMIT).parse().ok(),
+            max_locks: text(MAX_LOCKS).parse().unwrap_or_default(),
+            start: start(text(START)).unwrap_or(QueueStart::Latest),
+            backoff: time(BACKOFF_MS).unwrap_or_default(),
+            max_backoff: time(MAX_BACKOFF_MS).unwrap_or_default(),
+            delay: time(DELAY_MS).unwrap_or_default(),
+            time_to_live: time(TIME_TO_LIVE_MS),
+            dead_letter_topic: text(DEAD_LETTER_TOPIC).parse().ok(),
+            copies_content: flag(COPY_CONTENT),
+            holds_retention: flag(RETENTION_HOLD),
+            filter: Arc::new(filter),
+            ranking: Precedence {
+                orders_by_key: text(ORDER) == "key",
+                max_priority: text(MAX_PRIORITY).parse().unwrap_or_default(),
+                tenant: tenant(text(FAIR)),
+            },
         }
-        settings
     }
 
     /// True if brokers hold or copy the topics' records in their own name. The user who sets that
@@ -174,55 +140,42 @@ impl QueueSettings {
     pub const fn acts_on_topics(&self) -> bool {
         self.holds_retention || self.dead_letter_topic.is_some()
     }
+}
 
-    /// Takes over one config. The error describes the allowed values.
-    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        match name {
-            SUBJECTS | HEADERS if value.len() > MAX_FILTER_BYTES => {
-                return Err(format!("at most {MAX_FILTER_BYTES} bytes"));
-            }
-            SUBJECTS => Arc::make_mut(&mut self.filter).set_subjects(value)?,
-            HEADERS => Arc::make_mut(&mut self.filter).set_headers(value)?,
-            _ if value.len() > MAX_VALUE_BYTES => return Err(format!("at most {MAX_VALUE_BYTES} bytes")),
-            LOCK_MS => self.lock = milliseconds(value, 0, MAX_LOCK)?,
-            DELIVERY_LIMIT if value == "-1" => self.delivery_limit = None,
-            DELIVERY_LIMIT => {
-                let limit = number(value, 1..=1000).map_err(|range| range + ", or -1 for no limit")?;
-                self.delivery_limit = Some(limit as u32);
-            }
-            MAX_LOCKS => self.max_locks = number(value, 1..=100_000)? as u32,
-            START => {
-                let allowed = "latest, earliest, or an age such as by_duration:PT12H";
-                self.start = start(value).ok_or(allowed)?;
-            }
-            ISOLATION_LEVEL if value == "read_committed" => {}
-            ISOLATION_LEVEL => return Err("read_committed: queues deliver only committed records".into()),
-            DEAD_LETTER_TOPIC if value.is_empty() => self.dead_letter_topic = None,
-            DEAD_LETTER_TOPIC => self.dead_letter_topic = Some(value.parse().or(Err("a topic's name"))?),
-            COPY_CONTENT => self.copies_content = flag(value)?,
-            BACKOFF_MS => self.backoff = milliseconds(value, 0, MAX_DELAY)?,
-            MAX_BACKOFF_MS => self.max_backoff = milliseconds(value, 0, MAX_DELAY)?,
-            DELAY_MS => self.delay = milliseconds(value, 0, MAX_DELAY)?,
-            TIME_TO_LIVE_MS if matches!(value, "" | "-1") => self.time_to_live = None,
-            TIME_TO_LIVE_MS => self.time_to_live = Some(milliseconds(value, 1, MAX_TIME_TO_LIVE)?),
-            RETENTION_HOLD => self.holds_retention = flag(value)?,
-            ORDER if matches!(value, "" | "none" | "key") => self.ranking.orders_by_key = value == "key",
-            ORDER => return Err("key or none".into()),
-            FAIR if matches!(value, "" | "none") => self.ranking.tenant = None,
-            FAIR => self.ranking.tenant = Some(tenant(value).ok_or("key, header:NAME or none")?),
-            MAX_PRIORITY => self.ranking.max_priority = number(value, 0..=255)? as u8,
-            _ => drop(number(value, 0..=i32::MAX as u64)?),
+/// Checks the value of a known config. The error describes the allowed values.
+fn check_value(name: &str, value: &str) -> Result<(), String> {
+    let without_effect = Kind::Number(0, i32::MAX as u64);
+    let kind = SETTINGS.get(name).map_or(without_effect, |setting| setting.kind);
+    let max_bytes = if kind == Kind::List {
+        MAX_FILTER_BYTES
+    } else {
+        MAX_VALUE_BYTES
+    };
+    if value.len() > max_bytes {
+        return Err(format!("at most {max_bytes} bytes"));
+    }
+    let is_none = matches!(value, "" | "none");
+    match name {
+        SUBJECTS => Filter::default().set_subjects(value),
+        HEADERS => Filter::default().set_headers(value),
+        START if start(value).is_none() => {
+            Err("latest, earliest, or an age such as by_duration:PT12H".into())
         }
-        Ok(())
+        ISOLATION_LEVEL if value != "read_committed" => {
+            Err("read_committed: queues deliver only committed records".into())
+        }
+        ORDER if !is_none && value != "key" => Err("key or none".into()),
+        FAIR if !is_none && tenant(value).is_none() => Err("key, header:NAME or none".into()),
+        _ => kind.check(value),
     }
 }
 
 /// Refuses a name that is no config of a queue.
 pub fn check_name(name: &str) -> Result<(), Refusal> {
-    if DEFAULTS.iter().any(|(known, _)| *known == name) || WITHOUT_EFFECT.contains(&name) {
+    if NAMES.contains(&name) || WITHOUT_EFFECT.contains(&name) {
         return Ok(());
     }
-    let known = DEFAULTS.map(|(known, _)| known).join(", ");
+    let known = sorted_names().join(", ");
     let text = format!("\"{name:.MAX_VALUE_BYTES$}\" is not a queue config; use one of {known}");
     Err(Refusal::new(ErrorCode::InvalidConfig, text))
 }
@@ -232,26 +185,22 @@ pub fn effective(configs: &BTreeMap<String, String>) -> Vec<EffectiveConfig> {
     let stored = WITHOUT_EFFECT
         .into_iter()
         .filter(|name| configs.contains_key(*name));
-    let all = DEFAULTS.into_iter().chain(stored.map(|name| (name, "")));
-    all.map(|(name, default)| EffectiveConfig {
+    let all = sorted_names().into_iter().chain(stored);
+    all.map(|name| EffectiveConfig {
         name,
-        value: configs.get(name).map_or(default, String::as_str).to_owned(),
+        value: configs
+            .get(name)
+            .map_or(SETTINGS.default_of(name), String::as_str)
+            .to_owned(),
         is_default: !configs.contains_key(name),
     })
     .collect()
 }
 
-fn number(value: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
-    let found = value.parse().ok().filter(|number| range.contains(number));
-    found.ok_or_else(|| format!("a number from {} to {}", range.start(), range.end()))
-}
-
-fn milliseconds(value: &str, min_ms: u64, max: Duration) -> Result<Duration, String> {
-    number(value, min_ms..=max.as_millis() as u64).map(Duration::from_millis)
-}
-
-fn flag(value: &str) -> Result<bool, &'static str> {
-    value.to_ascii_lowercase().parse().or(Err("true or false"))
+fn sorted_names() -> Vec<&'static str> {
+    let mut names = NAMES.to_vec();
+    names.sort_unstable();
+    names
 }
 
 fn tenant(value: &str) -> Option<Tenant> {
@@ -305,9 +254,26 @@ mod tests {
 
     #[test]
     fn listed_defaults_are_the_default_settings() {
-        for (name, value) in DEFAULTS {
+        for name in NAMES {
+            let value = SETTINGS.default_of(name);
             assert_eq!(one(name, value), Ok(QueueSettings::default()), "{name}");
         }
+    }
+
+    #[test]
+    fn unknown_stored_value_counts_as_the_default() {
+        let stored = [
+            (DELIVERY_LIMIT, "many"),
+            (LOCK_MS, "43200001"),
+            ("share.sort", "key"),
+        ];
+        let stored = stored.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let settings = QueueSettings::trusted(&stored.into());
+        assert_eq!(
+            (settings.delivery_limit, settings.lock),
+            (Some(5), Duration::from_secs(30))
+        );
+        assert_eq!((settings.time_to_live, settings.dead_letter_topic), (None, None));
     }
 
     #[test]

@@ -3,40 +3,16 @@
 use std::collections::BTreeMap;
 
 use tidelog_client::{NewQueue, QueueChange};
+use tidelog_types::setting::queue::{DEAD_LETTER_TOPIC, SETTINGS};
 
-use crate::units::{duration, without_unit};
+use crate::settings::{NONE, stored_value};
+use crate::units::without_unit;
 
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-/// The value that switches off a limit or a dead-letter topic.
-const NONE: &str = "none";
-
-/// A queue's settings as users write them. Durations are texts such as `30s`. Brokers check the
-/// ranges.
+/// A queue's settings as users write them. Brokers check the ranges.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueOptions {
-    pub lock: Option<String>,
-    /// A number of deliveries, or `unlimited`.
-    pub attempts: Option<String>,
-    /// A topic, which is created with a queue of its name if they are missing; or `none`.
-    pub dead_letters: Option<String>,
-    /// `beginning`, `latest`, or an age such as `-1h`.
-    pub from: Option<String>,
-    pub backoff: Option<String>,
-    pub max_backoff: Option<String>,
-    pub delay: Option<String>,
-    /// A duration, or `none`.
-    pub ttl: Option<String>,
-    /// True if the topics' `retention.ms` is to wait for the queue.
-    pub hold: Option<bool>,
-    /// Patterns of subjects, of which a record must match one.
-    pub subjects: Vec<String>,
-    /// `NAME=VALUE` for each header that a record must have.
-    pub headers: Vec<String>,
-    /// `key` or `none`.
-    pub order: Option<String>,
-    /// `key`, `header:NAME` or `none`.
-    pub fair: Option<String>,
-    pub max_priority: Option<u8>,
+    /// The texts of short options, such as `30s` or `unlimited`, by the names of their configs.
+    pub short: BTreeMap<&'static str, String>,
     /// Configs by name. Their values may have units.
     pub configs: Vec<(String, String)>,
 }
@@ -68,48 +44,21 @@ impl QueueOptions {
             .fold(change, QueueChange::dead_letters))
     }
 
+    /// Returns the topic that is created, with a queue of its name, if they are missing.
     fn dead_letter_topic(&self) -> Option<&str> {
-        (self.dead_letters.as_deref()).filter(|topic| !["", NONE].contains(topic))
+        let topic = self.short.get(DEAD_LETTER_TOPIC).map(String::as_str);
+        topic.filter(|topic| !["", NONE].contains(topic))
     }
 
     /// Returns the configs, as brokers take them.
     pub fn to_configs(&self) -> Result<BTreeMap<String, String>, String> {
-        type Parser = fn(&str) -> Result<String, String>;
-        let hold = self.hold.map(|hold| hold.to_string());
-        let max_priority = self.max_priority.map(|priority| priority.to_string());
-        let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
-        let (subjects, headers) = (list(&self.subjects), list(&self.headers));
-        let options: [(&str, &Option<String>, &str, Parser); 14] = [
-            ("subjects", &subjects, "share.filter.subjects", as_given),
-            ("headers", &headers, "share.filter.headers", as_given),
-            ("order", &self.order, "share.order", name_or_none),
-            ("fair", &self.fair, "share.fair", name_or_none),
-            ("max priority", &max_priority, "share.priority.max", as_given),
-            ("lock", &self.lock, "share.record.lock.duration.ms", millis),
-            ("attempts", &self.attempts, "share.delivery.count.limit", attempts),
-            (
-                "dead letters",
-                &self.dead_letters,
-                DEAD_LETTER_TOPIC,
-                name_or_none,
-            ),
-            ("from", &self.from, "share.auto.offset.reset", start),
-            ("backoff", &self.backoff, "share.retry.backoff.ms", millis),
-            (
-                "max backoff",
-                &self.max_backoff,
-                "share.retry.backoff.max.ms",
-                millis,
-            ),
-            ("delay", &self.delay, "share.delay.ms", millis),
-            ("ttl", &self.ttl, "share.message.ttl.ms", millis_or_none),
-            ("hold", &hold, "share.retention.hold", name_or_none),
-        ];
         let mut configs = BTreeMap::new();
-        for (option, text, name, parse) in options {
-            if let Some(text) = text {
-                let value = parse(text).map_err(|error| format!("invalid `{option}` setting: {error}"))?;
-                configs.insert(name.to_owned(), value);
+        for (setting, option) in SETTINGS.options() {
+            if let Some(text) = self.short.get(setting.name) {
+                let value = stored_value(setting.kind, text).map_err(|error| {
+                    format!("invalid `{}` setting: {error}", option.field.replace('_', " "))
+                })?;
+                configs.insert(setting.name.to_owned(), value);
             }
         }
         for (name, value) in &self.configs {
@@ -123,65 +72,26 @@ impl QueueOptions {
     }
 }
 
-fn millis(text: &str) -> Result<String, String> {
-    Ok(duration(text)?.as_millis().to_string())
-}
-
-fn millis_or_none(text: &str) -> Result<String, String> {
-    if text == NONE {
-        Ok(String::new())
-    } else {
-        millis(text)
-    }
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "all options' parsers have one type")]
-fn name_or_none(text: &str) -> Result<String, String> {
-    Ok(if text == NONE { "" } else { text }.to_owned())
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "all options' parsers have one type")]
-fn as_given(text: &str) -> Result<String, String> {
-    Ok(text.to_owned())
-}
-
-fn attempts(text: &str) -> Result<String, String> {
-    match text {
-        "unlimited" | "-1" => Ok("-1".to_owned()),
-        _ if text.parse::<u32>().is_ok() => Ok(text.to_owned()),
-        _ => Err(format!(
-            "{text:?} is not a valid number of delivery attempts; use 1 to 1000, or unlimited"
-        )),
-    }
-}
-
-fn start(text: &str) -> Result<String, String> {
-    match (text, text.strip_prefix('-').map(duration)) {
-        ("beginning" | "earliest", _) => Ok("earliest".to_owned()),
-        ("latest" | "end", _) => Ok("latest".to_owned()),
-        (_, Some(Ok(age))) => Ok(format!("by_duration:PT{}S", age.as_secs_f64())),
-        _ => Err(format!(
-            "{text:?} is not a valid start position for a queue; use beginning, latest, or an age such as \
-             -1h"
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use tidelog_types::setting::queue::{
+        DELAY_MS, DELIVERY_LIMIT, LOCK_MS, RETENTION_HOLD, START, TIME_TO_LIVE_MS,
+    };
+
     use super::*;
 
     #[test]
     fn options_become_configs_without_units() {
         let options = QueueOptions {
-            lock: Some("1m".into()),
-            attempts: Some("unlimited".into()),
-            dead_letters: Some("none".into()),
-            from: Some("-1h".into()),
-            ttl: Some("none".into()),
-            hold: Some(false),
+            short: BTreeMap::from([
+                (LOCK_MS, "1m".into()),
+                (DELIVERY_LIMIT, "unlimited".into()),
+                (DEAD_LETTER_TOPIC, "none".into()),
+                (START, "-1h".into()),
+                (TIME_TO_LIVE_MS, "none".into()),
+                (RETENTION_HOLD, "false".into()),
+            ]),
             configs: vec![("share.delay.ms".into(), "2s".into())],
-            ..QueueOptions::default()
         };
         let configs = options.to_configs().unwrap();
         let values: Vec<&str> = configs.values().map(String::as_str).collect();
@@ -194,7 +104,7 @@ mod tests {
     #[test]
     fn contradictions_and_bare_numbers_are_refused() {
         let mut options = QueueOptions {
-            delay: Some("5".into()),
+            short: BTreeMap::from([(DELAY_MS, "5".into())]),
             ..QueueOptions::default()
         };
         assert!(
@@ -203,7 +113,7 @@ mod tests {
                 .unwrap_err()
                 .starts_with("invalid `delay` setting: \"5\" has no unit")
         );
-        options.delay = Some("5s".into());
+        options.short.insert(DELAY_MS, "5s".into());
         let reset = options.change(&["share.delay.ms".into()]);
         assert!(reset.unwrap_err().contains("both set and reset"));
         options.configs = vec![("share.delay.ms".into(), "1".into())];

@@ -12,7 +12,7 @@ use tidelog_cluster::image::{MetadataIndex, TopicImage};
 use tidelog_cluster::level;
 use tidelog_cluster::proposal::{self, Proposal};
 use tidelog_cluster::queue::changes::{prepare, prepare_new};
-use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, START, SUBJECTS};
+use tidelog_cluster::queue::configs::{DELIVERY_LIMIT, HEADERS, RETENTION_HOLD, SETTINGS, START, SUBJECTS};
 use tidelog_cluster::queue::{MAX_QUEUE_TOPICS, QueueSettings};
 use tidelog_share::{Reply, Request};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
@@ -98,7 +98,7 @@ impl QueueService {
         }
         new.configs
             .entry(RETENTION_HOLD.to_owned())
-            .or_insert_with(|| "true".to_owned());
+            .or_insert_with(|| SETTINGS.initial_of(RETENTION_HOLD).to_owned());
         let settings = prepare_new(&mut new.configs)?;
         let find = |topic: &TopicRef| {
             if settings.holds_retention {

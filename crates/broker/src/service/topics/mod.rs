@@ -12,7 +12,7 @@ use std::time::Duration;
 use tidelog_cluster::FeatureLevel;
 use tidelog_cluster::command::{AlterTopicConfigs, CreateTopic};
 use tidelog_cluster::configs::{
-    CLEANUP_POLICY, NEW_TOPIC_RETENTION_MS, RETENTION_MS, TopicConfigs, with_lowercase_flags,
+    CLEANUP_POLICY, RETENTION_MS, TopicConfigs, new_topic_retention_ms, with_lowercase_flags,
 };
 use tidelog_cluster::image::{ClusterImage, MetadataIndex, TopicImage};
 use tidelog_cluster::level::FOURTH;
@@ -109,7 +109,7 @@ impl ConfigChanges {
         self.remove
             .retain(|name| !expires || level == FeatureLevel::FIRST || name != RETENTION_MS);
         if self.remove.len() < before {
-            let of_new = || NEW_TOPIC_RETENTION_MS.to_string();
+            let of_new = || new_topic_retention_ms().to_string();
             self.set.entry(RETENTION_MS.to_owned()).or_insert_with(of_new);
         }
         self

@@ -18,7 +18,7 @@ pub(crate) struct Flags {
     /// Queue name
     queue: String,
     #[command(flatten)]
-    options: OptionFlags,
+    options: OptionFlags<false>,
     /// A config to reset to its default; repeatable
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
@@ -39,7 +39,7 @@ struct AlterOutput<'a> {
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
-    let (name, options) = (&flags.queue, flags.options.options());
+    let (name, OptionFlags(options)) = (&flags.queue, &flags.options);
     let set = options.to_configs().map_err(Failure::usage)?;
     if set.is_empty() && flags.delete_config.is_empty() {
         return Err(Failure::usage(

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode, QueueId};
-use tidelog_toolkit::queue::QueueOptions;
+use tidelog_types::setting::queue::START;
 
 use super::options::OptionFlags;
 use crate::args::ConnectFlags;
@@ -21,11 +21,8 @@ pub(crate) struct Flags {
     /// Topic whose records the queue hands out; repeatable
     #[arg(short, long, value_name = "TOPIC", required = true, value_delimiter = ',')]
     topic: Vec<String>,
-    /// First records to hand out: `beginning`, an age such as -1h, or `latest`, the default
-    #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
-    from: Option<String>,
     #[command(flatten)]
-    options: OptionFlags,
+    options: OptionFlags<true>,
     /// Succeed if the queue already exists, whatever its settings
     #[arg(long)]
     if_not_exists: bool,
@@ -46,10 +43,7 @@ struct CreateOutput<'a> {
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
-    let options = QueueOptions {
-        from: flags.from.clone(),
-        ..flags.options.options()
-    };
+    let OptionFlags(options) = &flags.options;
     let queue = options
         .new_queue(&flags.name, &flags.topic)
         .map_err(Failure::usage)?;
@@ -59,7 +53,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Err(error) => (existing(&admin, flags, error).await?, false),
     };
     let name = &flags.name;
-    let is_from_now = !(options.to_configs()).is_ok_and(|all| all.contains_key("share.auto.offset.reset"));
+    let is_from_now = !(options.to_configs()).is_ok_and(|all| all.contains_key(START));
     let sentence = match (created, several("topic", &flags.topic)) {
         (false, _) => format!("queue {name} exists already"),
         (true, topics) if is_from_now => {

@@ -1,17 +1,17 @@
 //! Lists, describes and changes queues.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tidelog_client::QueueSummary;
 use tidelog_toolkit::queue::QueueOptions;
 use tidelog_toolkit::queue::json::{ShownDescription, ShownQueue};
 
 use super::response::for_queue;
+use super::settings::QueueSettings;
 use crate::api::Answer;
 use crate::api::input::{Object, PathParts, Query};
 use crate::api::records::now_ms;
@@ -81,66 +81,13 @@ pub(in crate::api) async fn history(
     Ok(Json(json!({ "backlog": backlog })))
 }
 
-/// The body that creates or changes a queue. Only a creation has a name and topics.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(in crate::api) struct QueueSettings {
-    name: Option<String>,
-    topics: Option<Vec<String>>,
-    lock: Option<String>,
-    attempts: Option<Value>,
-    dead_letters: Option<String>,
-    from: Option<String>,
-    backoff: Option<String>,
-    max_backoff: Option<String>,
-    #[serde(default)]
-    subjects: Vec<String>,
-    #[serde(default)]
-    headers: Vec<String>,
-    order: Option<String>,
-    fair: Option<String>,
-    max_priority: Option<u8>,
-    delay: Option<String>,
-    ttl: Option<String>,
-    hold: Option<bool>,
-    /// Null returns a config to its default.
-    #[serde(default)]
-    configs: BTreeMap<String, Value>,
-}
-
-impl QueueSettings {
-    /// Returns the options, and the configs that are to have their defaults.
-    fn into_options(self) -> (QueueOptions, Vec<String>) {
-        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let (reset, set): (Vec<_>, Vec<_>) = self.configs.into_iter().partition(|(_, value)| value.is_null());
-        let options = QueueOptions {
-            lock: self.lock,
-            attempts: self.attempts.map(text),
-            dead_letters: self.dead_letters,
-            from: self.from,
-            backoff: self.backoff,
-            max_backoff: self.max_backoff,
-            subjects: self.subjects,
-            headers: self.headers,
-            order: self.order,
-            fair: self.fair,
-            max_priority: self.max_priority,
-            delay: self.delay,
-            ttl: self.ttl,
-            hold: self.hold,
-            configs: set.into_iter().map(|(name, value)| (name, text(value))).collect(),
-        };
-        (options, reset.into_iter().map(|(name, _)| name).collect())
-    }
-}
-
 pub(in crate::api) async fn create(session: Session, Object(mut settings): Object<QueueSettings>) -> Answer {
     let Some((name, topics)) = settings.name.take().zip(settings.topics.take()) else {
         return Err(ApiError::invalid(
             "a new queue needs a `name` and a list of `topics`",
         ));
     };
-    let (options, _) = settings.into_options();
+    let (options, _) = settings.into_options().map_err(ApiError::invalid)?;
     let queue = options.new_queue(&name, &topics).map_err(ApiError::invalid)?;
     let id = session
         .change(async move |admin| admin.create_queue(queue).await)
@@ -158,7 +105,7 @@ pub(in crate::api) async fn alter(
             "a queue's name and topics cannot be changed; create another queue",
         ));
     }
-    let (options, reset) = settings.into_options();
+    let (options, reset) = settings.into_options().map_err(ApiError::invalid)?;
     if options == QueueOptions::default() && reset.is_empty() {
         return Err(ApiError::invalid(
             "the request changes nothing; specify `configs`, or a setting such as `lock`",

@@ -9,4 +9,5 @@ pub(super) mod findings;
 pub(super) mod manage;
 pub(super) mod messages;
 pub(super) mod response;
+mod settings;
 pub(super) mod work;

@@ -1,0 +1,72 @@
+//! The values of settings as users write them, and the help texts of short options.
+
+use tidelog_types::setting::{Kind, Setting};
+
+use crate::units::{duration, exact_duration};
+
+/// The word for an empty value.
+pub(crate) const NONE: &str = "none";
+
+/// Returns the help of a short option: the setting's meaning, its values and its default.
+pub fn help(setting: &Setting) -> String {
+    let (meaning, default) = (setting.meaning, shown_default(setting));
+    let values = match setting.kind {
+        Kind::Number(min, max) => format!("From {min} to {max}"),
+        Kind::Limit(min, max) => format!("From {min} to {max}, or `unlimited`"),
+        Kind::Time(max) | Kind::TimeOrNone(max) => format!("Up to {}", exact_duration(max.as_millis())),
+        Kind::OneOf(words) => format!("One of {}", words.join(", ")),
+        Kind::DeadLetterTopic => "The topic is created, with a queue of its name".to_owned(),
+        Kind::Start => "Use `beginning`, `latest`, or an age such as -1h".to_owned(),
+        Kind::List => return format!("{meaning} Repeatable; '' empties the list"),
+        Kind::Ratio | Kind::Flag | Kind::Text => return format!("{meaning} By default {default}"),
+    };
+    format!("{meaning} {values}; by default {default}")
+}
+
+/// Converts the text of a short option into the value that brokers take.
+pub(crate) fn stored_value(kind: Kind, text: &str) -> Result<String, String> {
+    match kind {
+        Kind::TimeOrNone(_) | Kind::DeadLetterTopic | Kind::Text if text == NONE => Ok(String::new()),
+        Kind::Time(_) | Kind::TimeOrNone(_) => Ok(duration(text)?.as_millis().to_string()),
+        Kind::Limit(..) if matches!(text, "unlimited" | "-1") => Ok("-1".to_owned()),
+        Kind::Limit(min, max) if text.parse::<u64>().is_err() => Err(format!(
+            "{text:?} is not a valid number; use {min} to {max}, or unlimited"
+        )),
+        Kind::Number(min, max) => match text.parse::<u64>() {
+            Ok(number) if kind.check(text).is_ok() => Ok(number.to_string()),
+            _ => Err(format!("{text:?} is not a valid number; use {min} to {max}")),
+        },
+        Kind::Start => start(text),
+        Kind::Limit(..)
+        | Kind::Ratio
+        | Kind::Flag
+        | Kind::OneOf(_)
+        | Kind::DeadLetterTopic
+        | Kind::List
+        | Kind::Text => Ok(text.to_owned()),
+    }
+}
+
+fn start(text: &str) -> Result<String, String> {
+    match (text, text.strip_prefix('-').map(duration)) {
+        ("beginning" | "earliest", _) => Ok("earliest".to_owned()),
+        ("latest" | "end", _) => Ok("latest".to_owned()),
+        (_, Some(Ok(age))) => Ok(format!("by_duration:PT{}S", age.as_secs_f64())),
+        _ => Err(format!(
+            "{text:?} is not a valid start position for a queue; use beginning, latest, or an age such as \
+             -1h"
+        )),
+    }
+}
+
+/// Returns the value of a new queue or topic, such as `30s` or `none`.
+fn shown_default(setting: &Setting) -> String {
+    match (setting.kind, setting.initial.parse::<u128>()) {
+        (Kind::Time(_) | Kind::TimeOrNone(_), Ok(millis)) => exact_duration(millis),
+        _ if setting.initial.is_empty() => NONE.to_owned(),
+        _ => setting.initial.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;
