@@ -3,35 +3,33 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::sizes::sources;
 
-/// The rules and invariants of docs/replication.md.
-fn numbers() -> impl Iterator<Item = String> {
-    let rules = (1..=19).map(|number| format!("R{number}"));
-    let kinds = [
-        ('C', 1..=11),
-        ('G', 12..=15),
-        ('P', 16..=25),
-        ('M', 26..=30),
-        ('L', 31..=31),
-        ('M', 32..=32),
-        ('P', 33..=36),
-        ('K', 37..=39),
-        ('P', 40..=41),
-        ('Q', 1..=13),
-        ('S', 1..=7),
-    ];
-    let invariants = kinds
-        .into_iter()
-        .flat_map(|(kind, range)| range.map(move |number| format!("{kind}{number}")));
-    rules.chain(invariants)
+/// The page that states the rules and invariants.
+const PAGE: &str = "docs/replication.md";
+
+/// Returns the numbers with which the page's paragraphs and list items begin, in bold.
+fn numbers(page: &str) -> Vec<&str> {
+    let is_number = |word: &&str| {
+        let digits = word.strip_prefix(|letter: char| letter.is_ascii_uppercase());
+        digits.is_some_and(|digits| digits.parse::<u8>().is_ok())
+    };
+    page.lines()
+        .filter_map(|line| {
+            line.trim_start_matches("- ")
+                .strip_prefix("**")?
+                .split(['.', '*'])
+                .next()
+        })
+        .filter(is_number)
+        .collect()
 }
 
 /// Fails with every number that is missing somewhere.
 pub(crate) fn check() -> Result<()> {
-    let (mut code, mut tests) = (BTreeSet::new(), BTreeSet::new());
+    let (mut code, mut tests) = (BTreeSet::<String>::new(), BTreeSet::new());
     for path in sources()? {
         if path.starts_with("xtask") {
             continue;
@@ -41,10 +39,13 @@ pub(crate) fn check() -> Result<()> {
         code.extend(words(in_code));
         tests.extend(words(in_tests));
     }
+    let page = std::fs::read_to_string(PAGE).with_context(|| format!("reading {PAGE}"))?;
+    let numbers = numbers(&page);
+    ensure!(!numbers.is_empty(), "{PAGE} has no numbers in bold");
     let mut missing = Vec::new();
-    for number in numbers() {
+    for number in numbers {
         for (place, words) in [("code", &code), ("a test", &tests)] {
-            if !words.contains(&number) {
+            if !words.contains(number) {
                 missing.push(format!("{number} is not named in {place}"));
             }
         }
@@ -82,6 +83,12 @@ mod tests {
         let found: Vec<String> = words("fn r7_a_replica_joins() {} // M29, not r70x").collect();
         assert!(found.contains(&"R7".to_owned()) && found.contains(&"M29".to_owned()));
         assert!(!found.contains(&"R70X".to_owned()));
+    }
+
+    #[test]
+    fn page_gives_the_numbers_of_rules_and_invariants() {
+        let page = "**R20. A rule.** See R1.\n**Rules** follow.\n- **T9** An invariant.\nC1 is given up.";
+        assert_eq!(numbers(page), ["R20", "T9"]);
     }
 
     #[test]
