@@ -72,10 +72,10 @@ pub(crate) enum Command {
     User(security::user::Command),
     /// Create, list and revoke tokens
     #[command(subcommand)]
-    Token(security::token::Command),
+    Token(security::credentials::TokenCommand),
     /// Create, list and revoke the access keys of SQS clients
     #[command(subcommand)]
-    AccessKey(security::access_key::Command),
+    AccessKey(security::credentials::AccessKeyCommand),
     /// Allow and deny operations, and list refused requests
     #[command(subcommand)]
     Acl(security::acl::Command),
@@ -112,8 +112,8 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Schema(command) => schema::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::User(command) => security::user::run(command),
-        Command::Token(command) => security::token::run(command),
-        Command::AccessKey(command) => security::access_key::run(command),
+        Command::Token(command) => security::credentials::run_token(command),
+        Command::AccessKey(command) => security::credentials::run_access_key(command),
         Command::Acl(command) => security::acl::run(command),
         Command::Quota(command) => security::quota::run(command),
         Command::Log(command) => log::run(command),

@@ -1,9 +1,8 @@
 //! `tidelog user`, `tidelog token`, `tidelog access-key`, `tidelog acl` and `tidelog quota`
 
-pub(super) mod access_key;
 pub(super) mod acl;
 mod common;
+pub(super) mod credentials;
 pub(super) mod quota;
 mod refused;
-pub(super) mod token;
 pub(super) mod user;
