@@ -560,7 +560,7 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     if config.cluster.is_some() || hellos.any(|answer| !answer.cluster_id.is_empty()) {
         // Only `tidelog recover --join` leaves a node with a cluster id and no log.
         return Step::Wait(
-            "the broker that founded the recovered cluster, which must be in cluster.voters".to_owned(),
+            "the broker that created the recovered cluster, which must be in cluster.voters".to_owned(),
         );
     }
     if !config.voters.contains_key(&config.broker) {

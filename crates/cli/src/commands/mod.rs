@@ -87,7 +87,7 @@ pub(crate) enum Command {
     Log(log::Command),
     /// Copy a data directory, also while its broker runs
     Backup(backup::Flags),
-    /// Found a new cluster from a backup, or from the data directories that are left
+    /// Create a new cluster from a backup, or from the data directories that are left
     Recover(recover::Flags),
     /// Benchmark a cluster from a client
     #[command(subcommand)]

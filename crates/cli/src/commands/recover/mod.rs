@@ -48,7 +48,7 @@ pub(crate) struct Flags {
     /// Go on although a majority of the old voters' addresses accept connections
     #[arg(long)]
     force: bool,
-    /// Join the cluster that another directory has founded, instead of founding one
+    /// Join the cluster that was created from another directory, instead of creating one
     #[arg(long, value_name = "CLUSTER_ID", conflicts_with_all = ["dry_run", "with", "accept_loss", "force"])]
     join: Option<Uuid>,
     #[command(flatten)]
@@ -121,7 +121,7 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
     if !flags.force {
         refuse_living_cluster(&old)?;
     }
-    confirm::ask(flags.confirm, "Found a new cluster from this directory?")?;
+    confirm::ask(flags.confirm, "Create a new cluster from this directory?")?;
 
     let store = begin(dir, owner, &old, cluster)?;
     // Otherwise the brokers fill the gaps, once they have compared their logs.
@@ -132,7 +132,7 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
     end(dir, &store)?;
     shown.cluster_id = Some(cluster.to_string());
     let sentence = format!(
-        "founded cluster {cluster}. Run `tidelog recover DIR --join {cluster}` on each other survivor, then start \
+        "created cluster {cluster}. Run `tidelog recover DIR --join {cluster}` on each other survivor, then start \
          all brokers, the rest on empty directories. Each must have broker {} in its --cluster",
         owner.broker
     );
