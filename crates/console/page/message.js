@@ -70,11 +70,11 @@ const search = async (page, topics, id) => {
   let newest;
   let isWhole = true;
   for (const [topic, header] of topics.flatMap((one) => ID_HEADERS.map((name) => [one, name]))) {
-    const wish = { filter_header: `${header}=^${pattern}$`, from: '-1h', order: 'newest', limit: 1 };
+    const filter = { filter_header: `${header}=^${pattern}$`, from: '-1h', order: 'newest', limit: 1 };
     /** @type {{records: (Position & {timestamp: number})[], more: boolean, before?: string, partitions_missing?: number[]}} */
     let answer = { records: [], more: true };
     for (let step = 0; step < MAX_STEPS && answer.more && !answer.records.length; step++) {
-      answer = await page.get(['topics', topic, 'records'], { ...wish, before: answer.before });
+      answer = await page.get(['topics', topic, 'records'], { ...filter, before: answer.before });
     }
     const [found] = answer.records;
     isWhole &&= !answer.more && !answer.partitions_missing;

@@ -327,7 +327,7 @@ pub struct Record {
 
 /// The treatment of a whole batch in a pass (R24).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BatchFate {
+pub enum BatchAction {
     /// [`OffsetMap::keeps`] decides on each record, and the batch leaves its transaction.
     Filter,
     /// It is aborted, or a marker that no replica needs.
@@ -397,17 +397,22 @@ impl OffsetMap {
     }
 
     /// Decides on a batch. `aborted` must cover its offsets.
-    pub fn fate(&self, batch: &BatchInfo, aborted: &AbortedBatches, needed: &NeededStamps) -> BatchFate {
+    pub fn action_for(
+        &self,
+        batch: &BatchInfo,
+        aborted: &AbortedBatches,
+        needed: &NeededStamps,
+    ) -> BatchAction {
         if aborted.covers(batch) {
-            BatchFate::Empty
+            BatchAction::Empty
         } else if !batch.is_marker() {
-            BatchFate::Filter
+            BatchAction::Filter
         } else if needed.has(batch) || batch.end_offset() == self.log_end {
-            BatchFate::Keep
+            BatchAction::Keep
         } else if batch.base_offset < self.delete_horizon || mutant::is_on(Mutant::DropMarkersEarly) {
-            BatchFate::Empty
+            BatchAction::Empty
         } else {
-            BatchFate::Defer
+            BatchAction::Defer
         }
     }
 

@@ -9,7 +9,7 @@ use tidelog_history::event::{Entry, Value};
 use tidelog_replica::AbortedBatches;
 use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
 use tidelog_replica::compaction::{
-    BatchFate, CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
+    BatchAction, CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
     has_current_keys,
 };
 use tidelog_replica::producers::NeededStamps;
@@ -216,11 +216,11 @@ fn rewritten(
     let (mut rewritten, mut emptied) = (Vec::new(), Vec::new());
     for batch in read {
         all.size_bytes += u64::from(batch.info.size_bytes);
-        let rest = match newest.fate(&batch.info, aborted, needed) {
-            BatchFate::Filter => retain(batch, newest),
-            BatchFate::Empty => Some(batch.emptied(plain(batch.info))),
-            BatchFate::Keep => None,
-            BatchFate::Defer => {
+        let rest = match newest.action_for(&batch.info, aborted, needed) {
+            BatchAction::Filter => retain(batch, newest),
+            BatchAction::Empty => Some(batch.emptied(plain(batch.info))),
+            BatchAction::Keep => None,
+            BatchAction::Defer => {
                 all.note_marker(&batch.info);
                 None
             }

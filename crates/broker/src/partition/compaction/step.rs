@@ -5,7 +5,7 @@ use tidelog_log::{BatchToAppend, Replacement};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, OpenError, RecordView, RetainOutcome};
 use tidelog_replica::AbortedBatches;
 use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
-use tidelog_replica::compaction::{BatchFate, OffsetMap, RetainedStats};
+use tidelog_replica::compaction::{BatchAction, OffsetMap, RetainedStats};
 use tidelog_replica::producers::NeededStamps;
 use tidelog_types::{BatchInfo, BatchKind, Offset};
 
@@ -78,11 +78,11 @@ impl Step {
     ) -> Result<(), OpenError> {
         let batch = Batch::framed(bytes)?;
         let info = batch.info();
-        let retained = match keeps.newest.fate(&info, aborted, &keeps.needed) {
-            BatchFate::Filter => keeps.of(&batch, &mut self.left)?,
-            BatchFate::Empty => RetainOutcome::None,
-            BatchFate::Keep => RetainOutcome::All,
-            BatchFate::Defer => {
+        let retained = match keeps.newest.action_for(&info, aborted, &keeps.needed) {
+            BatchAction::Filter => keeps.of(&batch, &mut self.left)?,
+            BatchAction::Empty => RetainOutcome::None,
+            BatchAction::Keep => RetainOutcome::All,
+            BatchAction::Defer => {
                 self.left.note_marker(&info);
                 RetainOutcome::All
             }

@@ -3,7 +3,7 @@
 use tidelog_types::{Abort, Marker, ProducerIdentity, TransactionNumber, TransactionOutcome};
 
 use super::*;
-use crate::compaction::{BatchFate, OffsetMap};
+use crate::compaction::{BatchAction, OffsetMap};
 use crate::transactions::{AbortedBatches, Permit};
 
 /// A leader with one follower in its ISR, and everything that it appended.
@@ -218,7 +218,7 @@ fn r24_follower_compacts_only_below_stored_markers() {
 
 #[test]
 fn r24_markers_go_below_delete_horizon_except_newest() {
-    use BatchFate::{Defer, Empty, Filter, Keep};
+    use BatchAction::{Defer, Empty, Filter, Keep};
     let mut log = Log::new();
     for (number, commits) in [(1, false), (2, true), (3, true)] {
         log.send((7, 0, number - 1), Some(number as u64)).unwrap();
@@ -235,9 +235,12 @@ fn r24_markers_go_below_delete_horizon_except_newest() {
         log.replica.needed_stamps(range.until),
     );
     let aborted = AbortedBatches::new(log.aborts);
-    let fates = log.batches.iter().map(|batch| map.fate(batch, &aborted, &needed));
+    let actions = log
+        .batches
+        .iter()
+        .map(|batch| map.action_for(batch, &aborted, &needed));
     assert_eq!(
-        fates.collect::<Vec<_>>(),
+        actions.collect::<Vec<_>>(),
         [Empty, Empty, Filter, Defer, Filter, Keep]
     );
 }
