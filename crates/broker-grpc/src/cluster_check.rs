@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use tidelog_metadata::peer::PeerPool;
-use tidelog_proto::keys::{CLUSTER_ID, OTHER_CLUSTER};
+use tidelog_proto::keys::{ADVICE, CLUSTER_ID, OTHER_CLUSTER};
 use tidelog_types::ClusterId;
 use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
@@ -54,14 +54,15 @@ impl Interceptor for ClusterIdCheck {
 
 impl ClusterIdCheck {
     fn refusal(&self, ours: ClusterId, theirs: ClusterId) -> Status {
+        let advice = "check the client's bootstrap addresses. If the cluster was replaced on purpose, \
+                      restart the client";
         let mut refusal = Status::failed_precondition(format!(
-            "{} belongs to cluster {ours}, but the request is for cluster {theirs}; check the client's \
-             bootstrap addresses. If the cluster was replaced on purpose, restart the client",
+            "{} belongs to cluster {ours}, but the request is for cluster {theirs}; {advice}",
             self.broker
         ));
-        refusal
-            .metadata_mut()
-            .insert(OTHER_CLUSTER, MetadataValue::from_static("true"));
+        let metadata = refusal.metadata_mut();
+        metadata.insert(OTHER_CLUSTER, MetadataValue::from_static("true"));
+        metadata.insert(ADVICE, MetadataValue::from_static(advice));
         refusal
     }
 }

@@ -75,6 +75,7 @@ pub(super) fn shorten<'a>(response_bytes: usize, errors: impl DoubleEndedIterato
         }
         let before = error.encoded_len();
         error.message.clear();
+        error.advice = None;
         error.records.clear();
         if let Some(leader) = &mut error.leader {
             leader.address.clear();
@@ -133,7 +134,7 @@ mod tests {
                 ..Default::default()
             }),
             records: vec![1_000; 100],
-            end_offset: None,
+            ..Default::default()
         };
         let answer = |errors: &[v1::Error]| v1::ListOffsetsResponse {
             partitions: errors

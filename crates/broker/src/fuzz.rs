@@ -81,10 +81,12 @@ mod tests {
             .encode_to_vec(),
             v1::Error {
                 code: 6,
-                message: "no".to_owned(),
+                message: "no; wait".to_owned(),
                 leader: Some(v1::Leader::default()),
                 records: vec![3],
                 end_offset: Some(4),
+                advice: Some("wait".to_owned()),
+                outcome_unknown: true,
             }
             .encode_to_vec(),
         ]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidelog_types::Trouble;
+
 /// Reports whether the broker is ready to serve.
 pub trait Health: Send + Sync + 'static {
     /// Returns the reasons why the broker is not ready. Empty if it is ready.
@@ -9,7 +11,7 @@ pub trait Health: Send + Sync + 'static {
 
     /// Describes the kinds of request that the broker currently refuses even though it is ready,
     /// with the reasons. Empty if there are none.
-    fn troubles(&self) -> Vec<String> {
+    fn troubles(&self) -> Vec<Trouble> {
         Vec::new()
     }
 

@@ -64,11 +64,12 @@ pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: 
     else {
         return error.into();
     };
+    let advice = error.advice().unwrap_or_default().to_owned();
     let (exit, text) = exit::describe(&error.into());
     // An error about another config keeps its advice.
     let is_about_name = text.contains(&format!("{name:?}"));
     let text = if is_about_name {
-        without_advice(&text)
+        without_advice(&text, &advice)
     } else {
         &text
     };
@@ -151,5 +152,16 @@ mod tests {
         let of = |wanted| hint(wanted, NAMES, "tidelog topic list");
         assert_eq!(of("ordrs"), "did you mean \"orders\"?");
         assert_eq!(of("inventory"), "see `tidelog topic list`");
+    }
+
+    #[test]
+    fn suggestion_replaces_only_the_advice() {
+        let fact = "\"retention; ms\" is not a topic config";
+        let refusal = tidelog_types::Refusal::new(ErrorCode::InvalidConfig, fact).with_advice("omit it");
+        let (_, message) = exit::describe(&config_error(["retention; ms"], refusal.into()));
+        assert_eq!(
+            message,
+            format!("INVALID_CONFIG: {fact}; did you mean \"retention.ms\"?")
+        );
     }
 }

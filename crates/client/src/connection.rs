@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidelog_proto::framing::SplitPrefixBody;
 use tidelog_proto::keys;
-use tidelog_types::advice::with_advice;
+use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{BrokerId, ClusterId, HostPort};
 use tokio::time::Instant;
 use tonic::Status;
@@ -139,16 +139,19 @@ impl Connections {
     /// bootstrap addresses were validated earlier. The error is retriable, because another broker
     /// may know the right address.
     fn endpoint(&self, address: &str) -> Result<Endpoint> {
-        let bad = |error: &dyn fmt::Display| {
-            let cause = with_advice(&error.to_string(), "correct the broker's configuration");
+        let bad = |fact: String| {
+            let cause = Explanation::new(fact, "correct the broker's configuration");
             let now = Instant::now();
-            let notices = self.reachability.lock().failed(&address.into(), &cause, now, now);
+            let notices = self
+                .reachability
+                .lock()
+                .failed(&address.into(), cause.as_str(), now, now);
             log_notices(&notices);
-            let message = format!("a broker advertises an invalid address: {cause}");
-            Error::new(ErrorKind::Unreachable, message)
+            let message = cause.context("a broker advertises an invalid address");
+            Error::explained(ErrorKind::Unreachable, message)
         };
-        let checked: HostPort = address.parse().map_err(|error| bad(&error))?;
-        let bad = |error: tonic::transport::Error| bad(&error);
+        let checked = address.parse::<HostPort>().map_err(|error| bad(error.fact()))?;
+        let bad = |error: tonic::transport::Error| bad(error.to_string());
         Ok(Endpoint::from_shared(format!("http://{checked}"))
             .map_err(bad)?
             .user_agent(&self.user_agent)

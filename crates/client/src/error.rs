@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tidelog_types::advice::with_advice;
+use tidelog_types::advice::{Explanation, HasAdvice, without_advice};
 use tidelog_types::{ErrorCode, InvalidName, Refusal, TopicName};
 
 /// The category of an [`Error`], which determines how a caller should handle it.
@@ -57,8 +57,12 @@ pub enum ErrorKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
     kind: ErrorKind,
-    message: Arc<str>,
+    message: Arc<Explanation>,
     maybe_written: bool,
+    /// True if the broker's message warns that the request may have taken effect.
+    warns_of_unknown_outcome: bool,
+    /// True if a broker turned the call away, with a message that says where else to go.
+    is_turned_away: bool,
     /// True if this error must not be retried, even though its error code is normally retriable.
     is_final: bool,
     /// True if the request was never sent, because nothing listened at the address.
@@ -85,10 +89,17 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 impl Error {
     /// Creates an error with `maybe_written` set to false.
     pub fn new(kind: ErrorKind, message: impl Into<Arc<str>>) -> Self {
+        let message: Arc<str> = message.into();
+        Self::explained(kind, Explanation::from(&*message))
+    }
+
+    pub(crate) fn explained(kind: ErrorKind, message: Explanation) -> Self {
         Self {
             kind,
-            message: message.into(),
+            message: Arc::new(message),
             maybe_written: false,
+            warns_of_unknown_outcome: false,
+            is_turned_away: false,
             is_final: false,
             is_unsent: false,
             security_hint: None,
@@ -114,7 +125,7 @@ impl Error {
     pub(crate) fn message_at(&self, address: &str) -> &str {
         match self.no_response.as_deref() {
             Some((at, cause)) if at == address => cause,
-            _ => &self.message,
+            _ => self.message(),
         }
     }
 
@@ -178,8 +189,8 @@ impl Error {
     #[must_use]
     pub fn context(mut self, what: impl fmt::Display) -> Self {
         let what = what.to_string();
-        if !mentions(&self.message, &what) {
-            self.message = format!("{what}: {}", self.message).into();
+        if !mentions(self.message(), &what) {
+            self.message = Arc::new(self.message.context(what));
         }
         self
     }
@@ -187,8 +198,24 @@ impl Error {
     /// Replaces the advice at the end of the message, for a caller that knows better what to do.
     #[must_use]
     pub(crate) fn with_advice(mut self, advice: &str) -> Self {
-        self.message = with_advice(&self.message, advice).into();
+        self.message = Arc::new(self.message.with_advice(advice));
         self
+    }
+
+    #[must_use]
+    pub(crate) fn turned_away(mut self) -> Self {
+        self.is_turned_away = true;
+        self
+    }
+
+    /// Returns true if the message already says what to do.
+    pub(crate) fn has_advice(&self) -> bool {
+        self.advice().is_some() || self.is_turned_away || self.is_login_refusal()
+    }
+
+    /// Returns the error's text without its advice.
+    pub(crate) fn fact(&self) -> String {
+        without_advice(&self.to_string(), self.message.advice()).to_owned()
     }
 
     /// Returns the kind of error.
@@ -221,7 +248,13 @@ impl Error {
 
     /// Returns the message, without the error code's name.
     pub fn message(&self) -> &str {
-        &self.message
+        self.message.as_str()
+    }
+
+    /// Returns the advice with which [`Error::message`] ends, if its sender has set it apart.
+    pub fn advice(&self) -> Option<&str> {
+        let advice = self.message.advice();
+        (!advice.is_empty()).then_some(advice)
     }
 
     /// Returns true if the same call may succeed later. For a send, this does not mean that a retry
@@ -274,7 +307,7 @@ impl Error {
     /// Prefixes the message with the topic's name, unless the message already contains it.
     #[must_use]
     pub(crate) fn about_topic(self, topic: &TopicName) -> Self {
-        if mentions(&self.message, topic.as_str()) {
+        if mentions(self.message(), topic.as_str()) {
             return self;
         }
         self.context(format!("topic {topic}"))
@@ -294,7 +327,8 @@ impl From<Refusal> for Error {
     fn from(error: Refusal) -> Self {
         Self {
             end_offset: error.end_offset.map(|end| end.0),
-            ..Self::new(ErrorKind::Refused(error.code), error.message)
+            warns_of_unknown_outcome: error.is_outcome_unknown,
+            ..Self::explained(ErrorKind::Refused(error.code), error.explanation())
         }
     }
 }
@@ -310,9 +344,8 @@ impl fmt::Display for Error {
         if let ErrorKind::Refused(code) = self.kind {
             write!(f, "{code}: ")?;
         }
-        f.write_str(&self.message)?;
-        // Some broker messages already include this warning.
-        if self.maybe_written && !self.message.contains("may or may not") {
+        f.write_str(self.message())?;
+        if self.maybe_written && !self.warns_of_unknown_outcome {
             f.write_str(" (the record may have been written)")?;
         }
         Ok(())
@@ -376,8 +409,28 @@ mod tests {
             error.context("orders-3").message(),
             "orders-3: no answer within 30 s"
         );
-        let told = "the records may or may not have been written";
-        let error = Error::new(ErrorKind::TimedOut, told).with_maybe_written(true);
-        assert_eq!(error.to_string(), told);
+        let text = |refusal: Refusal| Error::from(refusal).with_maybe_written(true).to_string();
+        let warning = Refusal::new(ErrorCode::RequestTimedOut, "the outcome is open");
+        assert_eq!(
+            text(warning.with_unknown_outcome()),
+            "REQUEST_TIMED_OUT: the outcome is open"
+        );
+        let named = Refusal::new(ErrorCode::RequestTimedOut, "group may or may not is slow");
+        assert!(text(named).ends_with("(the record may have been written)"));
+    }
+
+    #[test]
+    fn name_with_semicolon_survives_change_of_advice() {
+        let bare = Refusal::new(ErrorCode::UnknownMemberId, "group a; b has no member m");
+        for refusal in [bare.clone(), bare.with_advice("rejoin the group")] {
+            let error = Error::from(refusal).context("commit");
+            assert_eq!(
+                error.fact(),
+                "UNKNOWN_MEMBER_ID: commit: group a; b has no member m"
+            );
+            let error = error.with_advice("wait");
+            assert_eq!(error.message(), "commit: group a; b has no member m; wait");
+            assert_eq!(error.advice(), Some("wait"));
+        }
     }
 }

@@ -98,6 +98,7 @@ mod queue;
 mod queue_types;
 mod reachability;
 mod record;
+mod refusal;
 #[cfg(test)]
 mod testing;
 mod transactions;
@@ -107,8 +108,8 @@ mod wire;
 
 pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers, SchemaFrame, SchemaKey};
 pub use tidelog_types::{
-    BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, QueueId, Refusal, TopicId,
-    TopicName, TopicPartition, UnknownOperation,
+    BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, QueueId, TopicId, TopicName,
+    TopicPartition, UnknownOperation,
 };
 
 pub use tidelog_types::{
@@ -137,10 +138,11 @@ pub use admin_types::security::{
 };
 pub use admin_types::transactions::{HangingTransaction, TransactionDescription};
 pub use admin_types::{
-    BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset, ConfigChange,
-    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator, GroupDescription,
-    GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
+    BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, CommittedOffset,
+    ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,
+    GroupDescription, GroupListing, GroupListings, GroupMember, NewPartitions, NewTopic,
+    PartitionDescription, TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings,
+    UnavailablePartition,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
@@ -157,4 +159,5 @@ pub use queue_types::{
     RecordPosition,
 };
 pub use record::{ConsumedRecord, Header, OnceMetadata, Record, RecordMetadata};
+pub use refusal::Refusal;
 pub use transactions::{Transaction, TransactionalProducer, TransactionsBuilder};

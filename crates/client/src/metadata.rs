@@ -16,7 +16,6 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tidelog_types::advice::{with_default_advice, without_advice};
 use tidelog_types::{BrokerId, ErrorCode, TopicId, TopicName, TopicPartition};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -334,17 +333,18 @@ impl Metadata {
                 "check the bootstrap addresses, and that a broker is running. If the cluster needs TLS, set \
                  TIDELOG_CERTS (in Rust, the client builder's `certs`)"
             }
+            _ if cause.as_ref().is_some_and(Error::has_advice) => "",
             _ => "check the bootstrap addresses, and that a broker is running",
         };
         let addresses = self.bootstrap.join(", ");
         let cause = cause
             .as_ref()
             .map_or("the request timed out", |error| error.message_at(&addresses));
-        let cause = with_default_advice(cause, advice);
         Error::new(
             ErrorKind::Unreachable,
             format!("cannot reach any broker at {addresses}: {cause}"),
         )
+        .with_advice(advice)
     }
 
     /// Returns the next address in round-robin order. Addresses that are not responding are
@@ -456,7 +456,7 @@ impl Metadata {
                     let text = format!(
                         "found two clusters in the bootstrap addresses ({}); list the brokers of one \
                          cluster only",
-                        without_advice(error.message())
+                        error.fact()
                     );
                     return Err(Error::new(ErrorKind::ForeignCluster, text));
                 }

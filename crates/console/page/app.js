@@ -57,9 +57,8 @@ const header = (section) => h('header', {},
   ].filter(Boolean).join(', ')), session.user && [' ', button('Log out', logOut, { class: 'link' })]));
 
 // Returns the headline and the explanation of a failure to load.
-const trouble = ({ status, message: text }) => {
-  const [starting, step = ''] = text.match(/^this broker is starting(: .*)?$/) ?? [];
-  if (starting) return [`${who()} is starting${step}.`, 'This page continues by itself.'];
+const trouble = ({ status, starting, message: text }) => {
+  if (starting !== undefined) return [`${who()} is starting${starting && `: ${starting}`}.`, 'This page continues by itself.'];
   if (status === 403) return ['You lack a right for this.', sentence(text)];
   if (status >= 400 && status < 500) return [sentence(text), ''];
   const last = answeredAt ? `Last answer: ${duration(Date.now() - answeredAt)} ago. ` : '';

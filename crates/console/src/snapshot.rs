@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_client::{
-    Admin, BrokerDescription, BrokerFigures, BrokerLoad, ClusterDescription, GroupLoad, Result, TopicListing,
+    Admin, BrokerDescription, BrokerLoad, BrokerReport, ClusterDescription, GroupLoad, Result, TopicListing,
     UnavailablePartition,
 };
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
@@ -160,7 +160,7 @@ pub(crate) fn lag_of(group: &GroupLoad) -> u64 {
     group.topics.iter().map(|topic| topic.lag).sum()
 }
 
-async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, Option<BrokerFigures>)> {
+async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, Option<BrokerReport>)> {
     let admin = admin.clone().timeout(BROKER_TIMEOUT);
     let asking = async {
         let load = admin
@@ -170,7 +170,7 @@ async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, O
             .filter(|load| load.broker_id == broker.broker_id)?;
         // A call without the right would be logged as a refusal, every few seconds.
         let figures = if load.may_describe_cluster {
-            admin.describe_broker(&broker.address).await.ok()
+            admin.broker_report(&broker.address).await.ok()
         } else {
             None
         };

@@ -20,6 +20,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, Refusal};
 
@@ -282,7 +283,7 @@ impl<M: Machine> Executor<M> {
     }
 
     /// Reports that the pending records do not fit in a batch, for the reason `why`.
-    pub fn too_large(&mut self, why: String) {
+    pub fn too_large(&mut self, why: Explanation) {
         self.not_appended(M::refusal(NotServed::TooLarge(why)));
     }
 

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::{Offset, Refusal};
 
 /// A state machine on a replicated log. It turns each command into a *decision*, which consists of
@@ -117,7 +118,7 @@ pub enum NotServed {
     /// An append, a read or a leadership check failed with this error from the log.
     Log(Refusal),
     /// The records of one decision are too large for a batch.
-    TooLarge(String),
+    TooLarge(Explanation),
 }
 
 /// The current time on both clocks that a coordinator uses.

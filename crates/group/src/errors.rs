@@ -6,9 +6,8 @@ use tidelog_types::{ErrorCode, GroupId, Refusal, TopicIdPartition, TopicName, pl
 use crate::ids::{InstanceId, MemberEpoch, MemberId};
 
 pub(crate) fn unknown_member(group: &GroupId, member: &MemberId) -> Refusal {
-    let message =
-        format!("group {group} has no member {member}: it left, or its session timed out; rejoin the group");
-    Refusal::new(ErrorCode::UnknownMemberId, message)
+    let message = format!("group {group} has no member {member}: it left, or its session timed out");
+    Refusal::new(ErrorCode::UnknownMemberId, message).with_advice("rejoin the group")
 }
 
 pub(crate) fn unknown_instance(group: &GroupId, instance: &InstanceId) -> Refusal {
@@ -17,32 +16,29 @@ pub(crate) fn unknown_instance(group: &GroupId, instance: &InstanceId) -> Refusa
 }
 
 pub(crate) fn rebalancing(group: &GroupId) -> Refusal {
-    let message = format!("group {group} is rebalancing; rejoin the group to get a new assignment");
+    let message = format!("group {group} is rebalancing");
     Refusal::new(ErrorCode::RebalanceInProgress, message)
+        .with_advice("rejoin the group to get a new assignment")
 }
 
 pub(crate) fn classic_members(group: &GroupId) -> Refusal {
     let message = format!(
-        "cannot join group {group}: its members use Kafka's classic protocol, and this consumer does not; \
-         stop them first, or use another group"
+        "cannot join group {group}: its members use Kafka's classic protocol, and this consumer does not"
     );
-    Refusal::new(ErrorCode::GroupIdNotFound, message)
+    Refusal::new(ErrorCode::GroupIdNotFound, message).with_advice("stop them first, or use another group")
 }
 
 pub(crate) fn fenced_epoch(member: &MemberId, sent: MemberEpoch, held: MemberEpoch) -> Refusal {
-    let message = format!(
-        "member {member} sent epoch {sent}, but its current epoch is {held}; release all partitions and \
-         rejoin the group"
-    );
+    let message = format!("member {member} sent epoch {sent}, but its current epoch is {held}");
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
+        .with_advice("release all partitions and rejoin the group")
 }
 
 pub(crate) fn stale_epoch(member: &MemberId, sent: MemberEpoch, held: MemberEpoch) -> Refusal {
-    let message = format!(
-        "member {member} sent stale epoch {sent}; retry with epoch {held} for the partitions that the \
-         member still owns"
-    );
-    Refusal::new(ErrorCode::StaleMemberEpoch, message)
+    let message = format!("member {member} sent stale epoch {sent}");
+    Refusal::new(ErrorCode::StaleMemberEpoch, message).with_advice(format!(
+        "retry with epoch {held} for the partitions that the member still owns"
+    ))
 }
 
 pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
@@ -52,41 +48,32 @@ pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
 
 /// Returns an error whose code makes the client send a full heartbeat next.
 pub(crate) fn unknown_stream(member: &MemberId) -> Refusal {
-    let message = format!(
-        "the group coordinator has no session for member {member}; the client must resend its heartbeat \
-         with all fields, including its subscription"
-    );
+    let message = format!("the group coordinator has no session for member {member}");
     Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
+        .with_advice("the client must resend its heartbeat with all fields, including its subscription")
 }
 
 pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
-    let message = format!(
-        "member {member} cannot commit this partition, which is now assigned to member {owner}; discard \
-         the offset"
-    );
-    Refusal::new(ErrorCode::FencedMemberEpoch, message)
+    let message =
+        format!("member {member} cannot commit this partition, which is now assigned to member {owner}");
+    Refusal::new(ErrorCode::FencedMemberEpoch, message).with_advice("discard the offset")
 }
 
 pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
-    let message = format!(
-        "this partition is not assigned to member {member}; discard the offset, or commit it again with \
-         the topic id"
-    );
+    let message = format!("this partition is not assigned to member {member}");
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
+        .with_advice("discard the offset, or commit it again with the topic id")
 }
 
 pub(crate) fn unreleased_instance(instance: &InstanceId, holder: &MemberId) -> Refusal {
-    let message =
-        format!("instance id {instance} is in use by connected member {holder}; stop that member first");
-    Refusal::new(ErrorCode::UnreleasedInstanceId, message)
+    let message = format!("instance id {instance} is in use by connected member {holder}");
+    Refusal::new(ErrorCode::UnreleasedInstanceId, message).with_advice("stop that member first")
 }
 
 pub(crate) fn fenced_instance(instance: &InstanceId) -> Refusal {
-    let message = format!(
-        "another member took over instance id {instance}; stop this consumer, or use a different instance \
-         id"
-    );
+    let message = format!("another member took over instance id {instance}");
     Refusal::new(ErrorCode::FencedInstanceId, message)
+        .with_advice("stop this consumer, or use a different instance id")
 }
 
 pub(crate) fn deleted_topic(partition: &TopicIdPartition) -> Refusal {
@@ -99,19 +86,16 @@ pub(crate) fn deleted_topic(partition: &TopicIdPartition) -> Refusal {
 }
 
 pub(crate) fn group_full(group: &GroupId, max: usize) -> Refusal {
-    let message = format!(
-        "group {group} has reached its limit of {}; use fewer members, or another group",
-        plural(max, "member")
-    );
-    Refusal::new(ErrorCode::GroupMaxSizeReached, message)
+    let message = format!("group {group} has reached its limit of {}", plural(max, "member"));
+    Refusal::new(ErrorCode::GroupMaxSizeReached, message).with_advice("use fewer members, or another group")
 }
 
 pub(crate) fn coordinator_full(max: usize) -> Refusal {
     let message = format!(
-        "this group coordinator has reached its limit of {}; delete unused groups",
+        "this group coordinator has reached its limit of {}",
         plural(max, "group")
     );
-    Refusal::new(ErrorCode::GroupMaxSizeReached, message)
+    Refusal::new(ErrorCode::GroupMaxSizeReached, message).with_advice("delete unused groups")
 }
 
 pub(crate) fn group_not_found(group: &GroupId) -> Refusal {
@@ -122,46 +106,57 @@ pub(crate) fn group_not_found(group: &GroupId) -> Refusal {
 }
 
 pub(crate) fn non_empty_group(group: &GroupId, member_count: usize) -> Refusal {
-    let message = format!(
-        "group {group} has {}; stop its consumers first, or wait until their sessions expire",
-        plural(member_count, "active member")
-    );
+    let message = format!("group {group} has {}", plural(member_count, "active member"));
     Refusal::new(ErrorCode::NonEmptyGroup, message)
+        .with_advice("stop its consumers first, or wait until their sessions expire")
 }
 
 pub(crate) fn subscribed(group: &GroupId, topic: &TopicName) -> Refusal {
-    let message = format!(
-        "members of group {group} are subscribed to {topic}; stop them first, or wait until their sessions \
-         expire"
-    );
+    let message = format!("members of group {group} are subscribed to {topic}");
     Refusal::new(ErrorCode::GroupSubscribedToTopic, message)
+        .with_advice("stop them first, or wait until their sessions expire")
 }
 
 pub(crate) fn members_present(group: &GroupId, member_count: usize) -> Refusal {
     let message = format!(
-        "group {group} has {}, so only members may commit; stop the group's consumers before you set \
-         offsets manually",
+        "group {group} has {}, so only members may commit",
         plural(member_count, "active member")
     );
     Refusal::new(ErrorCode::UnknownMemberId, message)
+        .with_advice("stop the group's consumers before you set offsets manually")
 }
 
 pub(crate) fn in_transaction(group: &GroupId) -> Refusal {
-    let message = format!("group {group} has offsets in an open transaction; wait until it has ended");
-    Refusal::new(ErrorCode::NonEmptyGroup, message)
+    let message = format!("group {group} has offsets in an open transaction");
+    Refusal::new(ErrorCode::NonEmptyGroup, message).with_advice("wait until it has ended")
 }
 
 pub(crate) fn transaction_over() -> Refusal {
-    let message =
-        "the transaction has already ended, so its offsets were refused; abort it, and begin another";
-    Refusal::new(ErrorCode::TransactionAbortable, message)
+    let message = "the transaction has already ended, so its offsets were refused";
+    Refusal::new(ErrorCode::TransactionAbortable, message).with_advice("abort it, and begin another")
 }
 
 pub(crate) fn reloaded() -> Refusal {
-    let message = "the group coordinator has reloaded its state during the request; retry";
-    Refusal::new(ErrorCode::CoordinatorLoadInProgress, message)
+    let message = "the group coordinator has reloaded its state during the request";
+    Refusal::new(ErrorCode::CoordinatorLoadInProgress, message).with_advice("retry")
 }
 
 pub(crate) fn invalid_request(message: String) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_types::advice::HasAdvice;
+
+    use super::*;
+
+    #[test]
+    fn unknown_member_error_names_whole_group_without_advice() {
+        let refusal = unknown_member(&"a; b".parse().unwrap(), &"m".parse().unwrap());
+        assert_eq!(
+            refusal.explanation().fact(),
+            "group a; b has no member m: it left, or its session timed out"
+        );
+    }
 }

@@ -1,7 +1,6 @@
 //! Errors for a group coordinator that cannot serve requests.
 
 use tidelog_coordinator::NotServed;
-use tidelog_types::advice::{with_advice, with_default_advice};
 use tidelog_types::{ErrorCode, Refusal};
 
 /// Converts the reason why a request was not served into a client error. If the coordinator has
@@ -36,24 +35,24 @@ fn log_refused(error: Refusal) -> Refusal {
         ErrorCode::InvalidRequest => ErrorCode::InvalidRequest,
         _ => ErrorCode::CoordinatorNotAvailable,
     };
-    let why = &error.message;
-    let message = match code {
+    let refusal = match code {
         ErrorCode::NotCoordinator => {
-            "this broker is no longer the group's coordinator, so the change may or \
-             may not have been saved; look up the coordinator and retry there"
-                .to_owned()
+            let text = "this broker is no longer the group's coordinator, so the change may or may not have \
+                        been saved";
+            Refusal::new(code, text)
+                .with_advice("look up the coordinator and retry there")
+                .with_unknown_outcome()
         }
         ErrorCode::InvalidRequest => {
+            let why = error
+                .explanation()
+                .context("the group coordinator cannot write to __consumer_offsets");
             // The log's advice is for the writer, which is the coordinator.
-            let why = with_advice(why, "report this to the cluster's operator");
-            format!("the group coordinator cannot write to __consumer_offsets: {why}")
+            Refusal::explained(code, why).with_advice("report this to the cluster's operator")
         }
-        _ => {
-            let why = with_default_advice(why, "retry");
-            format!("the group coordinator cannot access __consumer_offsets: {why}")
-        }
+        _ => error.as_cause_of(code, "the group coordinator cannot access __consumer_offsets"),
     };
-    Refusal::new(code, message).with_leader(error.leader)
+    refusal.with_leader(error.leader)
 }
 
 #[cfg(test)]
@@ -89,5 +88,24 @@ mod tests {
             assert!(error.code.is_retriable(), "{error}");
         }
         assert!(mapped(ErrorCode::DiskFull).message.contains("the log says so"));
+    }
+
+    #[test]
+    fn log_error_keeps_name_with_semicolon() {
+        let bare = |code| Refusal::new(code, "group a; b is large");
+        for (error, advice) in [
+            (
+                bare(ErrorCode::InvalidRequest).with_advice("wait"),
+                "report this to the cluster's operator",
+            ),
+            (bare(ErrorCode::DiskFull).with_advice("wait"), "wait"),
+            (bare(ErrorCode::DiskFull), "retry"),
+        ] {
+            let message = log_refused(error).message;
+            assert!(
+                message.ends_with(&format!(": group a; b is large; {advice}")),
+                "{message}"
+            );
+        }
     }
 }

@@ -45,15 +45,18 @@ impl Subscription {
         if bytes > MAX_SUBSCRIBED_BYTES {
             let message = format!(
                 "the subscription lists {} topics in {bytes} bytes, but at most {MAX_SUBSCRIBED_BYTES} \
-                 bytes are allowed; use a regular expression",
+                 bytes are allowed",
                 topics.len()
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(
+                Refusal::new(ErrorCode::InvalidRequest, message).with_advice("use a regular expression")
+            );
         }
         let regex = regex.filter(|source| !source.is_empty());
         if topics.is_empty() && regex.is_none() {
-            let message = "the subscription is empty; specify topics, a regular expression, or both";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            let message = "the subscription is empty";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message)
+                .with_advice("specify topics, a regular expression, or both"));
         }
         let pattern = regex.map(compile).transpose()?;
         Ok(Self {

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::ops::Range;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::transaction::aborts_below;
 use tidelog_types::{
@@ -507,10 +508,13 @@ impl<B: StoredBatch> Log<B> {
         let mut end = self.end;
         for info in batches.iter().map(StoredBatch::info) {
             if !info.continues(self.start, end) {
-                return Err(StoreError::Failed(format!(
-                    "internal error: an append to {partition} begins at offset {}, but the log ends at \
-                     offset {end}; please report this bug",
-                    info.base_offset
+                return Err(StoreError::Failed(Explanation::new(
+                    format!(
+                        "internal error: an append to {partition} begins at offset {}, but the log ends at \
+                     offset {end}",
+                        info.base_offset
+                    ),
+                    "please report this bug",
                 )));
             }
             end = info.end_offset();
@@ -560,9 +564,9 @@ impl<B: StoredBatch> Log<B> {
     fn replace(&mut self, partition: impl Display, batches: &[B]) -> Result<(), StoreError> {
         let places: Option<Vec<_>> = batches.iter().map(|batch| self.place_of(batch.info())).collect();
         let Some(places) = places else {
-            return Err(StoreError::Failed(format!(
-                "internal error: compacting {partition} produced a batch with the wrong offsets; please \
-                 report this bug"
+            return Err(StoreError::Failed(Explanation::new(
+                format!("internal error: compacting {partition} produced a batch with the wrong offsets"),
+                "please report this bug",
             )));
         };
         // Go backwards, so that the indices of earlier batches stay valid.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use tidelog_types::advice::{with_advice, with_default_advice};
+use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{
     Abort, BatchInfo, EpochEntry, LocalPartition, LogIntervals, Offset, PartitionLog, ProducerId,
     ProducerState, TopicIdPartition,
@@ -380,14 +380,14 @@ pub struct ReadBatches {
 }
 
 /// An error from the log store. Its text does not name the partition, because a store knows no
-/// topic names. [`StoreError::with_advice`] adds what the operator should do.
+/// topic names. [`StoreError::for_operator`] adds what the operator should do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed during this or an earlier call. The store is poisoned.
     #[error("{0}")]
-    Failed(String),
+    Failed(Explanation),
     /// A write broke the store's contract, which poisons the store, or a task panicked.
-    #[error("internal error: {what}; please report this bug")]
+    #[error("internal error: {what}; {advice}", advice = self.advice())]
     Bug {
         /// The partition that the write was for.
         partition: Option<LocalPartition>,
@@ -407,13 +407,14 @@ pub enum StoreError {
         what: String,
     },
     /// No such partition in this directory.
-    #[error("this broker does not store the partition; its topic may just have been deleted")]
+    #[error("this broker does not store the partition; {advice}", advice = self.advice())]
     UnknownPartition(LocalPartition),
     /// The directory already holds a replica of this partition.
     #[error(
-        "internal error: partition {} of the topic with id {} was created twice; please report this bug",
+        "internal error: partition {} of the topic with id {} was created twice; {advice}",
         .partition.partition,
-        .partition.topic_id
+        .partition.topic_id,
+        advice = self.advice()
     )]
     AlreadyExists {
         /// The partition that was to be created.
@@ -421,6 +422,17 @@ pub enum StoreError {
         /// The local id of the existing replica.
         local: LocalPartition,
     },
+}
+
+impl HasAdvice for StoreError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Failed(error) => error.advice(),
+            Self::Bug { .. } | Self::AlreadyExists { .. } => "please report this bug",
+            Self::UnknownPartition(_) => "its topic may just have been deleted",
+            Self::Closed | Self::Corrupt { .. } => "",
+        }
+    }
 }
 
 impl StoreError {
@@ -436,19 +448,17 @@ impl StoreError {
     }
 
     /// Returns the error's text, followed by what the broker's operator should do.
-    pub fn with_advice(&self) -> String {
+    pub fn for_operator(&self) -> Explanation {
+        let own = Explanation::of(self);
         match self {
-            Self::Failed(cause) => with_default_advice(
-                cause,
-                "check the disk and its free space, then restart the broker",
-            ),
+            Self::Failed(_) => own.or_advice("check the disk and its free space, then restart the broker"),
             Self::Corrupt { .. } => {
-                format!("{self}; check the disk, and see \"Damaged data\" in docs/troubleshooting.md")
+                own.with_advice("check the disk, and see \"Damaged data\" in docs/troubleshooting.md")
             }
             Self::Bug { .. } | Self::AlreadyExists { .. } => {
-                with_advice(&self.to_string(), "restart the broker, and report this bug")
+                own.with_advice("restart the broker, and report this bug")
             }
-            Self::Closed | Self::UnknownPartition(_) => self.to_string(),
+            Self::Closed | Self::UnknownPartition(_) => own,
         }
     }
 }
@@ -471,13 +481,13 @@ mod tests {
             what: what(),
         };
         for error in [
-            StoreError::Failed(what()),
-            StoreError::Failed("a file is missing; restore it".to_owned()),
+            StoreError::Failed(what().into()),
+            StoreError::Failed(Explanation::new("a file is missing", "restore it")),
             StoreError::UnknownPartition(partition),
             corrupt,
             bug,
         ] {
-            let text = error.with_advice();
+            let text = error.for_operator().to_string();
             assert_eq!(text.matches("; ").count(), 1, "{text}");
             assert!(!text.contains(&partition.to_string()), "{text}");
         }

@@ -26,7 +26,6 @@ use openraft::{BasicNode, ChangeMembers, RaftMetrics};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
 use tidelog_types::BrokerId;
-use tidelog_types::advice::without_advice;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -203,7 +202,7 @@ async fn node_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, St
         Ok(Err(status)) if status.code() == Code::FailedPrecondition => {
             Err("a different broker answers there".to_owned())
         }
-        Ok(Err(status)) => Err(without_advice(status.message()).to_owned()),
+        Ok(Err(status)) => Err(status.message().to_owned()),
         Err(_) => Err("timed out".to_owned()),
     }
 }

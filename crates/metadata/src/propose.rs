@@ -13,6 +13,7 @@ use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, l
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::metadata_client::MetadataClient;
 use tidelog_proto::internal::v1::propose_response::Result as Proposed;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BrokerId, ErrorCode, Refusal};
 use tokio::time::Instant;
 
@@ -48,8 +49,8 @@ pub type Authorize<'a> = &'a (dyn Fn() -> Result<(), Refusal> + Sync);
 pub enum ProposeError {
     /// No leader accepted the command in time. It is not in the log.
     #[error(
-        "no metadata leader (controller) was available within {0:.1?}, so nothing was changed; check \
-         that a majority of the voters is running, then try again"
+        "no metadata leader (controller) was available within {0:.1?}, so nothing was changed; {advice}",
+        advice = self.advice()
     )]
     NoLeader(Duration),
     /// The command may be in the log, and may be applied later.
@@ -58,6 +59,15 @@ pub enum ProposeError {
     /// This broker's metadata stopped.
     #[error("the broker's metadata service stopped: {reason}", reason = crate::raft_types::stop_reason(.0))]
     Stopped(String),
+}
+
+impl HasAdvice for ProposeError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::NoLeader(_) => "check that a majority of the voters is running, then try again",
+            Self::Indeterminate(_) | Self::Stopped(_) => "",
+        }
+    }
 }
 
 impl ProposeError {

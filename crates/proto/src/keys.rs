@@ -11,3 +11,6 @@ pub const OTHER_CLUSTER: &str = "tidelog-other-cluster";
 /// Metadata key on an error response: this listener does not serve clients. The error message names
 /// the client listeners.
 pub const NOT_FOR_CLIENTS: &str = "tidelog-not-for-clients";
+
+/// Metadata key beside [`OTHER_CLUSTER`]: the advice with which the error message ends.
+pub const ADVICE: &str = "tidelog-advice";

@@ -6,6 +6,7 @@
 //! - [`convert`]: conversions, one module per message family
 //! - [`framing`]: message boundaries in a body
 //! - [`keys`]: keys of request and response metadata
+//! - [`older_brokers`]: values that older brokers send only as words
 //!
 //! Protobuf types appear only here and at the boundaries that `docs/architecture.md` lists.
 
@@ -57,6 +58,7 @@ mod codec;
 pub mod convert;
 pub mod framing;
 pub mod keys;
+pub mod older_brokers;
 mod secrets;
 
 /// Compiled descriptors of all `.proto` files, served by gRPC reflection.

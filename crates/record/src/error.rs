@@ -1,6 +1,7 @@
 //! Batch errors. Each maps to the error code that is sent to the client.
 
 use thiserror::Error;
+use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{ErrorCode, Offset, Refusal};
 
 use crate::Compression;
@@ -13,16 +14,17 @@ pub const MAX_REPORTED_RECORDS: usize = 1_000;
 pub enum BatchError {
     /// Too short to hold a batch header.
     #[error(
-        "record batch is truncated: it has {actual} bytes, but the header alone needs 61; send complete \
-         batches"
+        "record batch is truncated: it has {actual} bytes, but the header alone needs 61; {advice}",
+        advice = self.advice()
     )]
     HeaderTruncated {
         /// Number of bytes present.
         actual: usize,
     },
     #[error(
-        "record batch has unsupported magic {magic}, but only RecordBatch v2 (magic 2) is supported; use a \
-         client for Kafka 0.11 or later"
+        "record batch has unsupported magic {magic}, but only RecordBatch v2 (magic 2) is supported; \
+         {advice}",
+        advice = self.advice()
     )]
     Magic {
         /// The magic byte found in the batch.
@@ -44,8 +46,8 @@ pub enum BatchError {
     },
     /// Extra bytes follow the batch.
     #[error(
-        "record batch has {declared} bytes, but {actual} bytes were sent for the partition; send exactly \
-         one batch per partition"
+        "record batch has {declared} bytes, but {actual} bytes were sent for the partition; {advice}",
+        advice = self.advice()
     )]
     Trailing {
         /// Size that the header declares, in bytes, including the header.
@@ -69,8 +71,8 @@ pub enum BatchError {
     },
     /// The record count does not match the offset range.
     #[error(
-        "record batch has {record_count} records but spans {offsets} offsets; a produced batch must have \
-         one record per offset"
+        "record batch has {record_count} records but spans {offsets} offsets; {advice}",
+        advice = self.advice()
     )]
     CountDiffers {
         /// Record count in the header.
@@ -88,8 +90,9 @@ pub enum BatchError {
     },
     /// The checksum is wrong.
     #[error(
-        "record batch is corrupt: its CRC-32C is {computed:#010x}, but its header says {stored:#010x}; send \
-         the batch again"
+        "record batch is corrupt: its CRC-32C is {computed:#010x}, but its header says {stored:#010x}; \
+         {advice}",
+        advice = self.advice()
     )]
     Crc {
         /// The checksum in the header.
@@ -99,8 +102,8 @@ pub enum BatchError {
     },
     /// The batch exceeds the topic's size limit.
     #[error(
-        "record batch of {size_bytes} bytes exceeds max.message.bytes ({max_bytes}); raise the limit, or \
-         send smaller records or batches"
+        "record batch of {size_bytes} bytes exceeds max.message.bytes ({max_bytes}); {advice}",
+        advice = self.advice()
     )]
     TooLarge {
         /// Batch size in bytes, including the header.
@@ -109,37 +112,30 @@ pub enum BatchError {
         max_bytes: u32,
     },
     /// A produced batch has a non-zero base offset.
-    #[error(
-        "record batch has base offset {base_offset}; producers must set it to 0, because the broker \
-         assigns offsets"
-    )]
+    #[error("record batch has base offset {base_offset}; {advice}", advice = self.advice())]
     BaseOffset {
         /// The base offset found.
         base_offset: Offset,
     },
     /// The compression number is not defined by Kafka.
-    #[error(
-        "record batch has unknown compression type {number}; use none, gzip, snappy, lz4 or zstd (0 to 4)"
-    )]
+    #[error("record batch has unknown compression type {number}; {advice}", advice = self.advice())]
     Compression {
         /// The number found.
         number: u8,
     },
     /// Undefined attribute bits are set.
-    #[error("record batch has unknown attribute bits {bits:#06x}; the producer is too new or faulty")]
+    #[error("record batch has unknown attribute bits {bits:#06x}; {advice}", advice = self.advice())]
     Attributes { bits: u16 },
     /// The batch uses a feature that is reserved for brokers.
-    #[error("the producer uses {what}, which Tidelog does not accept; turn that feature off in the producer")]
+    #[error("the producer uses {what}, which Tidelog does not accept; {advice}", advice = self.advice())]
     NotForProducers { what: &'static str },
     /// The first timestamp is before 1970.
-    #[error(
-        "record batch has invalid first timestamp {first_ms}; use milliseconds since 1970, or -1 for none"
-    )]
+    #[error("record batch has invalid first timestamp {first_ms}; {advice}", advice = self.advice())]
     FirstTimestamp { first_ms: i64 },
     /// The producer fields are inconsistent.
     #[error(
-        "record batch has producer id {id}, epoch {epoch} and sequence {base_sequence}; set all three, or \
-         set the producer id to -1"
+        "record batch has producer id {id}, epoch {epoch} and sequence {base_sequence}; {advice}",
+        advice = self.advice()
     )]
     Producer {
         /// The id field.
@@ -155,6 +151,31 @@ pub enum BatchError {
         /// The batch's base offset.
         base_offset: Offset,
     },
+}
+
+impl HasAdvice for BatchError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::HeaderTruncated { .. } => "send complete batches",
+            Self::Magic { .. } => "use a client for Kafka 0.11 or later",
+            Self::Trailing { .. } => "send exactly one batch per partition",
+            Self::CountDiffers { .. } => "a produced batch must have one record per offset",
+            Self::Crc { .. } => "send the batch again",
+            Self::TooLarge { .. } => "raise the limit, or send smaller records or batches",
+            Self::BaseOffset { .. } => "producers must set it to 0, because the broker assigns offsets",
+            Self::Compression { .. } => "use none, gzip, snappy, lz4 or zstd (0 to 4)",
+            Self::Attributes { .. } => "the producer is too new or faulty",
+            Self::NotForProducers { .. } => "turn that feature off in the producer",
+            Self::FirstTimestamp { .. } => "use milliseconds since 1970, or -1 for none",
+            Self::Producer { .. } => "set all three, or set the producer id to -1",
+            Self::Length { .. }
+            | Self::Truncated { .. }
+            | Self::Negative { .. }
+            | Self::OffsetOverflow { .. }
+            | Self::CountTooLarge { .. }
+            | Self::NoLeaderEpoch { .. } => "",
+        }
+    }
 }
 
 impl BatchError {
@@ -187,7 +208,7 @@ impl BatchError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CompressionError {
     /// The payload is not valid for its codec.
-    #[error("batch payload is not valid {codec}: {what}; check the producer")]
+    #[error("batch payload is not valid {codec}: {what}; {advice}", advice = self.advice())]
     Malformed {
         /// The codec that the batch names.
         codec: Compression,
@@ -196,8 +217,8 @@ pub enum CompressionError {
     },
     /// The payload decompresses to more than the limit. It may be a decompression bomb.
     #[error(
-        "{codec} payload exceeds the limit of {limit_bytes} bytes when decompressed; send smaller batches, \
-         or raise the limit"
+        "{codec} payload exceeds the limit of {limit_bytes} bytes when decompressed; {advice}",
+        advice = self.advice()
     )]
     TooLarge {
         codec: Compression,
@@ -208,12 +229,23 @@ pub enum CompressionError {
     #[error("{codec} is not built into this program: build it with the cargo feature `{codec}`")]
     NotBuiltIn { codec: Compression },
     /// The codec failed to compress the payload.
-    #[error("compressing with {codec} failed: {what}; use another compression type")]
+    #[error("compressing with {codec} failed: {what}; {advice}", advice = self.advice())]
     Failed {
         codec: Compression,
         /// The codec's error message.
         what: String,
     },
+}
+
+impl HasAdvice for CompressionError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Malformed { .. } => "check the producer",
+            Self::TooLarge { .. } => "send smaller batches, or raise the limit",
+            Self::Failed { .. } => "use another compression type",
+            Self::NotBuiltIn { .. } => "",
+        }
+    }
 }
 
 impl CompressionError {
@@ -233,39 +265,54 @@ impl CompressionError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecordError {
     /// A field is unterminated, out of range, or extends past the record.
-    #[error("record {index} of the batch has a malformed {field}; check the producer")]
+    #[error("record {index} of the batch has a malformed {field}; {advice}", advice = self.advice())]
     Malformed { index: u32, field: &'static str },
     /// A record's length goes past the payload, or the payload ends before the last record.
     #[error(
-        "record {index} of the batch is truncated: only {remaining} bytes remain in the payload; check the \
-         producer"
+        "record {index} of the batch is truncated: only {remaining} bytes remain in the payload; {advice}",
+        advice = self.advice()
     )]
     PastEnd { index: u32, remaining: usize },
     /// Bytes follow the fields of a record.
-    #[error("record {index} of the batch has {extra} trailing bytes; check the producer")]
+    #[error("record {index} of the batch has {extra} trailing bytes; {advice}", advice = self.advice())]
     Oversized { index: u32, extra: usize },
     /// An offset does not increase, or lies outside the batch.
     #[error(
-        "record {index} of the batch has invalid offset delta {delta}; deltas must increase and stay \
-         within the batch"
+        "record {index} of the batch has invalid offset delta {delta}; {advice}",
+        advice = self.advice()
     )]
     OffsetDelta { index: u32, delta: i32 },
     /// Bytes follow the last record.
-    #[error("the batch has {extra} trailing bytes after its last record; check the producer")]
+    #[error("the batch has {extra} trailing bytes after its last record; {advice}", advice = self.advice())]
     Trailing { extra: usize },
     #[error(
-        "record {index} of the batch has invalid timestamp {timestamp_ms}; use milliseconds since 1970, or \
-         -1 for none"
+        "record {index} of the batch has invalid timestamp {timestamp_ms}; {advice}",
+        advice = self.advice()
     )]
     Timestamp { index: u32, timestamp_ms: i64 },
     /// Records for a compacted topic have no key. Holds their indices in the batch: at least one
     /// and at most [`MAX_REPORTED_RECORDS`].
     #[error(
-        "record {} of the batch has no key{}; a compacted topic requires a key in every record",
+        "record {} of the batch has no key{}; {advice}",
         indices[0],
-        and_more(indices)
+        and_more(indices),
+        advice = self.advice()
     )]
     NoKey { indices: Vec<u32> },
+}
+
+impl HasAdvice for RecordError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Malformed { .. }
+            | Self::PastEnd { .. }
+            | Self::Oversized { .. }
+            | Self::Trailing { .. } => "check the producer",
+            Self::OffsetDelta { .. } => "deltas must increase and stay within the batch",
+            Self::Timestamp { .. } => "use milliseconds since 1970, or -1 for none",
+            Self::NoKey { .. } => "a compacted topic requires a key in every record",
+        }
+    }
 }
 
 impl RecordError {
@@ -309,6 +356,16 @@ pub enum OpenError {
     Record(#[from] RecordError),
 }
 
+impl HasAdvice for OpenError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Batch(error) => error.advice(),
+            Self::Compression(error) => error.advice(),
+            Self::Record(error) => error.advice(),
+        }
+    }
+}
+
 impl OpenError {
     /// Returns the error code to send to the client.
     pub const fn code(&self) -> ErrorCode {
@@ -333,6 +390,16 @@ pub enum ProducedError {
     /// A record is unreadable or not allowed.
     #[error("{0}")]
     Record(#[from] RecordError),
+}
+
+impl HasAdvice for ProducedError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Batch(error) => error.advice(),
+            Self::Compression(error) => error.advice(),
+            Self::Record(error) => error.advice(),
+        }
+    }
 }
 
 impl From<OpenError> for ProducedError {
@@ -361,12 +428,12 @@ impl ProducedError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BuildError {
     /// A batch needs at least one record.
-    #[error("cannot build an empty batch; append a record first")]
+    #[error("cannot build an empty batch; {advice}", advice = self.advice())]
     Empty,
     /// The batch or a record exceeds the maximum size.
     #[error(
-        "batch size of {size_bytes} bytes exceeds the maximum of {max_bytes}; use smaller records or \
-         batches"
+        "batch size of {size_bytes} bytes exceeds the maximum of {max_bytes}; {advice}",
+        advice = self.advice()
     )]
     TooLarge {
         /// The required size in bytes.
@@ -375,10 +442,10 @@ pub enum BuildError {
         max_bytes: usize,
     },
     /// More records than a batch may hold.
-    #[error("a batch holds at most {max} records; start a new batch")]
+    #[error("a batch holds at most {max} records; {advice}", advice = self.advice())]
     TooManyRecords { max: u32 },
     /// A record's timestamp is out of range.
-    #[error("record has invalid timestamp {timestamp_ms}; use milliseconds since 1970, or -1 for none")]
+    #[error("record has invalid timestamp {timestamp_ms}; {advice}", advice = self.advice())]
     Timestamp { timestamp_ms: i64 },
     /// The offset range cannot be covered by one batch.
     #[error(
@@ -391,6 +458,19 @@ pub enum BuildError {
     },
     #[error(transparent)]
     Compression(#[from] CompressionError),
+}
+
+impl HasAdvice for BuildError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Empty => "append a record first",
+            Self::TooLarge { .. } => "use smaller records or batches",
+            Self::TooManyRecords { .. } => "start a new batch",
+            Self::Timestamp { .. } => "use milliseconds since 1970, or -1 for none",
+            Self::Compression(error) => error.advice(),
+            Self::Range { .. } => "",
+        }
+    }
 }
 
 impl BuildError {
@@ -410,7 +490,7 @@ macro_rules! into_partition_error {
     ($($error:ty),*) => {
         $(impl From<$error> for Refusal {
             fn from(error: $error) -> Self {
-                Self::new(error.code(), error.to_string())
+                Self::explained(error.code(), Explanation::of(&error))
             }
         })*
     };
@@ -424,6 +504,6 @@ impl From<ProducedError> for Refusal {
             ProducedError::Record(error) => error.records().to_vec(),
             ProducedError::Batch(_) | ProducedError::Compression(_) => Vec::new(),
         };
-        Self::new(error.code(), error.to_string()).with_records(records)
+        Self::explained(error.code(), Explanation::of(&error)).with_records(records)
     }
 }

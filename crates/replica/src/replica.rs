@@ -472,10 +472,9 @@ impl Replica {
         }
         if log_start > self.log.high_watermark && !mutant::is_on(Mutant::DeleteUncommitted) {
             let end = self.log.high_watermark;
-            let message = format!(
-                "offset {log_start} is past the high watermark {end}; only committed records can be deleted"
-            );
-            return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message));
+            let message = format!("offset {log_start} is past the high watermark {end}");
+            return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message)
+                .with_advice("only committed records can be deleted"));
         }
         let mut effects = Vec::new();
         self.log.trim(log_start, &mut effects);
@@ -493,9 +492,9 @@ impl Replica {
     ) -> Result<(bool, Vec<Effect>), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         if leader.isr.len() < leader.min_isr {
-            let message = "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was \
-                 deleted; retry later";
-            return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));
+            let message =
+                "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was deleted";
+            return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message).with_advice("retry later"));
         }
         let is_committed = leader.committed_start >= log_start || mutant::is_on(Mutant::AnswerDeletionEarly);
         let effects = self.trim(leader_epoch, log_start)?;
@@ -667,9 +666,10 @@ impl Replica {
                 "retry when this broker's metadata has caught up",
             ),
         };
-        let message =
-            format!("the request has leader epoch {requested}, but this broker has epoch {epoch}; {what}");
-        Err(Refusal::new(code, message).with_leader(leader.map(|leader| (leader, epoch))))
+        let message = format!("the request has leader epoch {requested}, but this broker has epoch {epoch}");
+        Err(Refusal::new(code, message)
+            .with_advice(what)
+            .with_leader(leader.map(|leader| (leader, epoch))))
     }
 
     fn not_leader(&self) -> Refusal {
@@ -702,39 +702,43 @@ fn mismatch(expected: Offset, end: Offset) -> Refusal {
 }
 
 fn refusal(code: ErrorCode) -> Refusal {
-    let what = match code {
-        ErrorCode::TransactionAbortable => {
-            "the batch's transaction has already ended in this partition; abort it, and begin another"
-        }
-        ErrorCode::InvalidTxnState => {
-            "the producer has an open transaction in this partition, but the batch is not part of it; end \
-             the transaction first"
-        }
-        ErrorCode::NotEnoughReplicas => {
-            "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was \
-             appended; retry later"
-        }
-        ErrorCode::NotEnoughReplicasAfterAppend => {
+    let (what, advice) = match code {
+        ErrorCode::TransactionAbortable => (
+            "the batch's transaction has already ended in this partition",
+            "abort it, and begin another",
+        ),
+        ErrorCode::InvalidTxnState => (
+            "the producer has an open transaction in this partition, but the batch is not part of it",
+            "end the transaction first",
+        ),
+        ErrorCode::NotEnoughReplicas => (
+            "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was appended",
+            "retry later",
+        ),
+        ErrorCode::NotEnoughReplicasAfterAppend => (
             "the batch was written, but to fewer in-sync replicas than min.insync.replicas, so it may be \
-             lost; retry"
-        }
-        ErrorCode::UnknownProducerId => {
-            "the broker has no state for this producer, and the batch does not begin at sequence 0; start \
-             a new producer epoch"
-        }
-        ErrorCode::InvalidProducerEpoch => "this producer was fenced by a newer instance and must stop",
-        ErrorCode::OutOfOrderSequenceNumber => {
-            "the batch's sequence number is out of order: an earlier batch is missing"
-        }
-        ErrorCode::DuplicateSequenceNumber => {
+             lost",
+            "retry",
+        ),
+        ErrorCode::UnknownProducerId => (
+            "the broker has no state for this producer, and the batch does not begin at sequence 0",
+            "start a new producer epoch",
+        ),
+        ErrorCode::InvalidProducerEpoch => ("this producer was fenced by a newer instance and must stop", ""),
+        ErrorCode::OutOfOrderSequenceNumber => (
+            "the batch's sequence number is out of order: an earlier batch is missing",
+            "",
+        ),
+        ErrorCode::DuplicateSequenceNumber => (
             "the batch is a duplicate: it was already written, but the broker no longer knows at which \
-             offset"
-        }
-        ErrorCode::StaleBrokerEpoch => "the fetching broker's epoch is stale",
-        ErrorCode::NotLeaderOrFollower => "the fetching broker is not a replica of the partition",
-        _ => "refused",
+             offset",
+            "",
+        ),
+        ErrorCode::StaleBrokerEpoch => ("the fetching broker's epoch is stale", ""),
+        ErrorCode::NotLeaderOrFollower => ("the fetching broker is not a replica of the partition", ""),
+        _ => ("refused", ""),
     };
-    Refusal::new(code, what)
+    Refusal::new(code, what).with_advice(advice)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The coordinator's errors.
 
 use tidelog_coordinator::NotServed;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{ErrorCode, Offset, Refusal};
 
 use crate::limits::MAX_ACKNOWLEDGED_RECORDS;
@@ -16,10 +16,11 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
         NotServed::TooLarge(why) => Refusal::new(
             ErrorCode::InvalidRequest,
             format!(
-                "the request changes too many of the queue's records at once ({}); split the request",
-                without_advice(&why)
+                "the request changes too many of the queue's records at once ({})",
+                why.fact()
             ),
-        ),
+        )
+        .with_advice("split the request"),
         NotServed::Log(error) => match error.code {
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
@@ -85,4 +86,19 @@ pub(crate) fn bad_range() -> Refusal {
 pub(crate) fn stale(offset: Offset, why: &str) -> Refusal {
     let text = format!("cannot acknowledge the record at offset {offset}, because it {why}");
     Refusal::new(ErrorCode::InvalidRecordState, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversized_request_keeps_name_with_semicolon() {
+        let why = tidelog_types::advice::Explanation::new("group a; b is large", "use fewer members");
+        let message = not_served(NotServed::TooLarge(why)).message;
+        assert!(
+            message.ends_with("(group a; b is large); split the request"),
+            "{message}"
+        );
+    }
 }

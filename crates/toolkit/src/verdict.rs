@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidelog_client::{BrokerFigures, BrokerStanding, ClusterDescription};
-use tidelog_types::advice::without_advice;
-use tidelog_types::plural;
+use tidelog_client::{BrokerReport, BrokerStanding, ClusterDescription};
+use tidelog_types::advice::HasAdvice;
+use tidelog_types::{Trouble, TroubleKind, plural};
 
 /// Each broker's description of itself, by id.
-pub type Figures = BTreeMap<u32, BrokerFigures>;
+pub type Figures = BTreeMap<u32, BrokerReport>;
 
 /// Only errors make a cluster unhealthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -135,40 +135,34 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
     found
 }
 
-/// True if a broker's trouble is damaged data. The other troubles make it refuse writes.
-pub fn is_damage(trouble: &str) -> bool {
-    trouble.starts_with("damaged data")
-}
-
-fn troubled_broker(id: u32, trouble: &str) -> HealthFinding {
-    let (name, title, action) = if is_damage(trouble) {
-        (
+fn troubled_broker(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
+    let (name, state, action) = match kind {
+        TroubleKind::DamagedData => (
             DAMAGED_DATA,
-            format!("Broker {id} has damaged data"),
-            "Check its disk. If this stays, its log says why the repair fails. If the other replicas are \
-             intact and in sync, restart this broker on an empty data directory.",
-        )
-    } else if trouble.starts_with("no room for message ids") {
-        (
+            "has damaged data",
+            "check its disk. If this stays, its log says why the repair fails. If the other replicas are \
+             intact and in sync, restart this broker on an empty data directory",
+        ),
+        TroubleKind::MessageIdsFull => (
             "MessageIdsFull",
-            format!("Broker {id} has no room for message ids"),
-            "Shorten message.id.window.ms of busy topics, or spread their partitions over more brokers.",
-        )
-    } else {
-        (
+            "has no room for message ids",
+            "shorten message.id.window.ms of busy topics, or spread their partitions over more brokers",
+        ),
+        TroubleKind::DiskFull => (
             "DiskFillsUp",
-            format!("Broker {id} is low on disk space"),
-            "Delete or trim a topic, reduce retention, or enlarge the disk.",
-        )
+            "is low on disk space",
+            "delete or trim a topic, reduce retention, or enlarge the disk",
+        ),
+        TroubleKind::Unknown => ("BrokerTrouble", "reports a problem", message.advice()),
     };
-    // The action replaces the broker's own advice.
-    let effect = if is_damage(trouble) {
-        trouble
+    let action = if action.is_empty() {
+        "check its log"
     } else {
-        without_advice(trouble)
+        action
     };
-    HealthFinding::warning(name, title, sentence(effect), action)
-        .error(format!("broker {id}: {trouble}"))
+    let title = format!("Broker {id} {state}");
+    HealthFinding::warning(name, title, sentence(&message.fact()), sentence(action))
+        .error(format!("broker {id}: {message}"))
         .of_broker(id)
 }
 
@@ -267,6 +261,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
         }
         let Some(own) = figures.get(&id) else { continue };
         if let Some(standing) = own
+            .figures
             .standing
             .as_ref()
             .filter(|standing| !standing.unready_reasons.is_empty())
@@ -394,6 +389,7 @@ pub fn lone_voter(cluster: &ClusterDescription) -> Option<String> {
 #[cfg(test)]
 pub(crate) mod tests {
     use tidelog_client::BrokerDescription;
+    use tidelog_types::advice::Explanation;
 
     use super::*;
 
@@ -460,18 +456,38 @@ pub(crate) mod tests {
         );
     }
 
+    fn finding_of(kind: TroubleKind, fact: &str, advice: &str) -> HealthFinding {
+        let message = Explanation::new(fact, advice);
+        troubled_broker(2, &Trouble { kind, message })
+    }
+
+    #[test]
+    fn unknown_trouble_is_shown_in_its_own_words() {
+        let found = finding_of(TroubleKind::Unknown, "group a; b is stuck", "delete it");
+        assert_eq!(found.severity, Severity::Error);
+        assert_eq!(
+            [found.title, found.effect, found.action],
+            ["Broker 2 reports a problem", "Group a; b is stuck.", "Delete it."]
+        );
+    }
+
     #[test]
     fn lack_of_room_for_ids_is_not_taken_for_full_disk() {
-        let found = troubled_broker(2, "no room for message ids (9 of 9 are taken); shorten it");
+        let found = finding_of(
+            TroubleKind::MessageIdsFull,
+            "no room for message ids (9 of 9 are taken)",
+            "shorten it",
+        );
         assert_eq!((found.name, found.severity), ("MessageIdsFull", Severity::Error));
         assert_eq!(found.effect, "No room for message ids (9 of 9 are taken).");
     }
 
     #[test]
     fn damage_is_not_taken_for_full_disk() {
-        let found = [troubled_broker(
-            2,
+        let found = [finding_of(
+            TroubleKind::DamagedData,
             "damaged data in orders-0 at offset 7 (it is gone)",
+            "",
         )];
         assert!(
             found[0].action.contains("on an empty data directory"),

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tidelog_coordinator::NotServed;
-use tidelog_types::advice::with_default_advice;
 use tidelog_types::{ErrorCode, Printable, Refusal, TopicIdPartition, TransactionalId};
 
 /// Returns `what` as a sentence about the id.
@@ -106,10 +105,25 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
         | ErrorCode::UnknownTopicOrPartition => {
             Refusal::new(ErrorCode::NotCoordinator, MOVED).with_leader(error.leader)
         }
-        _ => {
-            let why = with_default_advice(&error.message, "retry");
-            let text = format!("the transaction coordinator cannot access __transaction_state: {why}");
-            Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
-        }
+        _ => error.as_cause_of(
+            ErrorCode::CoordinatorNotAvailable,
+            "the transaction coordinator cannot access __transaction_state",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn semicolon_in_name_is_not_taken_for_advice() {
+        let error = Refusal::new(ErrorCode::RequestTimedOut, "group a; b is slow").with_unknown_outcome();
+        let refusal = not_served(NotServed::Log(error));
+        assert!(
+            refusal.message.ends_with(": group a; b is slow; retry"),
+            "{refusal}"
+        );
+        assert!(refusal.is_outcome_unknown);
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
+use crate::advice::{Explanation, HasAdvice};
 use crate::{BrokerId, InvalidTransactionalId, LeaderEpoch, Offset};
 
 macro_rules! error_codes {
@@ -282,6 +283,10 @@ pub struct Refusal {
     pub code: ErrorCode,
     /// A description of what happened, what it affects, and what to do.
     pub message: String,
+    /// The advice with which `message` ends. Empty if none is set apart.
+    pub advice: Box<str>,
+    /// True if `message` warns that the request may have taken effect.
+    pub is_outcome_unknown: bool,
     /// The leader or coordinator and its epoch, as far as the responding broker knows.
     pub leader: Option<(BrokerId, LeaderEpoch)>,
     /// Indices of a batch's invalid records, if removing those records would make the batch
@@ -297,16 +302,64 @@ impl From<InvalidTransactionalId> for Refusal {
     }
 }
 
+impl HasAdvice for Refusal {
+    fn advice(&self) -> &str {
+        &self.advice
+    }
+}
+
 impl Refusal {
     /// Creates a refusal without a leader hint.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
             message: message.into(),
+            advice: Box::default(),
+            is_outcome_unknown: false,
             leader: None,
             records: Vec::new(),
             end_offset: None,
         }
+    }
+
+    /// Creates a refusal from a message with its advice.
+    pub fn explained(code: ErrorCode, message: Explanation) -> Self {
+        let advice = message.advice().into();
+        Self {
+            advice,
+            ..Self::new(code, message)
+        }
+    }
+
+    /// Returns the message with its advice.
+    pub fn explanation(&self) -> Explanation {
+        Explanation::from_whole(self.message.clone(), &self.advice)
+    }
+
+    /// Ends the message with `advice`, in place of any earlier advice.
+    #[must_use]
+    pub fn with_advice(mut self, advice: impl Into<Box<str>>) -> Self {
+        let message = Explanation::from_whole(self.message, &self.advice);
+        self.advice = advice.into();
+        self.message = message.with_advice(&self.advice).into();
+        self
+    }
+
+    /// Returns this refusal as the cause of a retriable one, with `what` before the message. The
+    /// advice is to retry, unless there is other advice.
+    #[must_use]
+    pub fn as_cause_of(&self, code: ErrorCode, what: &str) -> Self {
+        Self {
+            is_outcome_unknown: self.is_outcome_unknown,
+            ..Self::explained(code, self.explanation().context(what).or_advice("retry"))
+        }
+    }
+
+    /// Records that the message warns of an unknown outcome.
+    #[must_use]
+    pub fn with_unknown_outcome(mut self) -> Self {
+        self.is_outcome_unknown = true;
+        self
     }
 
     /// Sets the broker to contact instead.

@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
+use crate::advice::HasAdvice;
+
 /// Maximum length of a host name, in bytes (RFC 1035).
 const MAX_HOST_LEN: usize = 253;
 /// Maximum length of one dot-separated label of a host name, in bytes.
@@ -45,7 +47,7 @@ enum Host {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidHostPort {
     /// The host or the port is missing.
-    #[error("{0:?} is not a valid address; use host:port, e.g. 127.0.0.1:7171 or [::1]:7171")]
+    #[error("{0:?} is not a valid address; {advice}", advice = self.advice())]
     NotHostPort(String),
     /// The port is not a valid port number.
     #[error("{0:?}: the port must be a number from 1 to 65535")]
@@ -54,11 +56,22 @@ pub enum InvalidHostPort {
     #[error("{0:?}: the host must be a host name, an IPv4 address, or an IPv6 address in brackets")]
     BadHost(String),
     /// The text is a URL with a non-TLS scheme.
-    #[error("{0:?} is a URL; use host:port without a scheme, e.g. 127.0.0.1:7171")]
+    #[error("{0:?} is a URL; {advice}", advice = self.advice())]
     Scheme(String),
     /// The text is a URL with a TLS scheme.
-    #[error("{0:?} is a URL; use host:port without a scheme. TLS is enabled by configuring certificates")]
+    #[error("{0:?} is a URL; {advice}", advice = self.advice())]
     Tls(String),
+}
+
+impl HasAdvice for InvalidHostPort {
+    fn advice(&self) -> &str {
+        match self {
+            Self::NotHostPort(_) => "use host:port, e.g. 127.0.0.1:7171 or [::1]:7171",
+            Self::Scheme(_) => "use host:port without a scheme, e.g. 127.0.0.1:7171",
+            Self::Tls(_) => "use host:port without a scheme. TLS is enabled by configuring certificates",
+            Self::BadPort(_) | Self::BadHost(_) => "",
+        }
+    }
 }
 
 impl HostPort {

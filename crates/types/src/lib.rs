@@ -19,6 +19,7 @@
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`shell`]: quoting for suggested commands
 //! - [`plural()`], [`advice`]: counts and advice in messages
+//! - [`Trouble`]: a problem of a broker that is ready
 //! - [`error_code`]: Kafka's error codes, by name and number
 //! - [`operation`], [`AclHost`]: the operations and hosts in access rules
 //! - [`Network`]: the unit of limits per client address
@@ -60,6 +61,7 @@ pub mod setting;
 pub mod shell;
 mod topic_id_check;
 pub mod transaction;
+mod trouble;
 
 pub use access_key_id::{AccessKeyId, InvalidAccessKeyId};
 pub use acl_host::{AclHost, InvalidAclHost};
@@ -99,3 +101,4 @@ pub use schema::{
 };
 pub use topic_id_check::check_topic_id;
 pub use transaction::{Abort, Isolation, Marker, ProducerIdentity, TransactionOutcome, TransactionTrace};
+pub use trouble::{Trouble, TroubleKind};

@@ -37,6 +37,7 @@ pub(super) fn about(
     listener_connections: BTreeMap<String, u64>,
 ) -> v1::DescribeBrokerResponse {
     let disk = (about.disk)();
+    let troubles = about.health.troubles();
     v1::DescribeBrokerResponse {
         listener_connections,
         broker_id: about.broker.get(),
@@ -46,7 +47,8 @@ pub(super) fn about(
         disk_free_bytes: disk.free_bytes,
         standing: Some(broker_health(about.current_health())),
         feature_level: FeatureLevel::NEWEST.0,
-        troubles: about.health.troubles(),
+        troubles: troubles.iter().map(|one| one.message.to_string()).collect(),
+        trouble_details: troubles.into_iter().map(v1::Trouble::from).collect(),
         disk_used_bytes: disk.used_bytes,
     }
 }

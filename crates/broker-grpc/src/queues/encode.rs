@@ -54,6 +54,7 @@ pub(super) fn failures(all: Failures) -> Vec<v1::FailedAcknowledgement> {
     let failure = |(number, (index, mut why)): (usize, (u32, Refusal))| {
         if number >= MAX_EXPLAINED {
             why.message = String::new();
+            why.advice = Box::default();
         }
         v1::FailedAcknowledgement {
             index,

@@ -73,18 +73,16 @@ async fn admit(State(progress): State<Arc<StartProgress>>, request: Request, nex
     next.run(Request::from_parts(head, body)).await
 }
 
-/// Checks a request to the API. Returns the response if it is a login or a logout.
+/// Checks a request to the API. Returns the response if it is a login or a logout, or if the broker
+/// is starting.
 async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<Response>, ApiRefusal> {
     let Ok(Services { logins, security, .. }) = progress.access.services() else {
-        let text = if progress.access.shows_reasons(head).await {
-            format!("this broker is starting: {}", progress.step.lock())
+        let step = if progress.access.shows_reasons(head).await {
+            *progress.step.lock()
         } else {
-            "this broker is starting".to_owned()
+            ""
         };
-        return Err(ApiRefusal(
-            StatusCode::SERVICE_UNAVAILABLE,
-            Refusal::new(ErrorCode::LeaderNotAvailable, text),
-        ));
+        return Ok(Some(starting(step)));
     };
     if progress.access.mode == SecurityMode::Open {
         return Ok(None);
@@ -182,9 +180,22 @@ impl ApiRefusal {
             _ => &[],
         };
         let challenge = AppendHeaders(schemes.iter().map(|scheme| (header::WWW_AUTHENTICATE, *scheme)));
-        let retriable = status == StatusCode::SERVICE_UNAVAILABLE;
-        let error =
-            json!({"code": code.number(), "name": code.name(), "message": message, "retriable": retriable});
+        let error = error_json(status, code, &message);
         (status, challenge, Json(json!({ "error": error }))).into_response()
     }
+}
+
+/// Returns the response of a broker that is starting. `step` is empty if the caller may not see it.
+fn starting(step: &str) -> Response {
+    let status = StatusCode::SERVICE_UNAVAILABLE;
+    let colon = if step.is_empty() { "" } else { ": " };
+    let message = format!("this broker is starting{colon}{step}");
+    let mut error = error_json(status, ErrorCode::LeaderNotAvailable, &message);
+    error["starting"] = json!(step);
+    (status, Json(json!({ "error": error }))).into_response()
+}
+
+fn error_json(status: StatusCode, code: ErrorCode, message: &str) -> serde_json::Value {
+    let retriable = status == StatusCode::SERVICE_UNAVAILABLE;
+    json!({"code": code.number(), "name": code.name(), "message": message, "retriable": retriable})
 }

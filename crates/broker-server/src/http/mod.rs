@@ -100,6 +100,9 @@ impl StartProgress {
         self.running
             .get()
             .map_or_else(Vec::new, |running| running.health.troubles())
+            .into_iter()
+            .map(|trouble| trouble.message.into())
+            .collect()
     }
 
     async fn metrics(&self, detail: Detail, request: &Parts) -> Response {

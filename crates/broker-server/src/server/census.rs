@@ -66,7 +66,7 @@ pub(super) async fn take_part(
     let filled = spawn_blocking(move || replicas.fill_gaps(gaps))
         .await
         .map_err(|error| error.to_string())?;
-    let partitions = filled.map_err(|error| format!("storage failed: {}", error.with_advice()))?;
+    let partitions = filled.map_err(|error| format!("storage failed: {}", error.for_operator()))?;
     if partitions > 0 {
         tracing::warn!(
             partitions,
@@ -92,7 +92,7 @@ async fn image_when(
 async fn report(metadata: &Metadata, image: Arc<ClusterImage>, dir: PathBuf) -> Result<(), String> {
     let read = move || {
         let view = RocksStore::open_read_only(&dir).map_err(|error| error.to_string())?;
-        Inventory::take(&view, &image).map_err(|error| error.with_advice())
+        Inventory::take(&view, &image).map_err(|error| error.for_operator().to_string())
     };
     let inventory = spawn_blocking(read).await.map_err(|error| error.to_string())??;
     for error in &inventory.unreadable {

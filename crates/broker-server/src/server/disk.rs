@@ -28,6 +28,7 @@ use std::time::Duration;
 use tidelog_broker::partition::{DiskRoom, DiskUse};
 use tidelog_broker::ticks;
 use tidelog_storage::Space;
+use tidelog_types::advice::Explanation;
 use tokio_util::sync::CancellationToken;
 
 /// Interval between measurements of the filesystem.
@@ -101,7 +102,7 @@ impl DiskHandle {
     }
 
     /// Describes the writes that are refused for lack of space. Returns `None` if there are none.
-    pub(super) fn refusal(&self) -> Option<String> {
+    pub(super) fn refusal(&self) -> Option<Explanation> {
         let last = passed(self).checked_sub(1)?;
         let free_files = self.stats.free_files.load(Ordering::Relaxed);
         let left = if free_files <= RESERVE_FILES {
@@ -109,9 +110,9 @@ impl DiskHandle {
         } else {
             format!("{} MiB are free", self.free_bytes() / (1024 * 1024))
         };
-        Some(format!(
-            "{} ({left}); delete topics, or free disk space",
-            MARKS[last].1
+        Some(Explanation::new(
+            format!("{} ({left})", MARKS[last].1),
+            "delete topics, or free disk space",
         ))
     }
 
@@ -251,7 +252,7 @@ fn passed(handle: &DiskHandle) -> usize {
 fn log_threshold(passed: usize, handle: &DiskHandle) {
     let (room_bytes, reserve_bytes) = (handle.room_bytes(), handle.reserve_bytes);
     let what = match handle.refusal() {
-        Some(refusal) if passed > 0 => refusal,
+        Some(refusal) if passed > 0 => refusal.to_string(),
         _ => "this broker accepts produce requests again, because its free disk space is above \
               broker.reserve"
             .to_owned(),
@@ -387,7 +388,7 @@ mod tests {
         };
         assert_eq!([300, 257, 256, 128, 96, 64, 0].map(passed), [0, 0, 1, 2, 3, 4, 4]);
         let refusal = handle.refusal().unwrap();
-        assert!(refusal.contains("0 inodes are free"), "{refusal}");
+        assert!(refusal.as_str().contains("0 inodes are free"), "{refusal}");
     }
 
     #[tokio::test]

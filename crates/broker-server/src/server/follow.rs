@@ -133,7 +133,7 @@ impl BringUp {
             self.replicas
                 .apply_image_on(image)
                 .await
-                .map_err(|error| format!("storage failed: {}", error.with_advice()))?;
+                .map_err(|error| format!("storage failed: {}", error.for_operator()))?;
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return Ok(()) },
                 changed = status.changed() => if changed.is_err() { return Ok(()) },

@@ -10,6 +10,8 @@ use tidelog_broker::partition::ReplicaManager;
 use tidelog_cluster::counts;
 use tidelog_metadata::Metadata;
 use tidelog_metadata::forming::Formation;
+use tidelog_types::advice::Explanation;
+use tidelog_types::{Trouble, TroubleKind};
 
 use super::census;
 use super::disk::DiskHandle;
@@ -80,12 +82,18 @@ impl Health for HealthChecker {
         reasons
     }
 
-    fn troubles(&self) -> Vec<String> {
-        self.disk
-            .refusal()
+    fn troubles(&self) -> Vec<Trouble> {
+        let checks = [
+            (TroubleKind::DiskFull, self.disk.refusal()),
+            (
+                TroubleKind::DamagedData,
+                self.replicas.damage().map(Explanation::from),
+            ),
+            (TroubleKind::MessageIdsFull, self.replicas.id_shortage()),
+        ];
+        checks
             .into_iter()
-            .chain(self.replicas.damage())
-            .chain(self.replicas.id_shortage())
+            .filter_map(|(kind, message)| message.map(|message| Trouble { kind, message }))
             .collect()
     }
 

@@ -14,7 +14,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Outcome, damage, proposal};
 use tidelog_metadata::Metadata;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal};
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BrokerId, TopicIdPartition};
 use tokio::sync::watch;
 
@@ -150,7 +150,7 @@ async fn propose_isr(
         Err(error) => {
             tracing::debug!(
                 %partition,
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "the metadata leader did not confirm this broker's ISR update; retrying"
             );
             IsrChangeOutcome::Unknown

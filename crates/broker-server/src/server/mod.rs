@@ -59,7 +59,7 @@ use tidelog_storage::rocks::release_ballast;
 use tidelog_storage::{OpenError, RocksOptions, RocksStore};
 use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::DirectoryId;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -120,7 +120,7 @@ pub enum StartError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The stored replicas cannot be read.
-    #[error("{}", .0.with_advice())]
+    #[error("{}", .0.for_operator())]
     Store(#[from] StoreError),
     /// A listener cannot be bound.
     #[error(
@@ -154,7 +154,7 @@ impl StartError {
 
     /// True for `EDQUOT`, which RocksDB reports only as text.
     fn is_over_quota(&self) -> bool {
-        self.to_string().to_lowercase().contains("quota exceeded")
+        tidelog_storage::rocks::is_over_quota(&self.to_string())
     }
 }
 
@@ -193,7 +193,7 @@ impl Server {
         let tasks = TaskTracker::new();
         match Box::pin(Self::attempt(config.clone(), console.clone(), tasks.clone())).await {
             Err(error) if error.is_over_quota() && release_ballast(&config.data_dir) => tracing::warn!(
-                error = without_advice(&error.to_string()),
+                error = error.to_string(),
                 "the disk quota of the broker's OS user is used up, so the broker deleted its placeholder file \
                  `ballast` and starts again; raise the quota, or delete topics"
             ),
@@ -420,7 +420,7 @@ impl Server {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => {
                     tracing::warn!(
-                        error = without_advice(&error.to_string()),
+                        error = error.fact(),
                         "this broker is stopping without handing over its partition leaderships; those \
                          partitions are unavailable until they get new leaders"
                     );
@@ -442,7 +442,7 @@ impl Server {
             && is_led
         {
             tracing::warn!(
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "cannot notify the cluster of this shutdown; no action is needed, because the other \
                  brokers detect a stopped broker on their own"
             );
@@ -505,7 +505,7 @@ async fn close_store(store: Arc<RocksStore>) {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::error!(
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "storage did not close cleanly, so the next start will recover the partition logs; check \
                  the disk"
             );

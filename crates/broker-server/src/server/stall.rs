@@ -18,7 +18,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::stall::{CHECK_INTERVAL, StallDetector, StallEvent};
 use tidelog_metadata::Metadata;
 use tidelog_storage::rocks::{DiskWaits, Wait};
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -160,7 +160,7 @@ async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
         }
         Err(error) => {
             tracing::warn!(
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "this broker's disk hangs, and its partition leaderships could not be handed over; check \
                  the disk. New leaders are elected when this broker's session times out"
             );

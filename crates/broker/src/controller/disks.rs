@@ -11,7 +11,7 @@ use tidelog_cluster::slow::{CHECK_INTERVAL, SyncTimes, Verdict};
 use tidelog_cluster::{Command, DiskPace};
 use tidelog_metadata::{Metadata, MetadataLeader};
 use tidelog_types::BrokerId;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 
 use super::PROPOSE_TIMEOUT;
 use crate::ticks;
@@ -105,7 +105,7 @@ async fn mark(metadata: &Metadata, verdict: Verdict, slow: DiskPace) {
             };
             tracing::warn!(
                 %broker,
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "the disk of broker {broker} {state}, but that could not be saved in the cluster metadata, \
                  so no partition leaderships move yet"
             );

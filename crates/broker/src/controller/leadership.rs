@@ -12,7 +12,7 @@ use tidelog_cluster::failure_detector::{
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::sessions::Dial;
 use tidelog_metadata::Metadata;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -175,7 +175,7 @@ async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason:
         Err(error) => {
             tracing::warn!(
                 broker = %id,
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "cannot fence broker {id}, so its partitions have no new leaders yet; check that a \
                  majority of the voters is running"
             );

@@ -14,7 +14,7 @@ use tidelog_cluster::session::{BrokerSession, RETRY, Step};
 use tidelog_cluster::{FeatureLevel, Outcome, proposal};
 use tidelog_metadata::{Metadata, ProposeError, since_boot};
 use tidelog_storage::rocks::DiskWaits;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BrokerEpoch, ErrorCode, Refusal};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -59,6 +59,16 @@ pub enum LeaveError {
     /// valid.
     #[error(transparent)]
     Refused(#[from] Refusal),
+}
+
+impl HasAdvice for LeaveError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Propose(error) => error.advice(),
+            Self::Refused(error) => error.advice(),
+            Self::NotRegistered => "",
+        }
+    }
 }
 
 /// Handle to this broker's session. Cheap to clone; [`Registration::leave`] ends the session for
@@ -356,7 +366,7 @@ impl SessionTask {
             },
             ProposalOutcome::Registration(Err(error)) => {
                 tracing::warn!(
-                    error = without_advice(&error.to_string()),
+                    error = error.fact(),
                     "this broker cannot register with the metadata leader; retrying automatically. If \
                      this repeats, check that a majority of the voters is running"
                 );
@@ -366,7 +376,7 @@ impl SessionTask {
                 Ok(()) => self.session.unfenced(incarnation, index),
                 Err(refusal) => {
                     tracing::warn!(
-                        refusal = without_advice(&refusal.to_string()),
+                        refusal = refusal.fact(),
                         "the metadata leader refused to unfence this broker; no action is needed, because \
                          a running broker registers again automatically"
                     );
@@ -375,7 +385,7 @@ impl SessionTask {
             },
             ProposalOutcome::Unfencing(incarnation, Err(error)) => {
                 tracing::warn!(
-                    error = without_advice(&error.to_string()),
+                    error = error.fact(),
                     "this broker's request to be unfenced failed; retrying automatically. If this \
                      repeats, check that a majority of the voters is running"
                 );

@@ -12,7 +12,6 @@ use tidelog_metadata::{Metadata, since_boot};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::controller_client::ControllerClient;
 use tidelog_storage::rocks::DiskWaits;
-use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerEpoch, BrokerId};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -81,7 +80,7 @@ impl SessionStream {
             Ok(Err(status)) => {
                 tracing::debug!(
                     %leader,
-                    status = without_advice(status.message()),
+                    status = status.message(),
                     "this broker cannot open a session with broker {leader}, the metadata leader; retrying"
                 );
                 return None;

@@ -7,7 +7,7 @@ use tidelog_cluster::Command;
 use tidelog_cluster::upkeep::{Upkeep, UpkeepInput, internal_topics};
 use tidelog_metadata::Metadata;
 use tidelog_types::TopicId;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -70,7 +70,7 @@ async fn propose(metadata: &Metadata, command: Command) -> bool {
             }
             if let Err(refusal) = &outcome.result {
                 tracing::warn!(
-                    refusal = without_advice(&refusal.to_string()),
+                    refusal = refusal.fact(),
                     "this broker, the metadata leader, cannot {act} yet; retrying automatically"
                 );
             }
@@ -78,7 +78,7 @@ async fn propose(metadata: &Metadata, command: Command) -> bool {
         }
         Err(error) => {
             tracing::warn!(
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "this broker, the metadata leader, cannot {act} yet; retrying automatically. If this \
                  repeats, check that a majority of the voters is running"
             );

@@ -43,11 +43,12 @@ impl<R> PendingReply<R> {
         let reply = tokio::time::timeout_at(self.since + timeout, self.wait()).await;
         reply.unwrap_or_else(|_| {
             let message = format!(
-                "the group change was not replicated within {} ms and may or may not have been applied; \
-                 retry",
+                "the group change was not replicated within {} ms and may or may not have been applied",
                 timeout.as_millis()
             );
-            Err(Refusal::new(ErrorCode::RequestTimedOut, message))
+            Err(Refusal::new(ErrorCode::RequestTimedOut, message)
+                .with_advice("retry")
+                .with_unknown_outcome())
         })
     }
 }

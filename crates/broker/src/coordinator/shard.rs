@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidelog_coordinator::{Executor, Leadership, Machine, NotServed, Now, Step};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -450,7 +451,7 @@ fn batch<K: Kind>(
     records: &[<K::Machine as Machine>::Record],
     as_one: bool,
     timestamp_ms: i64,
-) -> Result<Batch, String> {
+) -> Result<Batch, Explanation> {
     let mut builder = BatchBuilder::new(Compression::None);
     for record in records {
         let (key, value) = K::encode(record);
@@ -458,16 +459,16 @@ fn batch<K: Kind>(
         if !builder.would_fit(&record, BATCH_BYTES) && !builder.is_empty() {
             if as_one {
                 let count = records.len();
-                return Err(format!(
-                    "its {count} records take more than the limit of {BATCH_BYTES} bytes; use fewer \
-                     members or subscribed partitions in this group"
+                return Err(Explanation::new(
+                    format!("its {count} records take more than the limit of {BATCH_BYTES} bytes"),
+                    "use fewer members or subscribed partitions in this group",
                 ));
             }
             break;
         }
-        builder.append(record).map_err(|error| error.to_string())?;
+        builder.append(record).map_err(|error| Explanation::of(&error))?;
     }
-    builder.build(None).map_err(|error| error.to_string())
+    builder.build(None).map_err(|error| Explanation::of(&error))
 }
 
 /// A coordinator's clocks: its own monotonic clock, and the log's wall clock for persisted
@@ -532,7 +533,7 @@ mod tests {
     fn oversized_atomic_decision_is_refused() {
         let records = many();
         let why = batch::<GroupKind>(&records, true, 0).unwrap_err();
-        assert!(why.contains("40000 records"), "{why}");
+        assert!(why.as_str().contains("40000 records"), "{why}");
         let half = batch::<GroupKind>(&records[..20_000], true, 0).unwrap();
         assert_eq!(half.info().offset_count(), 20_000);
     }

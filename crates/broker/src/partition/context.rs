@@ -242,9 +242,9 @@ impl Context {
 
     pub(crate) fn check_serving(&self) -> Result<(), Refusal> {
         if self.is_fenced() {
-            let message = "this broker has lost contact with the cluster and is reconnecting; refresh \
-                           metadata and retry";
-            return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
+            let message = "this broker has lost contact with the cluster and is reconnecting";
+            return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message)
+                .with_advice("refresh metadata and retry"));
         }
         Ok(())
     }

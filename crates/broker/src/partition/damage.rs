@@ -1,7 +1,7 @@
 //! Failed reads: the error for the reader, and the description for the operator.
 
 use tidelog_log::{Damage, StoreError};
-use tidelog_types::advice::with_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::manager::ReplicaManager;
@@ -16,7 +16,7 @@ impl Partition {
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
         tracing::error!(
             partition = %self.name(),
-            error = error.with_advice(),
+            error = error.for_operator().to_string(),
             "a read failed on this broker's replica of a partition"
         );
         match error {
@@ -24,18 +24,15 @@ impl Partition {
                 let damage = format!("damaged data in {} at offset {offset}: {what}", self.name());
                 let is_repair_due = !self.status().followers.is_empty() && !self.has_failed_repair(*offset);
                 if is_repair_due || self.context.hooks.has_successor(self.id()) {
-                    let text = format!("{damage}; try again, because other replicas should have the data");
-                    Refusal::new(ErrorCode::StorageError, text)
+                    Refusal::new(ErrorCode::StorageError, damage)
+                        .with_advice("try again, because other replicas should have the data")
                 } else {
                     Refusal::new(ErrorCode::CorruptMessage, damage)
                 }
             }
             other => {
-                let text = format!("cannot read {}: {other}", self.name());
-                Refusal::new(
-                    ErrorCode::StorageError,
-                    with_advice(&text, "retry, and see the broker's log"),
-                )
+                let text = format!("cannot read {}: {}", self.name(), other.fact());
+                Refusal::new(ErrorCode::StorageError, text).with_advice("retry, and see the broker's log")
             }
         }
     }
@@ -54,8 +51,7 @@ impl ReplicaManager {
         self.damaged_logs().len() as u64
     }
 
-    /// Describes the damage that reads have found in this broker's logs, if any. The health verdict
-    /// recognizes the first two words.
+    /// Describes the damage that reads have found in this broker's logs, if any.
     pub fn damage(&self) -> Option<String> {
         let found = self.damaged_logs();
         let describe = |damage: &Damage| {

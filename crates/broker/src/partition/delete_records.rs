@@ -72,10 +72,10 @@ impl Partition {
         let before = before.unwrap_or(committed);
         if before > committed {
             let text = format!(
-                "cannot delete records before offset {before}: it is past the high watermark {committed}; \
-                 use an offset up to {committed}"
+                "cannot delete records before offset {before}: it is past the high watermark {committed}"
             );
-            return Err(Refusal::new(ErrorCode::OffsetOutOfRange, text));
+            return Err(Refusal::new(ErrorCode::OffsetOutOfRange, text)
+                .with_advice(format!("use an offset up to {committed}")));
         }
         Ok((before, leader_epoch))
     }
@@ -112,6 +112,7 @@ impl Partition {
 }
 
 fn outcome_unknown(what: &str) -> Refusal {
-    let text = format!("{what}; the records may or may not have been deleted, so retry the deletion");
-    Refusal::new(ErrorCode::RequestTimedOut, text)
+    Refusal::new(ErrorCode::RequestTimedOut, what)
+        .with_advice("the records may or may not have been deleted, so retry the deletion")
+        .with_unknown_outcome()
 }

@@ -12,7 +12,7 @@ use tidelog_replica::feed::FetchAttempt;
 use tidelog_replica::link::{LinkQuery, LinkReply, LinkWork};
 use tidelog_replica::retention::copied_ms;
 use tidelog_replica::{FetchResult, FetchedFromLeader, FollowerDurable, FollowerFetch, LogRange, Progress};
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 
 use super::context::DiskUse;
@@ -290,7 +290,7 @@ impl Partition {
 #[derive(Debug, thiserror::Error)]
 pub enum FetchResponseError {
     /// A batch is corrupt, or is not in the form in which a log stores it.
-    #[error("a batch from the leader is invalid: {}", without_advice(&.0.to_string()))]
+    #[error("a batch from the leader is invalid: {}", .0.fact())]
     Batch(#[from] tidelog_record::BatchError),
     /// The response does not match the follower's log or epoch.
     #[error(transparent)]

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicIdPartition};
 
 use super::key_hasher::KeyHasher;
@@ -39,13 +40,15 @@ impl IdBudget {
 
     /// Returns a sentence for operators once 99 % of the room is taken, where large batches are
     /// already refused.
-    pub(super) fn shortage(&self, limit: usize) -> Option<String> {
+    pub(super) fn shortage(&self, limit: usize) -> Option<Explanation> {
         let total = self.total();
         (total >= limit - limit / 100).then(|| {
-            format!(
-                "no room for message ids ({total} of {limit} are taken), so records with new ids are \
-                 refused; shorten message.id.window.ms of busy topics, or spread their partitions over \
-                 more brokers"
+            Explanation::new(
+                format!(
+                    "no room for message ids ({total} of {limit} are taken), so records with new ids are \
+                 refused"
+                ),
+                "shorten message.id.window.ms of busy topics, or spread their partitions over more brokers",
             )
         })
     }
@@ -57,9 +60,10 @@ impl IdBudget {
             return Ok(());
         }
         let text = format!(
-            "broker {local} already remembers {total} message ids and has no room for more, so nothing \
-             was appended; retry when older ids have expired, or shorten message.id.window.ms"
+            "broker {local} already remembers {total} message ids and has no room for more, so nothing was \
+             appended"
         );
-        Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text))
+        Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text)
+            .with_advice("retry when older ids have expired, or shorten message.id.window.ms"))
     }
 }

@@ -100,20 +100,21 @@ impl Partition {
         self.context.hooks.clock().expiry_ms().ok_or_else(|| {
             let text = format!(
                 "broker {} cannot check message ids until most brokers agree on the time, so nothing was \
-                 appended; retry, and check the brokers' clocks if this lasts",
+                 appended",
                 self.context.local
             );
             Refusal::new(ErrorCode::OffsetNotAvailable, text)
+                .with_advice("retry, and check the brokers' clocks if this lasts")
         })
     }
 
     fn still_recalling(&self) -> Refusal {
         let text = format!(
             "the leader of {} is still reading the recent message ids from its log, so nothing was \
-             appended; retry",
+             appended",
             self.name()
         );
-        Refusal::new(ErrorCode::OffsetNotAvailable, text)
+        Refusal::new(ErrorCode::OffsetNotAvailable, text).with_advice("retry")
     }
 }
 

@@ -10,6 +10,7 @@ use tidelog_replica::Conditions;
 use tidelog_replica::IfForgotten;
 use tidelog_replica::compaction::KeyHash;
 use tidelog_replica::ids::IdWindow;
+use tidelog_types::advice::Explanation;
 use tidelog_types::limits::MAX_IDS_PER_BATCH;
 use tidelog_types::{ErrorCode, LeaderEpoch, MESSAGE_ID_HEADER, Refusal, TopicId, TopicIdPartition};
 use tokio::time::Instant;
@@ -56,8 +57,7 @@ impl ReplicaManager {
         produce: ProduceOnce,
     ) -> Result<ProduceCompletion, Refusal> {
         let partition = self.target(id)?;
-        let records = produce.batch.open(DEFAULT_OPENED_BYTES);
-        let records = records.map_err(|error| Refusal::new(error.code(), error.to_string()))?;
+        let records = produce.batch.open(DEFAULT_OPENED_BYTES)?;
         let ids = ids_of(&records, &self.context.ids.hasher, produce.needs_ids)?;
         loop {
             let permit = self.reserve(records.payload().len()).await;
@@ -74,7 +74,7 @@ impl ReplicaManager {
     }
 
     /// Returns a sentence for operators if this broker has no room for more message ids.
-    pub fn id_shortage(&self) -> Option<String> {
+    pub fn id_shortage(&self) -> Option<Explanation> {
         self.context.ids.shortage(self.context.limits.message_ids)
     }
 
@@ -162,16 +162,15 @@ fn ids_of(records: &Records, hasher: &KeyHasher, needs_ids: bool) -> Result<Vec<
     let ids = records.iter().map(|record| Ok(hasher.message_id(&record?)));
     let ids = ids.collect::<Result<Vec<_>, Refusal>>()?;
     if let Some(index) = ids.iter().position(Option::is_none).filter(|_| needs_ids) {
-        let text =
-            format!("record {index} has no message id; give each record the header {MESSAGE_ID_HEADER}");
-        return Err(Refusal::new(ErrorCode::InvalidRecord, text));
+        let text = format!("record {index} has no message id");
+        return Err(Refusal::new(ErrorCode::InvalidRecord, text)
+            .with_advice(format!("give each record the header {MESSAGE_ID_HEADER}")));
     }
     let count = ids.iter().flatten().count();
     if count > MAX_IDS_PER_BATCH {
-        let text = format!(
-            "the batch has {count} records with message ids; send at most {MAX_IDS_PER_BATCH} per request"
-        );
-        return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
+        let text = format!("the batch has {count} records with message ids");
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, text)
+            .with_advice(format!("send at most {MAX_IDS_PER_BATCH} per request")));
     }
     Ok(ids)
 }

@@ -173,10 +173,10 @@ impl ReplicaManager {
             return Ok(());
         }
         let text = format!(
-            "broker {} is starting, or has lost contact with the cluster; retry at another broker",
+            "broker {} is starting, or has lost contact with the cluster",
             self.local()
         );
-        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
+        Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry at another broker"))
     }
 
     /// Returns the histograms of the stages of this broker's produces.
@@ -273,8 +273,8 @@ impl ReplicaManager {
     /// client if there is none.
     pub fn target(&self, id: TopicIdPartition) -> Result<Arc<Partition>, Refusal> {
         self.partition(id).ok_or_else(|| {
-            let message = "this broker has no replica of the partition; refresh metadata";
-            Refusal::new(ErrorCode::NotLeaderOrFollower, message)
+            let message = "this broker has no replica of the partition";
+            Refusal::new(ErrorCode::NotLeaderOrFollower, message).with_advice("refresh metadata")
         })
     }
 
@@ -315,10 +315,9 @@ impl ReplicaManager {
             let log = context.store.load(stored.local).map_err(|error| {
                 // Topic names are not known yet, because the metadata is loaded later.
                 let TopicIdPartition { topic_id, partition } = stored.partition;
-                StoreError::Failed(format!(
-                    "cannot load partition {partition} of the topic with id {topic_id}: {}",
-                    error.with_advice()
-                ))
+                StoreError::Failed(error.for_operator().context(format_args!(
+                    "cannot load partition {partition} of the topic with id {topic_id}"
+                )))
             })?;
             let replica = Replica::new(context.local, log, context.settings, context.now());
             self.insert(Partition::new(

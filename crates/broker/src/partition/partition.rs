@@ -168,8 +168,8 @@ impl Partition {
                 Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
             }
             Some(Removal::Move) => {
-                let message = format!("{} has moved to other brokers; refresh metadata", self.name());
-                Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message))
+                let message = format!("{} has moved to other brokers", self.name());
+                Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message).with_advice("refresh metadata"))
             }
         }
     }

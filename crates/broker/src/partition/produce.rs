@@ -100,12 +100,11 @@ impl ProduceCompletion {
             Ok(Ok(Err(error))) => Err(error),
             Ok(Err(_)) => Err(indeterminate("the broker is stopping")),
             Err(_) => {
-                let message = format!(
-                    "the write was not acknowledged within {} ms; the records may or may not have been \
-                     written",
-                    timeout.as_millis()
-                );
-                Err(Refusal::new(ErrorCode::RequestTimedOut, message))
+                let message = format!("the write was not acknowledged within {} ms", timeout.as_millis());
+                Err(Refusal {
+                    code: ErrorCode::RequestTimedOut,
+                    ..indeterminate(&message)
+                })
             }
         }
     }
@@ -156,10 +155,11 @@ impl Partition {
         if !disk.admits(produce.purpose, size_bytes) && !state.replica().is_duplicate(&request.batch) {
             let message = format!(
                 "the disk of broker {} is full (free space is below broker.reserve), so it serves only \
-                 reads; enlarge the disk, or permanently delete topics",
+                 reads",
                 self.context.local
             );
-            return Err(Refusal::new(ErrorCode::DiskFull, message));
+            return Err(Refusal::new(ErrorCode::DiskFull, message)
+                .with_advice("enlarge the disk, or permanently delete topics"));
         }
         let now = self.context.now();
         let appended = state.replica_mut().append(&request, now)?;

@@ -9,6 +9,7 @@ use tidelog_log::{BatchToAppend, Damage, Repair, StoreError, Verification};
 use tidelog_record::Batch;
 use tidelog_replica::compaction::CleanableRange;
 use tidelog_replica::repair::{self, Offer};
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BatchInfo, Offset};
 
 use super::context::DiskUse;
@@ -72,10 +73,10 @@ impl Partition {
         batches: Vec<Bytes>,
     ) -> Result<Offset, String> {
         let offers: Result<Vec<_>, _> = batches.into_iter().map(Batch::from_log).collect();
-        let offers = offers.map_err(|error| format!("its batch is invalid: {error}"))?;
+        let offers = offers.map_err(|error| format!("its batch is invalid: {}", error.fact()))?;
         let repair = self.enqueue_repair(before, hole, &offers)?;
         let (store, offsets) = (Arc::clone(&self.context.store), repair.offsets());
-        let unread = |error: StoreError| error.to_string();
+        let unread = |error: StoreError| error.fact();
         self.context
             .readers
             .run(move || store.sync())

@@ -44,7 +44,7 @@ impl ReplicaManager {
                     Ok(()) | Err(StoreError::UnknownPartition(_) | StoreError::Closed) => {}
                     Err(error) => tracing::warn!(
                         partition = %partition.name(),
-                        error = error.with_advice(),
+                        error = error.for_operator().to_string(),
                         "cannot check a replica's stored batches; the next pass tries again"
                     ),
                 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::RwLock;
 use tidelog_log::{Progress, StoreError, StoreListener};
 use tidelog_types::LocalPartition;
+use tidelog_types::advice::{Explanation, HasAdvice};
 
 use super::context::Hooks;
 use super::partition::Partition;
@@ -49,7 +50,7 @@ impl StoreEvents {
     }
 
     /// Describes a failure of the store for the operator, with the partition's name if it has one.
-    fn describe(&self, error: &StoreError) -> String {
+    fn describe(&self, error: &StoreError) -> Explanation {
         let partition = error
             .partition()
             .and_then(|local| self.by_local.read().get(&local)?.upgrade());
@@ -58,11 +59,8 @@ impl StoreEvents {
             release(partition);
             place
         });
-        format!(
-            "storage failed{}: {}",
-            place.unwrap_or_default(),
-            error.with_advice()
-        )
+        let place = place.unwrap_or_default();
+        error.for_operator().context(format!("storage failed{place}"))
     }
 
     fn each(&self, progress: &[Progress], report: impl Fn(&Arc<Partition>, &Progress)) {
@@ -98,15 +96,16 @@ impl StoreListener for StoreEvents {
 
     fn failed(&self, error: &StoreError) {
         let reason = self.describe(error);
-        let (fact, advice) = reason.split_once("; ").unwrap_or((&reason, "restart the broker"));
+        let logged = reason.or_advice("restart the broker");
+        let advice = logged.advice();
         tracing::error!(
-            error = fact,
+            error = logged.fact(),
             "this broker is stopping, because it can no longer store records; {advice}"
         );
         if self.failed.set(error.clone()).is_ok()
             && let Some(hooks) = self.hooks.get().and_then(Weak::upgrade)
         {
-            hooks.store_failed(reason);
+            hooks.store_failed(reason.into());
         }
     }
 }

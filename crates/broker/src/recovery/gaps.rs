@@ -38,7 +38,7 @@ pub fn fill_gaps(store: &dyn LogStore, gaps: &Gaps) -> Result<(), StoreError> {
                 max_timestamp_ms: -1,
                 producer: None,
             });
-            let batch = batch.map_err(|error| StoreError::Failed(error.to_string()))?;
+            let batch = batch.map_err(|error| StoreError::Failed(error.to_string().into()))?;
             Ok(BatchToAppend {
                 info: batch.info(),
                 bytes: batch.into_bytes(),

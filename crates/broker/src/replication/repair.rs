@@ -10,7 +10,6 @@ use tidelog_metadata::Metadata;
 use tidelog_metadata::peer::Lane;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_replica::compaction::CleanableRange;
-use tidelog_types::advice::without_advice;
 use tidelog_types::{BrokerId, Offset};
 use tokio::time::{Instant, timeout};
 
@@ -119,7 +118,7 @@ async fn fill(
         };
         match filled {
             Ok(end) => return Ok((broker, end)),
-            Err(reason) => reasons.push(format!("broker {broker}: {}", without_advice(&reason))),
+            Err(reason) => reasons.push(format!("broker {broker}: {reason}")),
         }
     }
     if reasons.is_empty() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidelog_metadata::peer::{IdentityCheck, PeerRequest};
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_server::{Replication, ReplicationServer};
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tidelog_types::{BrokerEpoch, BrokerId, Offset};
 use tokio::sync::{mpsc, watch};
@@ -136,7 +137,7 @@ impl Replication for ReplicationService {
             .ok_or_else(|| Status::not_found("it has no replica of the partition"))?;
         let offsets = Offset(request.from_offset)..Offset(request.until_offset);
         let read = partition.read_for_repair(offsets, STORED_BYTES).await;
-        let batches = read.map_err(|error| Status::data_loss(error.to_string()))?;
+        let batches = read.map_err(|error| Status::data_loss(error.fact()))?;
         Ok(Response::new(proto::ReadStoredResponse { batches }))
     }
 }

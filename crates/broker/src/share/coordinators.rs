@@ -94,13 +94,14 @@ impl Route for QueueKind {
         match failure {
             RouteFailure::NoLeader => {
                 let text = "the queue has no coordinator, because a partition of the internal topic \
-                            __share_group_state has no leader; retry, and check the cluster's health";
+                     __share_group_state has no leader";
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                    .with_advice("retry, and check the cluster's health")
             }
-            RouteFailure::Moved(_) => Refusal::new(
-                ErrorCode::NotCoordinator,
-                "the queue's coordinator has moved; retry",
-            ),
+            RouteFailure::Moved(_) => {
+                Refusal::new(ErrorCode::NotCoordinator, "the queue's coordinator has moved")
+                    .with_advice("retry")
+            }
             RouteFailure::Timeout => silent(),
         }
     }
@@ -111,7 +112,9 @@ fn deleted() -> Refusal {
 }
 
 fn silent() -> Refusal {
-    let text = "the queue's coordinator did not answer in time, so the request may or may not have taken effect; \
-                retry, and check the cluster's health";
+    let text =
+        "the queue's coordinator did not answer in time, so the request may or may not have taken effect";
     Refusal::new(ErrorCode::RequestTimedOut, text)
+        .with_advice("retry, and check the cluster's health")
+        .with_unknown_outcome()
 }

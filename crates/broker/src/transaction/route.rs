@@ -56,8 +56,10 @@ impl Route for TransactionKind {
             RouteFailure::Moved(broker) => out_of_reach(broker),
             RouteFailure::Timeout => {
                 let text = "the transaction coordinator did not respond in time, so the request may or may not \
-                            have taken effect; retry, and check the cluster's health";
+                     have taken effect";
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                    .with_advice("retry, and check the cluster's health")
+                    .with_unknown_outcome()
             }
         }
     }
@@ -101,14 +103,14 @@ async fn exchange(peers: &PeerPool, broker: BrokerId, call: Call) -> Option<Resu
 }
 
 fn out_of_reach(broker: BrokerId) -> Refusal {
-    let text = format!(
-        "broker {broker}, a transaction coordinator, cannot be reached; retry, and check the cluster's health"
-    );
+    let text = format!("broker {broker}, a transaction coordinator, cannot be reached");
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        .with_advice("retry, and check the cluster's health")
 }
 
 pub(super) fn leaderless() -> Refusal {
     let text = "a transaction coordinator is missing, because a partition of the internal topic \
-                __transaction_state has no leader; retry, and check the cluster's health";
+         __transaction_state has no leader";
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        .with_advice("retry, and check the cluster's health")
 }

@@ -20,8 +20,9 @@ use tokio::time::Instant;
 pub(crate) use self::retry::Retry;
 use self::retry::{LagRetry, METADATA_LAG};
 use crate::admin_types::{
-    BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, CreatedTopic, DeletedListing,
-    DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings, UnavailablePartition,
+    BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, ConfigChange, CreatedTopic,
+    DeletedListing, DeletedTopic, NewPartitions, NewTopic, TopicDescription, TopicKey, TopicListings,
+    UnavailablePartition,
 };
 use crate::client::Client;
 use crate::connection::Channel;
@@ -298,6 +299,12 @@ impl Admin {
     /// Describes the broker at `address` (`host:port`). Sends a single request to that broker only,
     /// with this `Admin`'s timeout.
     pub async fn describe_broker(&self, address: &str) -> Result<BrokerFigures> {
+        Ok(self.broker_report(address).await?.figures)
+    }
+
+    /// Like [`Admin::describe_broker`], with the kinds of the troubles. Not part of the stable API.
+    #[doc(hidden)]
+    pub async fn broker_report(&self, address: &str) -> Result<BrokerReport> {
         let channel = self.client.inner.connections.to(address)?;
         wire::describe_broker(channel, self.timeout).await
     }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use tidelog_record::{Batch, CompressionError, DEFAULT_OPENED_BYTES, IntoRecords, OpenError};
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{TopicId, TopicPartition};
 use tokio::time::Instant;
 
@@ -217,12 +217,11 @@ impl Iterator for OpenBatch {
 }
 
 impl Origin {
-    fn damaged(&self, cause: impl std::fmt::Display) -> Error {
-        let cause = cause.to_string();
+    fn damaged(&self, cause: impl HasAdvice) -> Error {
         let text = format!(
             "cannot read partition {}: {}; report this to the cluster's operator",
             self.partition,
-            without_advice(&cause)
+            cause.fact()
         );
         Error::new(ErrorKind::Corrupt, text)
     }

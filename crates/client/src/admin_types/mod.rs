@@ -344,6 +344,17 @@ pub struct BrokerFigures {
     pub feature_level: u32,
 }
 
+/// A broker's description of itself, for Tidelog's own tools. It is not part of the stable API,
+/// because kinds of trouble will be added.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerReport {
+    /// The stable part of the description.
+    pub figures: BrokerFigures,
+    /// The troubles of `figures`, each with its kind.
+    pub troubles: Vec<tidelog_types::Trouble>,
+}
+
 /// The full description of a partition. Brokers are identified by their ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, IntoRecords, Record};
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{LeaderEpoch, Offset};
 
 /// Batches in offset order. The first may be partly read.
@@ -58,7 +59,7 @@ impl Buffer {
             if let Some(record) = next {
                 let damage = |error: tidelog_record::RecordError| CorruptBatch {
                     at: None,
-                    cause: error.to_string(),
+                    cause: error.fact(),
                 };
                 return Some(record.map(|record| (record, epoch)).map_err(damage));
             }
@@ -107,7 +108,7 @@ impl OpenBatch {
         let header = batch.header();
         let records = batch.open(DEFAULT_OPENED_BYTES).map_err(|error| CorruptBatch {
             at: Some(header.base_offset),
-            cause: error.to_string(),
+            cause: error.fact(),
         })?;
         Ok(Self {
             records: records.into_iter(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_record::Batch;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use tokio::sync::mpsc;
@@ -364,7 +365,7 @@ fn check_batch(bytes: Bytes, next: Option<Offset>) -> Result<Batch, (Option<Offs
     let base = tidelog_record::BatchHeader::read(&bytes)
         .ok()
         .map(|header| header.base_offset);
-    let batch = Batch::from_log(bytes).map_err(|error| (base, error.to_string()))?;
+    let batch = Batch::from_log(bytes).map_err(|error| (base, error.fact()))?;
     match next {
         Some(next) if batch.header().base_offset < next => Err((
             base,

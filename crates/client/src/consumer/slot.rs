@@ -5,7 +5,6 @@
 //! again, it gets a new slot, so that a late response for the old slot is ignored.
 
 use tidelog_record::{Batch, Record};
-use tidelog_types::advice::without_advice;
 use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::time::Instant;
 
@@ -386,7 +385,7 @@ impl Slot {
     }
 
     /// Stops reading at damaged data. The error names the offset.
-    fn corrupt(&mut self, at: Offset, cause: &dyn std::fmt::Display) {
+    fn corrupt(&mut self, at: Offset, cause: &str) {
         let error = damaged(&self.partition, at, cause);
         self.drop_buffer();
         self.fail(error);
@@ -404,9 +403,7 @@ impl Slot {
 }
 
 /// Returns the error for a batch that fails its checksum or does not parse.
-pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
-    let cause = cause.to_string();
-    let cause = without_advice(&cause);
+pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &str) -> Error {
     let message = format!(
         "partition {partition} is damaged at offset {at}: {cause}; report this to the cluster's operator, or \
          seek to a later offset to skip the damage"
@@ -484,7 +481,7 @@ mod tests {
     fn corruption_is_reported_until_seek() {
         let mut slot = slot(0);
         slot.append(vec![batch(0, 2)]);
-        slot.corrupt(Offset(2), &"bad");
+        slot.corrupt(Offset(2), "bad");
         assert!(slot.is_ready() && !slot.wants_fetch(1));
         let mut now = Instant::now();
         let error = slot.next(now).unwrap().unwrap_err();

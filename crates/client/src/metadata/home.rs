@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_types::ClusterId;
+use tidelog_types::advice::Explanation;
 use tokio::time::Instant;
 
 use super::MetadataResponse;
@@ -91,9 +92,9 @@ impl HomeCluster {
 }
 
 fn foreign(theirs: ClusterId, ours: ClusterId) -> Error {
-    let message = format!(
-        "the broker belongs to cluster {theirs}, but this client first connected to cluster {ours}; check \
-         the bootstrap addresses. If the cluster was replaced on purpose, restart the client"
+    let message = Explanation::new(
+        format!("the broker belongs to cluster {theirs}, but this client first connected to cluster {ours}"),
+        "check the bootstrap addresses. If the cluster was replaced on purpose, restart the client",
     );
-    Error::new(ErrorKind::ForeignCluster, message)
+    Error::explained(ErrorKind::ForeignCluster, message)
 }

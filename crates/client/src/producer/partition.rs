@@ -9,7 +9,6 @@ use tidelog_producer::{
     AttemptOutcome, BatchId, Cause, Effect, FailureReason, Identity, NewBatch, Part, SendQueue,
 };
 use tidelog_record::{Batch, BatchBuilder, BuildError};
-use tidelog_types::advice::with_advice;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerStamp, TopicPartition};
 
 use super::context::Context;
@@ -561,7 +560,7 @@ fn with_size_advice(refusal: RefusalWithHint, record_count: u32) -> Error {
                 "the batch holds {count} records, so lower the producer's batch_size, or raise the topic's \
                  max.message.bytes"
             );
-            Error::new(error.kind(), with_advice(error.message(), &advice))
+            error.with_advice(&advice)
         }
     }
 }

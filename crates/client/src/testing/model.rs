@@ -182,8 +182,6 @@ pub(super) fn refusal(code: ErrorCode) -> v1::Error {
     v1::Error {
         code: code.number(),
         message: "as the test wants".to_owned(),
-        leader: None,
-        records: Vec::new(),
-        end_offset: None,
+        ..Default::default()
     }
 }

@@ -9,9 +9,9 @@ use tidelog_types::{ClusterId, DirectoryId, TopicId};
 
 use super::{accepted, id_bytes, malformed, next_page, request, status_error};
 use crate::admin_types::{
-    BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, ConfigChange, ConfigSource,
-    CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription, TopicConfig,
-    TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
+    BrokerDescription, BrokerFigures, BrokerReport, BrokerStanding, ClusterDescription, ConfigChange,
+    ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, NewPartitions, NewTopic, PartitionDescription,
+    TopicConfig, TopicDescription, TopicKey, TopicListing, TopicListings, UnavailablePartition,
 };
 use crate::connection::Channel;
 use crate::error::Result;
@@ -228,12 +228,13 @@ pub(super) fn standing(proto: v1::BrokerStanding) -> BrokerStanding {
 }
 
 /// Fetches the connected broker's description of itself.
-pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerFigures> {
+pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerReport> {
     let result = client(channel)
         .describe_broker(request(v1::DescribeBrokerRequest {}, timeout))
         .await;
     let response = result.map_err(|status| status_error(&status))?.into_inner();
-    Ok(BrokerFigures {
+    let troubles = response.to_troubles();
+    let figures = BrokerFigures {
         broker_id: response.broker_id,
         version: response.version,
         uptime: Duration::from_millis(response.uptime_ms),
@@ -247,7 +248,8 @@ pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Resu
         troubles: response.troubles,
         standing: response.standing.map(standing),
         feature_level: response.feature_level.max(1),
-    })
+    };
+    Ok(BrokerReport { figures, troubles })
 }
 
 fn partition(proto: v1::PartitionDescription) -> PartitionDescription {

@@ -9,7 +9,7 @@ use tidelog_types::limits::MAX_TOPICS_PER_REQUEST;
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, TopicId, TopicName};
 use tonic::Status;
 
-use super::{is_of_other_cluster, malformed, request, status_error};
+use super::{is_of_other_cluster, malformed, other_cluster, request, status_error};
 use crate::connection::Connections;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{MetadataResponse, MetadataSource, PartitionLeader, TopicEntry, TopicUpdate};
@@ -60,7 +60,7 @@ impl MetadataSource for GrpcMetadataSource {
 
 fn request_error(status: &Status) -> Error {
     if is_of_other_cluster(status) {
-        return Error::new(ErrorKind::ForeignCluster, status.message());
+        return Error::explained(ErrorKind::ForeignCluster, other_cluster(status));
     }
     status_error(status)
 }

@@ -21,8 +21,9 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_proto::v1;
 use tidelog_proto::v1::groups_client::GroupsClient;
+use tidelog_proto::{keys, older_brokers, v1};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Refusal, TopicId, TopicPartition};
 use tonic::{Code, Request, Status};
 
@@ -48,7 +49,7 @@ pub(crate) fn next_page(token: String) -> Option<v1::PageRequest> {
 
 /// Returns true if a broker refused a call because it belongs to another cluster.
 fn is_of_other_cluster(status: &Status) -> bool {
-    status.metadata().contains_key(tidelog_proto::keys::OTHER_CLUSTER)
+    status.metadata().contains_key(keys::OTHER_CLUSTER)
 }
 
 /// Converts the gRPC status of a failed call into an error.
@@ -88,20 +89,37 @@ pub(crate) fn status_error(status: &Status) -> Error {
     match (status.message(), cause) {
         (_, None) if is_unknown_method(status) => Error::new(
             kind,
-            "the broker runs an older version that does not support this request; upgrade the broker, or \
-             use another broker",
-        ),
+            "the broker runs an older version that does not support this request",
+        )
+        .with_advice("upgrade the broker, or use another broker"),
         ("", None) => Error::new(kind, status.code().description()),
         (message, Some(cause)) if cause != message => Error::new(kind, format!("{message}: {cause}")),
+        (message, None) if kind == ErrorKind::Unreachable || is_not_for_clients(status) => {
+            Error::new(kind, message).turned_away()
+        }
         (message, _) => Error::new(kind, message),
     }
 }
 
-/// Returns true if the broker lacks the method. It sends no message for a method of a service that
-/// it has, and names the method's path if it lacks the whole service.
+/// Returns true if the broker lacks the method.
 fn is_unknown_method(status: &Status) -> bool {
-    let message = status.message();
-    status.code() == Code::Unimplemented && (message.is_empty() || message.contains(" /tidelog.v1."))
+    status.code() == Code::Unimplemented
+        && !is_not_for_clients(status)
+        && older_brokers::lacks_method(status.message())
+}
+
+fn is_not_for_clients(status: &Status) -> bool {
+    status.metadata().contains_key(keys::NOT_FOR_CLIENTS)
+}
+
+/// Returns the message of a broker that belongs to another cluster.
+fn other_cluster(status: &Status) -> Explanation {
+    match status.metadata().get(keys::ADVICE) {
+        Some(advice) => {
+            Explanation::from_whole(status.message().to_owned(), advice.to_str().unwrap_or_default())
+        }
+        None => older_brokers::explanation(status.message()),
+    }
 }
 
 /// Returns true if the connection was refused.
@@ -218,7 +236,7 @@ mod tests {
                 address: "two:7171".into(),
             }),
             records: vec![3],
-            end_offset: None,
+            ..Default::default()
         });
         assert_eq!(refusal.error.code(), Some(ErrorCode::NotLeaderOrFollower));
         assert_eq!(refusal.records, [3]);

@@ -138,10 +138,7 @@ fn no_config(key: &str) -> Refusal {
         }
         _ => {}
     }
-    invalid(format!(
-        "{:?} is not a topic config in this version; omit it",
-        quoted(key)
-    ))
+    invalid(format!("{:?} is not a topic config in this version", quoted(key))).with_advice("omit it")
 }
 
 /// Refuses every value but the default, whose behaviour is the only one that is implemented.

@@ -149,11 +149,9 @@ fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&B
         )),
         None => Err(Refusal::new(
             ErrorCode::StaleBrokerEpoch,
-            format!(
-                "broker {id} is not registered with the cluster; a running broker registers again \
-                 automatically"
-            ),
-        )),
+            format!("broker {id} is not registered with the cluster"),
+        )
+        .with_advice("a running broker registers again automatically")),
     }
 }
 

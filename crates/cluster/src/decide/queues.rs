@@ -18,8 +18,8 @@ use crate::queue::{
 
 /// Returns the error for creating a queue whose name is taken.
 pub fn queue_exists(name: &GroupId) -> Refusal {
-    let text = format!("queue \"{name}\" already exists; choose another name, or delete it first");
-    Refusal::new(ErrorCode::DuplicateResource, text)
+    let text = format!("queue \"{name}\" already exists");
+    Refusal::new(ErrorCode::DuplicateResource, text).with_advice("choose another name, or delete it first")
 }
 
 pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {

@@ -177,12 +177,13 @@ impl Draft {
 
 /// Returns the refusal to create a user whose name is taken.
 pub fn user_exists(name: &UserName) -> Refusal {
-    let text = format!("user {name} already exists; choose another name, or change the user's password");
+    let text = format!("user {name} already exists");
     Refusal::new(ErrorCode::DuplicateResource, text)
+        .with_advice("choose another name, or change the user's password")
 }
 
 /// Returns the refusal for a user that does not exist.
 pub fn no_such_user(name: &UserName) -> Refusal {
-    let text = format!("user {name} does not exist; check the name, or create the user");
-    Refusal::new(ErrorCode::ResourceNotFound, text)
+    let text = format!("user {name} does not exist");
+    Refusal::new(ErrorCode::ResourceNotFound, text).with_advice("check the name, or create the user")
 }

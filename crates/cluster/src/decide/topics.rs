@@ -50,10 +50,11 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
                 ),
             ));
         }
-        return refuse(
+        let exists = Refusal::new(
             ErrorCode::TopicAlreadyExists,
-            format!("topic {name} already exists; choose another name, or delete it first"),
+            format!("topic {name} already exists"),
         );
+        return Err(exists.with_advice("choose another name, or delete it first"));
     }
     if let Some(known) = image.deleted_topic(create.topic_id) {
         // A late retry of the same proposal. The topic has been deleted since.

@@ -65,14 +65,14 @@ async fn details(session: &Session, snapshot: &Snapshot, brokers: &[&BrokerDescr
         shown["rack"] = json!(role.and_then(|role| role.rack.as_ref()));
         shown["retiring"] = json!(retiring.iter().find(|one| one.broker == id));
         shown["voter"] = json!(broker.voter);
-        shown["troubles"] = json!(snapshot.figures.get(&id).map(|own| &own.troubles));
+        shown["troubles"] = json!(snapshot.figures.get(&id).map(|own| &own.figures.troubles));
         shown
     };
     brokers.iter().map(detail).collect()
 }
 
 pub(super) fn summary(snapshot: &Snapshot, broker: &BrokerDescription) -> Value {
-    let own = snapshot.figures.get(&broker.broker_id);
+    let own = snapshot.figures.get(&broker.broker_id).map(|own| &own.figures);
     json!({
         "id": broker.broker_id,
         "address": broker.address,

@@ -86,7 +86,7 @@ pub(super) async fn overview(session: Session, query: Query) -> Answer {
         snapshot
             .figures
             .get(&broker.broker_id)
-            .map_or(u64::MAX, |own| own.disk_free_bytes)
+            .map_or(u64::MAX, |own| own.figures.disk_free_bytes)
     });
     let verdict = match snapshot.brokers_missing.first() {
         Some(broker) if findings.is_empty() => {

@@ -250,7 +250,7 @@ fn refused_decision_is_dropped_and_reported_immediately() {
     assert_eq!((executor.machine().total, executor.machine().gone_count), (0, 1));
     assert!(executor.machine().postponed.is_empty());
     executor.take(Command::Add(vec![2; 3]), NOW);
-    executor.too_large("three numbers".to_owned());
+    executor.too_large("three numbers".into());
     assert_eq!(
         replies(&mut executor),
         [Reply::Refused(ErrorCode::InvalidRequest)]

@@ -52,8 +52,9 @@ impl FromStr for AssignorName {
             "range" => Ok(Self::Range),
             other => {
                 let other: String = other.chars().take(64).collect();
-                let message = format!("unknown assignor {other:?}; use \"uniform\" or \"range\"");
-                Err(Refusal::new(ErrorCode::UnsupportedAssignor, message))
+                let message = format!("unknown assignor {other:?}");
+                Err(Refusal::new(ErrorCode::UnsupportedAssignor, message)
+                    .with_advice("use \"uniform\" or \"range\""))
             }
         }
     }

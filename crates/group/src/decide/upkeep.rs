@@ -142,6 +142,6 @@ fn removed(context: Context<'_>, group: &GroupId, member: &MemberId) -> Refusal 
     } else {
         "sent no heartbeat within the session timeout"
     };
-    let message = format!("member {member} of group {group} {why} and was removed; rejoin the group");
-    Refusal::new(ErrorCode::UnknownMemberId, message)
+    let message = format!("member {member} of group {group} {why} and was removed");
+    Refusal::new(ErrorCode::UnknownMemberId, message).with_advice("rejoin the group")
 }

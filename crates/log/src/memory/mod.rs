@@ -119,7 +119,7 @@ impl MemoryStore {
     /// Simulates a disk failure. The store is poisoned until the next [`MemoryStore::crash`].
     pub fn fail(&self, reason: &str) {
         let _stepping = self.stepping.lock();
-        self.poison(StoreError::Failed(reason.to_owned()));
+        self.poison(StoreError::Failed(reason.into()));
     }
 
     fn poison(&self, error: StoreError) {

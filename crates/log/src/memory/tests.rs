@@ -118,7 +118,7 @@ fn append_with_gap_poisons_store() {
     store.step_write();
     let failures = recorder.reports().failures;
     assert!(
-        matches!(&failures[..], [StoreError::Failed(why)] if why.contains("begins at offset 5")),
+        matches!(&failures[..], [StoreError::Failed(why)] if why.as_str().contains("begins at offset 5")),
         "{failures:?}"
     );
     store.fail("again");

@@ -306,7 +306,7 @@ impl Writer {
         }
         if poisoned.is_none() {
             // The check saves the memtables if another program has deleted the WAL.
-            let checked = self.background.check(&self.rocks);
+            let checked = self.background.check(&self.rocks).map_err(String::from);
             let closed = checked.and_then(|()| self.sync()).and_then(|()| self.keep_mark());
             poison(&mut poisoned, &closed);
         }

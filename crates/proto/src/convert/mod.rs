@@ -1,3 +1,4 @@
 //! Conversions between messages and domain types, one module for each message family.
 
 mod error;
+mod trouble;

@@ -45,9 +45,9 @@ impl Replica {
         };
         leader.ids.configure(window, now);
         if leader.ids.window().is_zero() {
-            let text = "the topic has no message.id.window.ms, so it cannot detect duplicates and nothing \
-                        was appended; set that config";
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            let text = "the topic has no message.id.window.ms, so it cannot detect duplicates and nothing was \
+                 appended";
+            return Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("set that config"));
         }
         let (from, until) = (self.log.log_start, self.log.log_end);
         let Some(plan) = leader.ids.plan(ids, LogRange { from, until }, now) else {

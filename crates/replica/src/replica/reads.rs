@@ -52,8 +52,8 @@ impl Replica {
     pub fn latest_offset(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         if self.log.high_watermark < leader.start_offset && !mutant::is_on(Mutant::ServeLatestEarly) {
-            let message = "the new leader has not established the high watermark yet; retry";
-            return Err(Refusal::new(ErrorCode::OffsetNotAvailable, message));
+            let message = "the new leader has not established the high watermark yet";
+            return Err(Refusal::new(ErrorCode::OffsetNotAvailable, message).with_advice("retry"));
         }
         Ok((self.log.high_watermark, leader.epoch))
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rocksdb::DB;
 use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
+use tidelog_types::advice::Explanation;
 use tidelog_types::plural;
 
 use super::database_files::{self, Sizes};
@@ -35,14 +36,14 @@ pub struct BackgroundWatch {
 impl BackgroundWatch {
     /// Returns an error if background work has failed or a file is gone. Cheap enough to call every
     /// second, or on every write of a small database.
-    pub fn check(&mut self, db: &DB) -> Result<(), String> {
+    pub fn check(&mut self, db: &DB) -> Result<(), Explanation> {
         let property = |name| db.property_int_value(name).ok().flatten().unwrap_or(0);
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {
-            return Err(format!(
-                "RocksDB reported {}; find the cause in {}/LOG and fix it, then restart the broker",
-                plural(errors, "background error"),
-                db.path().display()
+            let dir = db.path().display();
+            return Err(Explanation::new(
+                format!("RocksDB reported {}", plural(errors, "background error")),
+                format!("find the cause in {dir}/LOG and fix it, then restart the broker"),
             ));
         }
         if property(IS_WRITE_STOPPED) == 0 {
@@ -54,9 +55,9 @@ impl BackgroundWatch {
             >= MAX_WRITE_STOP
         {
             let waited = MAX_WRITE_STOP.as_secs();
-            return Err(format!(
-                "RocksDB has refused writes for {waited} s; find the cause in RocksDB's LOG file and fix \
-                 it, then restart the broker"
+            return Err(Explanation::new(
+                format!("RocksDB has refused writes for {waited} s"),
+                "find the cause in RocksDB's LOG file and fix it, then restart the broker",
             ));
         }
         let changed = std::fs::metadata(db.path())

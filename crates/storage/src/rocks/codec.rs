@@ -2,12 +2,15 @@
 //! then protobuf.
 
 use prost::Message;
+use tidelog_log::StoreError;
 use tidelog_proto::storage::v1 as pb;
+use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::{
     Abort, BrokerId, ClusterId, DirectoryId, Offset, PartitionIndex, ProducerEpoch, ProducerId,
     ProducerState, RememberedBatch, Sequence, TopicId, TopicIdPartition, TransactionNumber, TransactionTrace,
 };
 
+use super::error_text::damage_remedy;
 use super::log_files::Position;
 
 /// The version that is written, and the newest that is read.
@@ -20,11 +23,26 @@ pub(crate) enum DecodeError {
     Empty { what: &'static str },
     #[error(
         "the database entry for the {what} has version {found}, but this build supports version {VERSION}; \
-         run the Tidelog version that wrote it"
+         {advice}",
+        advice = self.advice()
     )]
     Version { what: &'static str, found: u8 },
     #[error("the database entry for the {what} is damaged ({detail})")]
     Malformed { what: &'static str, detail: String },
+}
+
+impl HasAdvice for DecodeError {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Version { .. } => "run the Tidelog version that wrote it",
+            Self::Empty { .. } | Self::Malformed { .. } => "",
+        }
+    }
+}
+
+/// Returns the store's error for a value that belongs to no partition's log.
+pub(crate) fn unreadable(error: DecodeError) -> StoreError {
+    StoreError::Failed(Explanation::of(&error).or_advice(&damage_remedy()))
 }
 
 pub(crate) fn encode_partition(partition: TopicIdPartition) -> Vec<u8> {

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use rocksdb::{DB, FlushOptions, Options};
+use tidelog_types::advice::Explanation;
 
 use super::db::Family;
 
@@ -125,7 +126,7 @@ pub(crate) fn obsolete(db: &DB) -> io::Result<BTreeSet<String>> {
 /// Fails if another program has deleted a file of a database that is open for writing, or has cut
 /// an SST file or blob file. If the WAL is gone, the memtables are flushed first, because they hold
 /// its only copy. Returns the files that were found whole.
-pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
+pub(crate) fn check(db: &DB) -> Result<Sizes, Explanation> {
     // A listing may miss both files while RocksDB changes from one to the next.
     let lacks = |is_wanted: fn(&str) -> bool| {
         (0..2).all(|_| present(db).is_ok_and(|names| !names.iter().any(|name| is_wanted(name))))
@@ -144,10 +145,12 @@ pub(crate) fn check(db: &DB) -> Result<Sizes, String> {
     } else {
         return Ok(live(db).unwrap_or_default());
     };
-    Err(format!(
-        "{what} in {} was {how} by another program{note}; exclude the data directory from clean-up \
-         jobs, then restart the broker",
-        db.path().display()
+    Err(Explanation::new(
+        format!(
+            "{what} in {} was {how} by another program{note}",
+            db.path().display()
+        ),
+        "exclude the data directory from clean-up jobs, then restart the broker",
     ))
 }
 

@@ -70,5 +70,5 @@ impl Db {
 }
 
 pub(crate) fn failed(what: &str, error: &rocksdb::Error) -> StoreError {
-    StoreError::Failed(format!("{what} failed: {error}"))
+    StoreError::Failed(format!("{what} failed: {error}").into())
 }

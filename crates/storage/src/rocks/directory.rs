@@ -16,11 +16,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use tidelog_log::StoreError;
-use tidelog_types::advice::with_default_advice;
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerId, ClusterId, DirectoryId, LocalPartition, Offset, TopicIdPartition};
 
 use super::codec::{self, DecodeError, DirectoryIdentity};
 use super::db::{Db, Family};
+use super::error_text::{REMEDY, is_damage, remedy};
 use super::keys::{self, FORMAT_LOG_FILES, FORMAT_WAL, MetaKind};
 use super::options::RocksOptions;
 
@@ -37,52 +38,6 @@ pub struct DirectoryMeta {
     pub cluster: Option<ClusterId>,
     /// True if the directory was closed cleanly before this opening, or is fresh.
     pub was_clean: bool,
-}
-
-/// The remedy that error messages suggest for a damaged directory.
-const REMEDY: &str = "replace the data directory (steps in docs/troubleshooting.md)";
-
-/// The remedy for a data directory on a read-only filesystem.
-pub const READ_ONLY_REMEDY: &str = "check `dmesg` for disk errors, then remount the filesystem read-write";
-
-/// Returns the advice for an error of RocksDB or of the operating system. Replacing the data
-/// directory is advised only if its data is damaged or unreadable.
-fn remedy(detail: &str) -> String {
-    if is_damage(detail) || detail.contains("the database entry") {
-        return format!("check the disk (`dmesg`), then {REMEDY}");
-    }
-    let advice = [
-        (
-            "No space left on device",
-            "the directory is intact, so free up space (`df -h`) or inodes (`df -i`) and try again",
-        ),
-        (
-            "Disk quota exceeded",
-            "the directory is intact, so raise the disk quota of the broker's user (`quota -s`) and try \
-             again",
-        ),
-        ("Read-only file system", READ_ONLY_REMEDY),
-        (
-            "Permission denied",
-            "run as the broker's user, who needs read and write access to the whole directory",
-        ),
-    ];
-    let advice = advice.iter().find(|(error, _)| detail.contains(error));
-    let other = "no damage to the directory was found";
-    advice.map_or(other, |(_, advice)| advice).to_owned()
-}
-
-/// True if an error's text reports corruption. Filesystems report theirs as `EIO`, `EUCLEAN` or
-/// `EBADMSG`.
-fn is_damage(detail: &str) -> bool {
-    [
-        "Corruption: ",
-        "Input/output error",
-        "Structure needs cleaning",
-        "Bad message",
-    ]
-    .iter()
-    .any(|damage| detail.contains(damage))
 }
 
 /// Returns the advice to append to an error of the operating system. The store's own errors have
@@ -184,11 +139,11 @@ pub enum OpenError {
         detail: String,
     },
     /// Reading or writing the index or the log files failed.
-    #[error("cannot open {dir}: {}", with_default_advice(detail, &remedy(detail)))]
+    #[error("cannot open {dir}: {}", detail.or_advice(&remedy(detail.as_str())))]
     Store {
         dir: PathBuf,
         /// The failed operation and its error.
-        detail: String,
+        detail: Explanation,
     },
     /// An operating system call failed.
     #[error("{what} failed in {dir}: {source}{}", io_remedy(source))]
@@ -210,7 +165,8 @@ impl OpenError {
             Self::Io { source, .. } => {
                 source.kind() == io::ErrorKind::InvalidData || is_damage(&source.to_string())
             }
-            Self::Database { detail, .. } | Self::Store { detail, .. } => is_damage(detail),
+            Self::Database { detail, .. } => is_damage(detail),
+            Self::Store { detail, .. } => is_damage(detail.as_str()),
             Self::Format { .. }
             | Self::ForeignBroker { .. }
             | Self::ForeignCluster { .. }
@@ -363,7 +319,7 @@ impl Layout {
             dir: self.dir.clone(),
             detail: match error {
                 StoreError::Failed(cause) => cause,
-                other => other.with_advice(),
+                other => other.for_operator(),
             },
         }
     }

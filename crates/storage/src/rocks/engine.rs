@@ -98,7 +98,7 @@ impl Engine {
     pub(crate) fn write(&self, changes: Changes, sync: bool) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.writes_fail.load(Ordering::SeqCst) {
-            return Err(StoreError::Failed("a write failed: injected".to_owned()));
+            return Err(StoreError::Failed("a write failed: injected".into()));
         }
         // Sync in a separate call, so that the sync can be timed on its own. A slow RocksDB write
         // does not indicate a hanging disk, because RocksDB stalls writes on any disk when
@@ -114,7 +114,7 @@ impl Engine {
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.syncs_fail.load(Ordering::SeqCst) {
-            return Err(StoreError::Failed("a sync failed: injected".to_owned()));
+            return Err(StoreError::Failed("a sync failed: injected".into()));
         }
         if let Some(journal) = self.journal() {
             return if mutant::is_on(Mutant::ReportUnsyncedFrames) {

@@ -8,6 +8,7 @@ use tidelog_log::StoreError;
 use tidelog_types::{LocalPartition, Offset};
 
 use super::db::{Db, Family};
+use super::error_text;
 use super::keys;
 use super::log_files::{self, Pin};
 use super::reference::Reference;
@@ -174,7 +175,7 @@ impl<'a> Entries<'a> {
             _ if log_files::is_damage(&error) => {
                 self.corrupt(base, format!("{} cannot be read: {error}", name()))
             }
-            _ => StoreError::Failed(format!("reading {} failed: {error}", name())),
+            _ => StoreError::Failed(format!("reading {} failed: {error}", name()).into()),
         })?;
         if !reference.matches(&bytes) {
             return Err(self.corrupt(base, format!("the batch header in {} is damaged", name())));
@@ -188,15 +189,12 @@ impl<'a> Entries<'a> {
     }
 
     fn failed(&self, error: &rocksdb::Error) -> StoreError {
-        // RocksDB passes on only the text of an operating system's error.
-        let is_shortage = ["Too many open files", "Cannot allocate memory"]
-            .iter()
-            .any(|shortage| error.as_ref().contains(shortage));
+        let is_shortage = error_text::is_shortage(error.as_ref());
         match error.kind() {
             rocksdb::ErrorKind::Corruption | rocksdb::ErrorKind::IOError if !is_shortage => {
                 self.corrupt(self.expected, error.to_string())
             }
-            _ => StoreError::Failed(format!("reading the database failed: {error}")),
+            _ => StoreError::Failed(format!("reading the database failed: {error}").into()),
         }
     }
 

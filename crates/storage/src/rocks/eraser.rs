@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use tidelog_log::StoreError;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::crash::point;
 use tidelog_types::{LocalPartition, Offset};
 
@@ -65,7 +65,7 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             Ok(()) => shared.erasures.finish(),
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "cannot erase deleted records from the disk yet; retrying automatically. If this repeats, \
                  check the disk and its free space"
             ),
@@ -227,7 +227,7 @@ impl Eraser<'_> {
             left.retain(|file| Some(file.number) <= newest);
             if left.len() == files.len() {
                 return Err(StoreError::Failed(
-                    "RocksDB has not removed its oldest data file yet".to_owned(),
+                    "RocksDB has not removed its oldest data file yet".into(),
                 ));
             }
             self.rest(size(&files) - size(&left) + deleted_ranges::key_bytes(db))?;
@@ -255,9 +255,9 @@ impl Eraser<'_> {
         let began = Instant::now();
         while let Some(name) = left.first() {
             if began.elapsed() > MAX_FREEING {
-                return Err(StoreError::Failed(format!(
-                    "timed out waiting for the obsolete file {name} to be deleted"
-                )));
+                return Err(StoreError::Failed(
+                    format!("timed out waiting for the obsolete file {name} to be deleted").into(),
+                ));
             }
             self.sleep(POLL)?;
             left = &left & &list()?;
@@ -321,7 +321,7 @@ fn runs(partitions: &BTreeSet<LocalPartition>) -> Vec<RangeInclusive<LocalPartit
 
 fn no_room() -> StoreError {
     StoreError::Failed(
-        "not enough free disk space to rewrite the log files without the deleted records".to_owned(),
+        "not enough free disk space to rewrite the log files without the deleted records".into(),
     )
 }
 

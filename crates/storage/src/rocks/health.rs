@@ -72,9 +72,9 @@ mod tests {
             end: Offset(1),
         };
         health.durable(&[step]);
-        let first = StoreError::Failed("the first".to_owned());
+        let first = StoreError::Failed("the first".into());
         health.poison(first.clone());
-        health.poison(StoreError::Failed("the second".to_owned()));
+        health.poison(StoreError::Failed("the second".into()));
         // A sync that was in progress during the failed write completes.
         health.durable(&[step]);
         health.written(&[step]);

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use tidelog_log::StoreError;
+use tidelog_types::advice::Explanation;
 use tidelog_types::crash::point;
 use tidelog_types::mutant::{self, Mutant};
 
@@ -234,9 +235,20 @@ pub(crate) fn applied_position(db: &Db) -> Result<Position, StoreError> {
     let value = db
         .get(Family::Meta, &keys::meta_key(MetaKind::LogPosition))
         .map_err(|error| failed("reading the index", &error))?;
-    codec::decode_position(&value.unwrap_or_default()).map_err(|error| StoreError::Failed(error.to_string()))
+    codec::decode_position(&value.unwrap_or_default()).map_err(codec::unreadable)
 }
 
 pub(crate) fn io_failed(what: &str, error: &io::Error) -> StoreError {
-    StoreError::Failed(format!("{what} failed: {error}"))
+    StoreError::Failed(explain(error).context(format_args!("{what} failed")))
+}
+
+/// Returns the text of an error. The store's own errors bring their advice.
+pub(crate) fn explain(error: &io::Error) -> Explanation {
+    match error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<Explanation>())
+    {
+        Some(own) => own.clone(),
+        None => error.to_string().into(),
+    }
 }

@@ -11,6 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use tidelog_log::StoreError;
+use tidelog_types::advice::Explanation;
 use tidelog_types::crash::point;
 
 use super::db::Family;
@@ -57,9 +58,9 @@ fn begin_log(shared: &SharedState) -> io::Result<Journal> {
         }
         if !leftovers.iter().any(|name| entry.file_name() == *name) {
             let path = entry.path();
-            return Err(io::Error::other(format!(
-                "unexpected file {} in the data directory; move it elsewhere",
-                path.display()
+            return Err(io::Error::other(Explanation::new(
+                format!("unexpected file {} in the data directory", path.display()),
+                "move it elsewhere",
             )));
         }
         std::fs::remove_file(entry.path())?;

@@ -39,6 +39,7 @@ mod engine;
 mod entries;
 mod eraser;
 mod erasures;
+mod error_text;
 mod freeing;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
@@ -85,13 +86,15 @@ use tidelog_log::{
     StoreListener, StoredPartition, Truncate, Verification,
 };
 use tidelog_types::Abort;
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 pub use self::ballast::release_ballast;
 pub use background::BackgroundWatch;
 pub use copying::FrozenFile;
-pub use directory::{DirectoryMeta, OpenError, READ_ONLY_REMEDY, create_dir_durably};
+pub use directory::{DirectoryMeta, OpenError, create_dir_durably};
 pub use disk_space::Space;
+pub use error_text::{READ_ONLY_REMEDY, is_over_quota};
 pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
@@ -367,7 +370,7 @@ impl RocksStore {
         };
         self.shared.health.check()?;
         let mut mark = mark.ok_or_else(|| {
-            StoreError::Failed("cannot record a clean shutdown after an earlier failure".to_owned())
+            StoreError::Failed("cannot record a clean shutdown after an earlier failure".into())
         })?;
         self.shared.health.retire();
         let engine = &self.shared.engine;
@@ -689,9 +692,10 @@ impl LogStore for RocksStore {
                 return self.with_append_time(partition, read);
             }
         }
-        Err(StoreError::Failed(
-            "the partition was truncated repeatedly during the read; try again".to_owned(),
-        ))
+        Err(StoreError::Failed(Explanation::new(
+            "the partition was truncated repeatedly during the read",
+            "try again",
+        )))
     }
 
     fn aborts(

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use tidelog_log::StoreError;
 use tidelog_types::DirectoryId;
+use tidelog_types::advice::Explanation;
 
 use super::changes::{Changes, write_unlogged};
 use super::db::{Db, failed};
@@ -34,10 +35,12 @@ pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
         let changes = Changes::decode(db.files.read(extent).map_err(unread)?, copy);
         failure.map_or(Ok(()), |error| Err(unread(error)))?;
         let changes = changes.ok_or_else(|| {
-            StoreError::Failed(format!(
-                "the log files contain an unsupported change (sequence number {}); if a newer Tidelog \
-                 version wrote them, run that version",
-                at.frame
+            StoreError::Failed(Explanation::new(
+                format!(
+                    "the log files contain an unsupported change (sequence number {})",
+                    at.frame
+                ),
+                "if a newer Tidelog version wrote them, run that version",
             ))
         })?;
         write_unlogged(db, [&changes, &journal::applied(at)])

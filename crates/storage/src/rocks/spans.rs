@@ -82,7 +82,9 @@ pub(crate) fn count_replaced(
         let before = db
             .get(Family::Meta, &key)
             .map_err(|error| failed("reading the index", &error))?;
-        let before = before.map_or(Ok(0), |value| codec::decode_replaced(&value).map_err(unreadable))?;
+        let before = before.map_or(Ok(0), |value| {
+            codec::decode_replaced(&value).map_err(codec::unreadable)
+        })?;
         changes.put(Family::Meta, &key, &codec::encode_replaced(before + bytes));
     }
     Ok(())
@@ -125,7 +127,7 @@ pub(crate) fn close(changes: &mut Changes, end: Position) {
 pub(crate) fn min_length(db: &Db, file: u32) -> Result<u64, StoreError> {
     let recorded = db.get(Family::Meta, &keys::file_start(MetaKind::Length, file));
     match recorded.map_err(|error| failed("reading the index", &error))? {
-        Some(value) => codec::decode_length(&value).map_err(unreadable),
+        Some(value) => codec::decode_length(&value).map_err(codec::unreadable),
         None => Ok(of_file(db, file)?.iter().map(|(_, span)| span.bytes).sum()),
     }
 }
@@ -175,18 +177,15 @@ pub(crate) fn entries<T>(
     iterator.seek_to_first();
     let mut found = Vec::new();
     while let Some((key, value)) = iterator.item() {
-        let (_, local) = keys::parse_file_key(key).ok_or_else(|| StoreError::Failed(keys::unknown(key)))?;
-        found.push((local, decode(value).map_err(unreadable)?));
+        let (_, local) =
+            keys::parse_file_key(key).ok_or_else(|| StoreError::Failed(keys::unknown(key).into()))?;
+        found.push((local, decode(value).map_err(codec::unreadable)?));
         iterator.next();
     }
     iterator
         .status()
         .map_err(|error| failed("reading the index", &error))?;
     Ok(found)
-}
-
-fn unreadable(error: codec::DecodeError) -> StoreError {
-    StoreError::Failed(error.to_string())
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::crash::point;
 
 /// Distance between the slots, in bytes. Each slot has its own block.
@@ -119,8 +120,10 @@ impl SyncMark {
         let Some((counter, sequence)) = newest else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the file that records how much data was synced to disk is damaged; check the disk, then \
-                 replace the data directory (steps in docs/troubleshooting.md)",
+                Explanation::new(
+                    "the file that records how much data was synced to disk is damaged",
+                    "check the disk, then replace the data directory (steps in docs/troubleshooting.md)",
+                ),
             ));
         };
         Ok(Self {

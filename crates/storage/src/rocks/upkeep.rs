@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use tidelog_log::StoreError;
+use tidelog_types::advice::Explanation;
 
 use super::background::BackgroundWatch;
 use super::database_files;
-use super::journal::io_failed;
+use super::journal::{explain, io_failed};
 use super::shared::SharedState;
 use super::sync_mark::SyncMark;
 
@@ -54,13 +55,13 @@ pub(crate) fn is_whole(shared: &SharedState) -> bool {
 
 /// Checks the open log file, and at most `max` files from `first` on. Returns the next file to
 /// check.
-fn check_log_files(shared: &SharedState, first: u32, max: usize) -> Result<u32, String> {
+fn check_log_files(shared: &SharedState, first: u32, max: usize) -> Result<u32, Explanation> {
     let Some(journal) = shared.engine.journal() else {
         return Ok(0);
     };
     let open = journal.ledger.check(journal.syncer.end().file);
     open.and_then(|()| journal.ledger.check_from(first, max))
-        .map_err(|error| error.to_string())
+        .map_err(|error| explain(&error))
 }
 
 fn keep_marks(shared: &SharedState, mark: &mut SyncMark) -> std::io::Result<()> {

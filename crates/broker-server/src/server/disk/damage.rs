@@ -11,7 +11,7 @@ use tidelog_cluster::command::MarkBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::{Command, damage};
 use tidelog_metadata::Metadata;
-use tidelog_types::advice::without_advice;
+use tidelog_types::advice::HasAdvice;
 
 /// Interval between comparisons of the store's damage with the mark.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -55,7 +55,7 @@ pub(in crate::server) async fn keep_mark(metadata: Metadata, replicas: Arc<Repli
         let command = Command::MarkBroker(MarkBroker { broker, disk });
         if let Err(error) = metadata.propose(command, PROPOSE_TIMEOUT).await {
             tracing::debug!(
-                error = without_advice(&error.to_string()),
+                error = error.fact(),
                 "cannot report this broker's damaged data to the metadata leader; retrying"
             );
         }

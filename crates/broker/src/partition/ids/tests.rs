@@ -134,7 +134,13 @@ async fn full_broker_refuses_new_ids_but_reports_duplicates() {
     };
     assert_eq!(rig.manager.id_shortage(), None);
     rig.manager.context.ids.set(other, 999_999);
-    assert!(rig.manager.id_shortage().unwrap().contains("1000000 of 1000000"));
+    assert!(
+        rig.manager
+            .id_shortage()
+            .unwrap()
+            .as_str()
+            .contains("1000000 of 1000000")
+    );
     assert_eq!(
         send(&rig, id, &["b"]).await.err(),
         Some(ErrorCode::ThrottlingQuotaExceeded)

@@ -328,10 +328,10 @@ impl State {
         self.produces.refuse(error);
         let mut error = error.clone();
         if error.code == ErrorCode::NotEnoughReplicasAfterAppend {
-            error.code = ErrorCode::NotLeaderOrFollower;
-            "this broker lost leadership before all in-sync replicas had deleted the records; retry the \
-             deletion"
-                .clone_into(&mut error.message);
+            let text = "this broker lost leadership before all in-sync replicas had deleted the records";
+            error = Refusal::new(ErrorCode::NotLeaderOrFollower, text)
+                .with_advice("retry the deletion")
+                .with_leader(error.leader);
         }
         self.deletions.refuse(&error);
     }

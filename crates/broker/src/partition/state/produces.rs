@@ -82,8 +82,9 @@ impl Produces {
 
 /// Builds the error for a batch that was appended but may or may not remain in the log.
 pub(crate) fn indeterminate(what: &str) -> Refusal {
-    let message = format!("{what}; the records may or may not have been written");
-    Refusal::new(ErrorCode::NotEnoughReplicasAfterAppend, message)
+    Refusal::new(ErrorCode::NotEnoughReplicasAfterAppend, what)
+        .with_advice("the records may or may not have been written")
+        .with_unknown_outcome()
 }
 
 #[cfg(test)]

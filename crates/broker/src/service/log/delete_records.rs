@@ -40,11 +40,11 @@ impl LogService {
             level::check_record_deletion(&self.image())?;
             if !target.topic.configs.expires() {
                 let text = format!(
-                    "cannot delete records by offset from topic {}, which has cleanup.policy=compact; set \
-                     cleanup.policy=compact,delete, or produce tombstones",
+                    "cannot delete records by offset from topic {}, which has cleanup.policy=compact",
                     target.topic.name
                 );
-                return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+                return Err(Refusal::new(ErrorCode::PolicyViolation, text)
+                    .with_advice("set cleanup.policy=compact,delete, or produce tombstones"));
             }
             let is_exact = level::deletes_inside_batches(&self.image());
             let partition = self.shared.replicas.target(target.id)?;

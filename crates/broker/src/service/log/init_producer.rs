@@ -42,8 +42,10 @@ impl LogService {
     pub(in crate::service) async fn new_producer_id(&self, within: Duration) -> Result<ProducerId, Refusal> {
         let shared = &self.shared;
         let Some(epoch) = shared.replicas.broker_epoch() else {
-            let text = "this broker is not registered with the cluster yet; retry, or use another broker";
-            return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
+            let text = "this broker is not registered with the cluster yet";
+            return Err(
+                Refusal::new(ErrorCode::LeaderNotAvailable, text).with_advice("retry, or use another broker")
+            );
         };
         let broker = BrokerIncarnation {
             broker: shared.replicas.local(),
@@ -69,10 +71,9 @@ fn raised(
         return Ok(None);
     }
     if id >= next_unallocated {
-        let text = format!(
-            "producer id {id} is unknown to this broker; send the request without an id to get a new one"
-        );
-        return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
+        let text = format!("producer id {id} is unknown to this broker");
+        return Err(Refusal::new(ErrorCode::UnknownProducerId, text)
+            .with_advice("send the request without an id to get a new one"));
     }
     let next = epoch.0.checked_add(1).filter(|next| i16::try_from(*next).is_ok());
     Ok(next.map(|next| ProducerIdentity {

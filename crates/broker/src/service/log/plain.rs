@@ -9,6 +9,7 @@ use tidelog_record::{
     Batch, BatchBuilder, COPIED_ORIGIN_HEADER, Compression, CompressionError, DEFAULT_OPENED_BYTES,
     HeaderRef, NewRecord, ORIGIN_HEADER, OpenError, Record,
 };
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, Offset, ProducerStamp, Refusal, message_id};
 
 /// Maximum number of decoded records and headers in one response. Each takes up to fifty times its
@@ -66,8 +67,8 @@ pub struct PlainRecord {
 /// `now_ms`.
 pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result<Batch, Refusal> {
     if plain.records.is_empty() {
-        let text = "the produce request has no records; send at least one";
-        return Err(Refusal::new(ErrorCode::InvalidRecord, text));
+        let text = "the produce request has no records";
+        return Err(Refusal::new(ErrorCode::InvalidRecord, text).with_advice("send at least one"));
     }
     let mut builder = BatchBuilder::new(Compression::None);
     for record in &plain.records {
@@ -86,16 +87,18 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
         }));
         if !builder.would_fit(&new, max_bytes as usize) {
             let text = match plain.records.len() {
-                1 => format!(
-                    "the record exceeds max.message.bytes ({max_bytes} bytes, including the batch header); \
-                     raise the limit, or send a smaller record"
+                1 => Explanation::new(
+                    format!(
+                        "the record exceeds max.message.bytes ({max_bytes} bytes, including the batch header)"
+                    ),
+                    "raise the limit, or send a smaller record",
                 ),
-                count => format!(
-                    "the batch of {count} records exceeds max.message.bytes ({max_bytes} bytes); send \
-                     fewer records per request, or raise the limit"
+                count => Explanation::new(
+                    format!("the batch of {count} records exceeds max.message.bytes ({max_bytes} bytes)"),
+                    "send fewer records per request, or raise the limit",
                 ),
             };
-            return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
+            return Err(Refusal::explained(ErrorCode::MessageTooLarge, text));
         }
         builder.append(new)?;
     }
@@ -201,11 +204,9 @@ fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut DecodedRecords<R>) -> 
         }
         let (offset, items) = (record.offset, 1 + record.headers.len());
         if items > MAX_ITEMS {
-            let text = format!(
-                "the record at offset {offset} has too many headers for the broker to decode; fetch it as \
-                 a raw batch, with plain_records=false"
-            );
-            return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
+            let text = format!("the record at offset {offset} has too many headers for the broker to decode");
+            return Err(Refusal::new(ErrorCode::MessageTooLarge, text)
+                .with_advice("fetch it as a raw batch, with plain_records=false"));
         }
         let (record, record_bytes) = (room.encode)(record);
         let is_full = own.size_bytes + record_bytes > room.max_bytes || own.items + items > room.max_items;

@@ -340,17 +340,19 @@ impl LogService {
 
 fn check_transactional(is_in_transaction: bool, acks: Acks) -> Result<(), Refusal> {
     if !is_in_transaction {
-        let text = "the batch is transactional, but its request has no transactional id; send that id too";
-        return Err(Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text));
+        let text = "the batch is transactional, but its request has no transactional id";
+        return Err(
+            Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text).with_advice("send that id too")
+        );
     }
     require_all(acks, "a transaction")
 }
 
 fn check_conditional(checks_ids: bool, acks: Acks) -> Result<(), Refusal> {
     if checks_ids {
-        let text = "an append at an expected offset cannot leave out duplicate message ids; remove the header \
-                    tidelog.message-id, or the expected offset";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        let text = "an append at an expected offset cannot leave out duplicate message ids";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+            .with_advice("remove the header tidelog.message-id, or the expected offset"));
     }
     require_all(acks, "an append at an expected offset")
 }
@@ -359,13 +361,13 @@ fn require_all(acks: Acks, what: &str) -> Result<(), Refusal> {
     if acks == Acks::All {
         return Ok(());
     }
-    let text = format!("{what} needs acks=all; set that");
-    Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text))
+    let text = format!("{what} needs acks=all");
+    Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text).with_advice("set that"))
 }
 
 fn without_producer() -> Refusal {
-    let text = "the records of a transaction need its producer; send the id and epoch from Transactions.Init";
-    Refusal::new(ErrorCode::InvalidRecord, text)
+    let text = "the records of a transaction need its producer";
+    Refusal::new(ErrorCode::InvalidRecord, text).with_advice("send the id and epoch from Transactions.Init")
 }
 
 /// Converts a coordinator's error for a producer. NOT_ENOUGH_REPLICAS is the code that every client
@@ -393,7 +395,10 @@ impl PendingProduce {
         let refused = refused.filter_map(|partition| partition.completion.as_ref().err());
         refused
             .map(|refused| {
-                size_of::<PendingPartition>() + refused.message.len() + size_of_val(&*refused.records)
+                size_of::<PendingPartition>()
+                    + refused.message.len()
+                    + refused.advice.len()
+                    + size_of_val(&*refused.records)
             })
             .sum()
     }

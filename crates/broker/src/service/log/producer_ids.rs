@@ -55,9 +55,9 @@ impl ProducerIds {
             .map_err(refused_proposal)?;
         *block = reserved.result?;
         next_of(&mut block).ok_or_else(|| {
-            let text = "the metadata leader did not reserve producer ids; check that all brokers run the same \
-                 version";
+            let text = "the metadata leader did not reserve producer ids";
             Refusal::new(ErrorCode::UnknownServerError, text)
+                .with_advice("check that all brokers run the same version")
         })
     }
 }

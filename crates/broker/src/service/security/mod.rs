@@ -133,8 +133,9 @@ impl SecurityService {
         let refusal = || {
             Refusal::new(
                 ErrorCode::InvalidRequest,
-                "cannot create a login token from another token; log in with a password or a certificate",
+                "cannot create a login token from another token",
             )
+            .with_advice("log in with a password or a certificate")
         };
         let end_ms = self.now_ms() + LOGIN_LIFETIME.as_millis() as i64;
         let token = Token {
@@ -223,9 +224,8 @@ impl Editor<'_> {
     pub async fn latest(&self) -> Result<Arc<SecurityImage>, Refusal> {
         let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
         let lags = || {
-            let text = "this broker's metadata is out of date, so nothing was changed; try again, or use another \
-                 broker";
-            Refusal::new(ErrorCode::NotController, text)
+            let text = "this broker's metadata is out of date, so nothing was changed";
+            Refusal::new(ErrorCode::NotController, text).with_advice("try again, or use another broker")
         };
         // A command without edits changes nothing, and has an index.
         let index = self
@@ -369,7 +369,8 @@ fn oldest_logins(security: &SecurityImage, user: &UserName, new: Option<Digest>)
 }
 
 fn stopping() -> Refusal {
-    let text = "the broker is stopping, so the change may or may not have been applied; check on another \
-     broker before retrying";
+    let text = "the broker is stopping, so the change may or may not have been applied";
     Refusal::new(ErrorCode::RequestTimedOut, text)
+        .with_advice("check on another broker before retrying")
+        .with_unknown_outcome()
 }

@@ -96,7 +96,7 @@ async fn check(flags: &Flags) -> Result<Check> {
     if flags.wait.is_some() && troubles.is_empty() {
         // The metadata shows a broker that has just restarted as it was before.
         let is_ready = |id: &u32| {
-            let standing = figures.get(id).and_then(|own| own.standing.as_ref());
+            let standing = figures.get(id).and_then(|own| own.figures.standing.as_ref());
             standing.is_some_and(|standing| standing.unready_reasons.is_empty())
         };
         let reachable = cluster.brokers.iter().filter(|broker| !broker.address.is_empty());
@@ -235,6 +235,8 @@ fn troubles(
 
 #[cfg(test)]
 mod tests {
+    use tidelog_types::{Trouble, TroubleKind};
+
     use super::super::status::tests::{cluster, figures};
     use super::*;
     use crate::staleness::tests::standing;
@@ -249,7 +251,10 @@ mod tests {
         sick.missing_voters = vec![3];
         let mut figures = figures();
         let refusal = "free disk space is below broker.reserve: produce requests are rejected";
-        figures.get_mut(&1).unwrap().troubles = vec![refusal.to_owned()];
+        figures.get_mut(&1).unwrap().troubles = vec![Trouble {
+            kind: TroubleKind::DiskFull,
+            message: refusal.into(),
+        }];
         assert_eq!(
             troubles(&sick, &figures, &[]),
             [

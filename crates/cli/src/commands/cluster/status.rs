@@ -8,8 +8,9 @@ use clap::Args;
 use futures::StreamExt;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
-use tidelog_client::{Admin, BrokerDescription, BrokerFigures, BrokerRole, ClusterDescription};
-use tidelog_toolkit::verdict::{is_damage, unavailable};
+use tidelog_client::{Admin, BrokerDescription, BrokerReport, BrokerRole, ClusterDescription};
+use tidelog_toolkit::verdict::unavailable;
+use tidelog_types::TroubleKind;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
@@ -94,10 +95,12 @@ struct ShownBroker {
     disk_free_bytes: Option<u64>,
     /// Problems that make the broker reject some operations even though it is ready.
     troubles: Vec<String>,
+    #[serde(skip)]
+    trouble_kinds: Vec<TroubleKind>,
 }
 
 /// Each broker's description of itself, by broker id.
-pub(super) type Figures = BTreeMap<u32, BrokerFigures>;
+pub(super) type Figures = BTreeMap<u32, BrokerReport>;
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
@@ -174,8 +177,8 @@ async fn roles(admin: &Admin, cluster: &ClusterDescription, figures: &Figures) -
 /// Lists the problems that make otherwise ready brokers reject operations. Each entry starts with
 /// the broker's id.
 pub(super) fn troubles(figures: &Figures) -> Vec<String> {
-    let reported = |(id, broker): (&u32, &BrokerFigures)| {
-        let sentences = broker.troubles.iter();
+    let reported = |(id, broker): (&u32, &BrokerReport)| {
+        let sentences = broker.figures.troubles.iter();
         sentences
             .map(|trouble| format!("broker {id}: {trouble}"))
             .collect::<Vec<_>>()
@@ -194,14 +197,14 @@ pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> tide
     let request = there.map(|broker| {
         let (admin, broker) = (admin.clone(), broker.clone());
         async move {
-            let request = admin.describe_broker(&broker.address);
+            let request = admin.broker_report(&broker.address);
             let reported = tokio::time::timeout(FIGURES_TIMEOUT, request).await.ok()?;
             let reported = match reported {
                 Ok(reported) => reported,
                 Err(error) => return error.is_denied().then_some(Err(error)),
             };
             // A different broker may be using that address now.
-            (reported.broker_id == broker.broker_id).then_some(Ok((reported.broker_id, reported)))
+            (reported.figures.broker_id == broker.broker_id).then_some(Ok((broker.broker_id, reported)))
         }
     });
     futures::stream::iter(request)
@@ -275,13 +278,15 @@ impl ShownCluster {
     }
 
     fn state_of(&self, broker: &ShownBroker) -> &'static str {
+        let has = |kind: TroubleKind| broker.trouble_kinds.contains(&kind);
         match (self.stale, broker.alive, self.metadata_leader == Some(broker.id)) {
             (true, true, _) => "answers",
             (true, false, _) => "no answer",
-            (false, true, _) if broker.troubles.iter().any(|trouble| is_damage(trouble)) => {
-                "alive, damaged data"
+            (false, true, _) if has(TroubleKind::DamagedData) => "alive, damaged data",
+            (false, true, _) if has(TroubleKind::DiskFull) || has(TroubleKind::MessageIdsFull) => {
+                "alive, refuses writes"
             }
-            (false, true, _) if !broker.troubles.is_empty() => "alive, refuses writes",
+            (false, true, _) if !broker.troubles.is_empty() => "alive, has a problem",
             (false, true, _) if broker.retiring == Some(true) => "alive, retiring",
             (false, false, _) if broker.retiring == Some(true) => "dead, retiring",
             (false, true, true) => "alive, leads metadata",
@@ -294,7 +299,9 @@ impl ShownCluster {
 
 impl ShownBroker {
     fn new(broker: BrokerDescription, figures: &Figures, stale: bool) -> Self {
-        let figures = figures.get(&broker.broker_id);
+        let own = figures.get(&broker.broker_id);
+        let figures = own.map(|own| &own.figures);
+        let troubles = own.into_iter().flat_map(|own| &own.troubles);
         Self {
             id: broker.broker_id,
             alive: broker.alive && (!stale || figures.is_some()),
@@ -313,6 +320,7 @@ impl ShownBroker {
             disk_used_bytes: figures.map(|figures| figures.disk_used_bytes),
             disk_free_bytes: figures.map(|figures| figures.disk_free_bytes),
             troubles: figures.map_or_else(Vec::new, |figures| figures.troubles.clone()),
+            trouble_kinds: troubles.map(|trouble| trouble.kind).collect(),
         }
     }
 }
@@ -393,7 +401,7 @@ pub(super) mod tests {
     }
 
     pub(in super::super) fn figures() -> Figures {
-        let figures = BrokerFigures {
+        let figures = tidelog_client::BrokerFigures {
             broker_id: 1,
             version: "0.1.0 (1a2b3c4d5e6f)".to_owned(),
             uptime: Duration::from_hours(3),
@@ -404,7 +412,8 @@ pub(super) mod tests {
             standing: None,
             feature_level: 2,
         };
-        BTreeMap::from([(1, figures)])
+        let troubles = Vec::new();
+        BTreeMap::from([(1, BrokerReport { figures, troubles })])
     }
 
     fn rows(cluster: &ShownCluster) -> Vec<String> {

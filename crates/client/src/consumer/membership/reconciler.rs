@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::advice::without_advice;
 use tidelog_types::{ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -74,11 +73,10 @@ impl Reconciler {
             let ids = self.stop(&steps.revoke);
             self.settle(&ids).await;
             if let Err(error) = self.revoke(&ids).await {
-                let text = error.to_string();
                 let error = match error.code() {
                     // The log line states the consequence itself.
-                    Some(ErrorCode::FencedMemberEpoch) => without_advice(&text),
-                    _ => &text,
+                    Some(ErrorCode::FencedMemberEpoch) => error.fact(),
+                    _ => error.to_string(),
                 };
                 tracing::warn!(%error, "cannot commit offsets for revoked partitions, so their next owner may read some \
                      records again");

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::ErrorCode;
-use tidelog_types::advice::without_advice;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -402,11 +401,10 @@ impl Session {
             incarnation = identity.incarnation;
         });
         let count = self.stop_reading();
-        let text = why.to_string();
         let error = match why.code() {
             // The coordinator's advice to rejoin is for this library, not for the log's reader.
-            Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => without_advice(&text),
-            _ => &text,
+            Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => why.fact(),
+            _ => why.to_string(),
         };
         tracing::warn!(
             group = %self.membership.group,

@@ -343,8 +343,8 @@ pub(super) fn check_generation(id: &GroupId, group: &ClassicGroup, generation: i
         return Ok(());
     }
     let message = format!(
-        "the member sent generation {generation}, but group {id} is in generation {}; rejoin the group",
+        "the member sent generation {generation}, but group {id} is in generation {}",
         group.generation
     );
-    Err(Refusal::new(ErrorCode::IllegalGeneration, message))
+    Err(Refusal::new(ErrorCode::IllegalGeneration, message).with_advice("rejoin the group"))
 }

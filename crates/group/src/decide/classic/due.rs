@@ -17,10 +17,11 @@ pub(in crate::decide) fn decide(context: Context<'_>, id: &GroupId) -> Decision 
     let gone = members.filter(|(_, member)| member.is_expired(now) || (is_late && !member.has_synced));
     let gone: Vec<MemberId> = gone.map(|(member, _)| member.clone()).collect();
     for member in &gone {
-        let message = format!(
-            "member {member} was removed from group {id} because its session timed out; rejoin the group"
+        let message = format!("member {member} was removed from group {id} because its session timed out");
+        change.remove(
+            member,
+            &Refusal::new(ErrorCode::UnknownMemberId, message).with_advice("rejoin the group"),
         );
-        change.remove(member, &Refusal::new(ErrorCode::UnknownMemberId, message));
     }
     if !gone.is_empty() || is_late {
         change.rebalance();

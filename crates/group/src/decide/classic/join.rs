@@ -44,10 +44,9 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
     let id = change.id;
     let known = change.context.state.group(id);
     if known.is_some_and(|known| known.members().next().is_some()) {
-        let message = format!(
-            "group {id} has members that use group.protocol=consumer; stop them first, or use another group"
-        );
-        return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
+        let message = format!("group {id} has members that use group.protocol=consumer");
+        return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message)
+            .with_advice("stop them first, or use another group"));
     }
     check_session(change.context.config, join.session_timeout)?;
     if join.protocols.len() > MAX_CLASSIC_PROTOCOLS || metadata_bytes(join) > MAX_CLASSIC_METADATA_BYTES {
@@ -60,19 +59,18 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
     let others = change.group.others(join).map(bytes_of);
     if others.sum::<usize>() + metadata_bytes(join) > MAX_CLASSIC_GROUP_BYTES {
         let message = format!(
-            "the subscriptions of all members of group {id} together exceed {MAX_CLASSIC_GROUP_BYTES} bytes; \
-             use fewer members, or subscribe to fewer topics"
+            "the subscriptions of all members of group {id} together exceed {MAX_CLASSIC_GROUP_BYTES} \
+             bytes"
         );
-        return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
+        return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message)
+            .with_advice("use fewer members, or subscribe to fewer topics"));
     }
     if change.group.is_compatible_with(join) {
         return Ok(());
     }
-    let message = format!(
-        "the joining member has no protocol in common with the members of group {id}; configure the same \
-         assignor on all consumers"
-    );
-    Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message))
+    let message = format!("the joining member has no protocol in common with the members of group {id}");
+    Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message)
+        .with_advice("configure the same assignor on all consumers"))
 }
 
 fn check_session(config: &GroupConfig, timeout: Duration) -> Result<(), Refusal> {

@@ -43,8 +43,8 @@ fn leave_one(change: &mut Change<'_>, leaver: &ClassicLeaver) -> Result<(), Refu
             holder.ok_or_else(|| errors::unknown_instance(change.id, instance))?
         }
         (None, None) => {
-            let message = "the request has neither a member id nor an instance id; set one of them";
-            return Err(Refusal::new(ErrorCode::UnknownMemberId, message));
+            let message = "the request has neither a member id nor an instance id";
+            return Err(Refusal::new(ErrorCode::UnknownMemberId, message).with_advice("set one of them"));
         }
     };
     if change.group.pending_ids.remove(&member).is_some() {

@@ -26,11 +26,11 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
     if is_other(&sync.protocol_type, Some(&change.group.protocol_type))
         || is_other(&sync.protocol, change.group.protocol.as_ref())
     {
-        let message = format!(
-            "the SyncGroup request names a different assignor or protocol type than group {id} uses; \
-             rejoin the group"
+        let message =
+            format!("the SyncGroup request names a different assignor or protocol type than group {id} uses");
+        return Err(
+            Refusal::new(ErrorCode::InconsistentGroupProtocol, message).with_advice("rejoin the group")
         );
-        return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
     }
     match change.group.phase {
         Phase::Empty => return Err(errors::unknown_member(id, member)),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate};
 use tidelog_types::DirectoryId;
+use tidelog_types::advice::Explanation;
 use tidelog_types::crash::point;
 
 use super::super::waits::DiskWaits;
@@ -117,7 +118,10 @@ impl Appender {
     /// bytes.
     pub(crate) fn append(&mut self, batches: &[Bytes], changes: &[u8]) -> io::Result<u32> {
         let too_long = || {
-            io::Error::other("a single write exceeds the maximum size of a log file; please report this bug")
+            io::Error::other(Explanation::new(
+                "a single write exceeds the maximum size of a log file",
+                "please report this bug",
+            ))
         };
         let batches = || batches.iter().map(|batch| &batch[..]);
         let header = FrameHeader {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use tidelog_types::advice::Explanation;
 
 /// The expected state of every log file of a folder.
 pub(crate) struct Ledger {
@@ -74,10 +75,12 @@ impl Ledger {
         if !self.files.lock().contains_key(&file) {
             return Ok(());
         }
-        Err(io::Error::other(format!(
-            "log file {} {what}, so its records may be lost on this broker; exclude the data directory \
-             from clean-up jobs, then restart the broker",
-            path.display()
+        Err(io::Error::other(Explanation::new(
+            format!(
+                "log file {} {what}, so its records may be lost on this broker",
+                path.display()
+            ),
+            "exclude the data directory from clean-up jobs, then restart the broker",
         )))
     }
 

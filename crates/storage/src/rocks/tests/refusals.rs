@@ -218,8 +218,21 @@ fn refused_directory_is_unchanged() {
 
 #[test]
 fn corruption_at_startup_is_lasting_error() {
-    let failed = |what: &str| Layout::new(Path::new("data")).store_error(StoreError::Failed(what.to_owned()));
+    let failed = |what: &str| Layout::new(Path::new("data")).store_error(StoreError::Failed(what.into()));
     let damaged = failed("reading the timestamp index failed: Corruption: block checksum mismatch");
     assert!(damaged.is_lasting() && damaged.to_string().contains("replace the data directory"));
     assert!(!failed("reading the timestamp index failed: IO error: Too many open files").is_lasting());
+}
+
+#[test]
+fn remedy_does_not_depend_on_own_words_or_paths() {
+    let text = |error| Layout::new(Path::new("data")).store_error(error).to_string();
+    let entry = codec::DecodeError::Empty { what: "log start" };
+    assert!(text(codec::unreadable(entry)).contains("replace the data directory"));
+    let fact = "reading a; b/the database entry failed: Permission denied";
+    let denied = text(StoreError::Failed(fact.into()));
+    assert!(
+        denied.contains(&format!("{fact}; run as the broker's user")),
+        "{denied}"
+    );
 }

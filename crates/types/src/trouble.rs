@@ -1,0 +1,25 @@
+//! Problems of a broker that is ready.
+
+use crate::advice::Explanation;
+
+/// A problem that makes a broker refuse some requests although it is ready.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trouble {
+    /// The kind, for programs.
+    pub kind: TroubleKind,
+    /// The description, for operators.
+    pub message: Explanation,
+}
+
+/// The cause of a [`Trouble`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TroubleKind {
+    /// Free space or inodes are below the reserve.
+    DiskFull,
+    /// Reads have found damage in a log.
+    DamagedData,
+    /// The memory for message ids is used up.
+    MessageIdsFull,
+    /// A cause that only a newer version knows.
+    Unknown,
+}
