@@ -10,6 +10,7 @@ use tidelog_client::{
     Admin, BrokerDescription, BrokerLoad, BrokerReport, ClusterDescription, GroupLoad, Result, TopicListing,
     UnavailablePartition,
 };
+use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::verdict::listeners::{self, Listeners};
 use tidelog_toolkit::verdict::{self, Figures, HealthFinding, Severity, counted, unavailable};
 
@@ -140,7 +141,10 @@ impl Snapshot {
         unavailable::add_names(&mut found, &self.cluster, &self.unavailable);
         found.extend(listeners::findings(&self.cluster, &self.listeners));
         found.sort_by_key(|finding| finding.severity != Severity::Error);
-        for finding in found.iter_mut().filter(|finding| finding.name == "BrokerDown") {
+        for finding in found
+            .iter_mut()
+            .filter(|finding| finding.name == FindingKind::BrokerDown)
+        {
             finding.since = finding.broker.and_then(|id| self.down_since_ms.get(&id).copied());
         }
         let mut groups: Vec<_> = self.groups.iter().collect();
@@ -183,7 +187,7 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
     let (id, lag) = (&group.group_id, lag_of(group));
     let finding = if let Some(topic) = group.topics.iter().find(|topic| topic.beyond_end > 0) {
         HealthFinding::warning(
-            "GroupBeyondEnd",
+            FindingKind::GroupBeyondEnd,
             format!("Group {id} has committed beyond the end of {}", topic.topic),
             format!(
                 "In {}, the group will skip new records until the log reaches its committed offset.",
@@ -194,7 +198,7 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
         )
     } else if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
         HealthFinding::warning(
-            "GroupLostRecords",
+            FindingKind::GroupLostRecords,
             format!("Group {id} has missed records"),
             format!(
                 "Topic {} deleted {} before the group read them.",
@@ -213,7 +217,7 @@ fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
         HealthFinding {
             since: Some(since),
             ..HealthFinding::warning(
-                "GroupFallsBehind",
+                FindingKind::GroupFallsBehind,
                 format!("The lag of {id} is growing"),
                 effect,
                 action,

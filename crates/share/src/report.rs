@@ -159,20 +159,19 @@ impl Hindrance {
 
 impl fmt::Display for Hindrance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let advice = self.kind().usual_advice();
         match self {
-            Self::TopicDeleted => write!(f, "the topic is deleted; restore it to continue"),
-            Self::NoLeader => write!(f, "no broker is the leader; check the cluster's health"),
+            Self::TopicDeleted => write!(f, "the topic is deleted; {advice}"),
+            Self::NoLeader => write!(f, "no broker is the leader; {advice}"),
             Self::Unreadable(error) => write!(f, "records cannot be read: {error}"),
             Self::LockLimit(limit) => write!(
                 f,
-                "workers have locked {limit} records, which is the limit; acknowledge records sooner, or \
-                 raise share.partition.max.record.locks"
+                "workers have locked {limit} records, which is the limit; {advice}"
             ),
             Self::ListFull(counts) => write!(
                 f,
                 "the queue has too many unfinished records ({} waiting, {} delayed, {} dead, {} locked by \
-                 workers) to look at newer ones; add workers, redrive or discard the dead records, or wait \
-                 for the delayed ones",
+                 workers) to look at newer ones; {advice}",
                 counts.available, counts.delayed, counts.dead, counts.acquired
             ),
             Self::DeadLettersStuck(error) => {
@@ -186,10 +185,7 @@ impl fmt::Display for Hindrance {
                 "one of the queue's topics was deleted permanently; delete the queue and create it again, \
                  even if the topic has been re-created"
             ),
-            Self::SilentLeader(partition) => write!(
-                f,
-                "the leader of {partition} did not answer; check the cluster's health"
-            ),
+            Self::SilentLeader(partition) => write!(f, "the leader of {partition} did not answer; {advice}"),
             Self::OpenTransaction => write!(
                 f,
                 "records wait for an open transaction; if that lasts, see `tidelog transaction list`, also \
@@ -208,8 +204,7 @@ impl fmt::Display for Hindrance {
             ),
             Self::NoOwner(topic) => write!(
                 f,
-                "no rule can stop it from copying dead records to topic {topic}; check who reads that \
-                 topic, and run `tidelog queue take-over`"
+                "no rule can stop it from copying dead records to topic {topic}; {advice}"
             ),
             Self::InPartition(partition, hindrance) => write!(f, "in partition {partition}, {hindrance}"),
         }

@@ -14,6 +14,7 @@
 //! - [`suggest`]: finds the name that was probably meant
 
 pub mod filter;
+mod finding_kind;
 pub mod lag;
 pub mod moment;
 pub mod moves;
@@ -27,3 +28,5 @@ pub mod settings;
 pub mod suggest;
 pub mod units;
 pub mod verdict;
+
+pub use finding_kind::FindingKind;

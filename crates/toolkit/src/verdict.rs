@@ -14,6 +14,8 @@ use tidelog_client::{BrokerReport, BrokerStanding, ClusterDescription};
 use tidelog_types::advice::HasAdvice;
 use tidelog_types::{Trouble, TroubleKind, plural};
 
+use crate::FindingKind;
+
 /// Each broker's description of itself, by id.
 pub type Figures = BTreeMap<u32, BrokerReport>;
 
@@ -28,8 +30,7 @@ pub enum Severity {
 /// One thing that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct HealthFinding {
-    /// The kind of finding, such as `BrokerDown`.
-    pub name: &'static str,
+    pub name: FindingKind,
     pub severity: Severity,
     pub title: String,
     /// The consequence for users, in sentences.
@@ -53,7 +54,7 @@ pub struct HealthFinding {
 impl HealthFinding {
     /// Creates a finding that leaves the cluster healthy.
     pub fn warning(
-        name: &'static str,
+        name: FindingKind,
         title: String,
         effect: impl Into<String>,
         action: impl Into<String>,
@@ -88,11 +89,6 @@ impl HealthFinding {
     }
 }
 
-const DAMAGED_DATA: &str = "DamagedData";
-const LISTENER_MISSING: &str = "ListenerMissing";
-const PARTITIONS_OFFLINE: &str = "PartitionsOffline";
-const UNDER_MIN_ISR: &str = "UnderMinIsr";
-const TRANSACTION_HANGS: &str = "TransactionHangs";
 /// Maximum number of names in one finding.
 const MAX_NAMES: usize = 5;
 const MAJORITY: &str = "Check that a majority of the metadata voters are running and can reach each other.";
@@ -105,7 +101,7 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
         let effect =
             format!("Topics and brokers cannot be changed, and partitions will become unavailable: {why}.");
         return vec![
-            HealthFinding::warning("NoMetadataLeader", title, effect, MAJORITY)
+            HealthFinding::warning(FindingKind::NoMetadataLeader, title, effect, MAJORITY)
                 .error(why)
                 .of_broker(standing.broker_id),
         ];
@@ -117,7 +113,7 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
             "Topics cannot be changed, and partition leaders cannot be elected.",
         );
         found.push(
-            HealthFinding::warning("NoMetadataLeader", title.to_owned(), effect, MAJORITY)
+            HealthFinding::warning(FindingKind::NoMetadataLeader, title.to_owned(), effect, MAJORITY)
                 .error("there is no metadata leader".to_owned()),
         );
     }
@@ -138,22 +134,22 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
 fn troubled_broker(id: u32, Trouble { kind, message }: &Trouble) -> HealthFinding {
     let (name, state, action) = match kind {
         TroubleKind::DamagedData => (
-            DAMAGED_DATA,
+            FindingKind::DamagedData,
             "has damaged data",
             "check its disk. If this stays, its log says why the repair fails. If the other replicas are \
              intact and in sync, restart this broker on an empty data directory",
         ),
         TroubleKind::MessageIdsFull => (
-            "MessageIdsFull",
+            FindingKind::MessageIdsFull,
             "has no room for message ids",
             "shorten message.id.window.ms of busy topics, or spread their partitions over more brokers",
         ),
         TroubleKind::DiskFull => (
-            "DiskFillsUp",
+            FindingKind::DiskFillsUp,
             "is low on disk space",
             "delete or trim a topic, reduce retention, or enlarge the disk",
         ),
-        TroubleKind::Unknown => ("BrokerTrouble", "reports a problem", message.advice()),
+        TroubleKind::Unknown => (FindingKind::BrokerTrouble, "reports a problem", message.advice()),
     };
     let action = if action.is_empty() {
         "check its log"
@@ -179,7 +175,7 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
             };
             let action = "Restart the broker. If it exits immediately, check the last line of its log. If it is \
                  running, check its network. If it will not return, run `tidelog cluster decommission`.";
-            HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action)
+            HealthFinding::warning(FindingKind::BrokerDown, format!("Broker {id} is down"), effect, action)
                 .error(format!("broker {id} is down"))
                 .of_broker(id)
         });
@@ -189,7 +185,7 @@ fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFi
             "Start it with the same cluster.voters as the other brokers.",
         );
         HealthFinding::warning(
-            "BrokerDown",
+            FindingKind::BrokerDown,
             format!("Broker {id} has not joined yet"),
             effect,
             action,
@@ -207,21 +203,21 @@ fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFindin
     };
     let kinds = [
         (
-            PARTITIONS_OFFLINE,
+            FindingKind::PartitionsOffline,
             cluster.offline,
             "offline",
             "no leader",
             "These partitions cannot be read or written.",
         ),
         (
-            UNDER_MIN_ISR,
+            FindingKind::UnderMinIsr,
             cluster.under_min_isr,
             "under min.insync.replicas",
             "too few replicas in sync",
             "Produce requests are rejected to protect acknowledged records.",
         ),
         (
-            "UnderReplicated",
+            FindingKind::UnderReplicated,
             cluster.under_replicated,
             "under-replicated",
             "a replica that is not in sync",
@@ -251,7 +247,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
             let title = format!("The disk of broker {id} is slow");
             found.push(
                 HealthFinding::warning(
-                    "DiskSick",
+                    FindingKind::DiskSick,
                     title,
                     effect,
                     "Check the disk, and whether other processes are using it.",
@@ -269,7 +265,7 @@ fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<Health
             let effect = sentence(&standing.unready_reasons.join("; "));
             found.push(
                 HealthFinding::warning(
-                    "BrokerDown",
+                    FindingKind::BrokerDown,
                     format!("Broker {id} is not ready"),
                     effect,
                     "Wait, or check its log.",
@@ -298,15 +294,21 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             under_min_isr: count @ 1..,
             ..
         } => format!("{} cannot be written.", partitions(*count)),
-        _ if findings.iter().any(|finding| finding.name == TRANSACTION_HANGS) => {
+        _ if findings
+            .iter()
+            .any(|finding| finding.name == FindingKind::TransactionHangs) =>
+        {
             "A hanging transaction holds up readers.".to_owned()
-        }
-        _ if findings.iter().any(|finding| finding.name == DAMAGED_DATA) => {
-            "A broker has damaged data.".to_owned()
         }
         _ if findings
             .iter()
-            .any(|finding| finding.name == LISTENER_MISSING && finding.severity == Severity::Error) =>
+            .any(|finding| finding.name == FindingKind::DamagedData) =>
+        {
+            "A broker has damaged data.".to_owned()
+        }
+        _ if findings.iter().any(|finding| {
+            finding.name == FindingKind::ListenerMissing && finding.severity == Severity::Error
+        }) =>
         {
             "A broker is missing a listener, so some clients cannot reach it.".to_owned()
         }
@@ -478,7 +480,10 @@ pub(crate) mod tests {
             "no room for message ids (9 of 9 are taken)",
             "shorten it",
         );
-        assert_eq!((found.name, found.severity), ("MessageIdsFull", Severity::Error));
+        assert_eq!(
+            (found.name, found.severity),
+            (FindingKind::MessageIdsFull, Severity::Error)
+        );
         assert_eq!(found.effect, "No room for message ids (9 of 9 are taken).");
     }
 

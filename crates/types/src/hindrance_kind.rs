@@ -59,6 +59,22 @@ impl HindranceKind {
         }
     }
 
+    /// Returns the advice that tools show apart, if a message of this kind ends with it. The
+    /// client's released `Hindrance` has no field in which advice could travel.
+    pub const fn usual_advice(self) -> &'static str {
+        match self {
+            Self::TopicDeleted => "restore it to continue",
+            Self::NoLeader | Self::Unreadable => "check the cluster's health",
+            Self::LockLimit => "acknowledge records sooner, or raise share.partition.max.record.locks",
+            Self::ListFull => {
+                "add workers, redrive or discard the dead records, or wait for the delayed ones"
+            }
+            Self::NoOwner => "check who reads that topic, and run `tidelog queue take-over`",
+            Self::Unavailable => "retry, and check the cluster's health",
+            Self::DeadLettersStuck | Self::DeadLettersUnread | Self::OpenTransaction | Self::Throttled => "",
+        }
+    }
+
     /// Returns `None` for a kind that only newer brokers know.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)

@@ -7,11 +7,13 @@ pub use options::QueueOptions;
 use tidelog_client::{Hindrance, RecordPosition};
 use tidelog_types::HindranceKind;
 
-/// Returns the code of a hindrance as a finding, and the words that follow the queue's name.
-pub fn condition(hindrance: &Hindrance) -> (&'static str, &'static str) {
+use crate::FindingKind;
+
+/// Returns the kind of a hindrance as a finding, and the words that follow the queue's name.
+pub fn condition(hindrance: &Hindrance) -> (FindingKind, &'static str) {
     match HindranceKind::from_name(&hindrance.kind) {
-        Some(HindranceKind::DeadLettersUnread) => ("DeadLettersUnread", "has unread dead letters"),
-        Some(HindranceKind::NoOwner) => ("QueueWithoutOwner", "has no owner"),
+        Some(HindranceKind::DeadLettersUnread) => (FindingKind::DeadLettersUnread, "has unread dead letters"),
+        Some(HindranceKind::NoOwner) => (FindingKind::QueueWithoutOwner, "has no owner"),
         Some(
             HindranceKind::TopicDeleted
             | HindranceKind::NoLeader
@@ -23,7 +25,7 @@ pub fn condition(hindrance: &Hindrance) -> (&'static str, &'static str) {
             | HindranceKind::Throttled
             | HindranceKind::Unavailable,
         )
-        | None => ("QueueHeldUp", "is held up"),
+        | None => (FindingKind::QueueHeldUp, "is held up"),
     }
 }
 

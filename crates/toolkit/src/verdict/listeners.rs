@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tidelog_client::{Admin, ClusterDescription};
 
-use super::{Figures, HealthFinding, LISTENER_MISSING, Severity};
+use super::{Figures, HealthFinding, Severity};
+use crate::FindingKind;
 
 /// Timeout for asking one broker.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,6 +85,6 @@ fn missing(broker: u32, listener: &str, is_used: bool) -> HealthFinding {
         severity,
         broker: Some(broker),
         brief: format!("broker {broker} lacks {listener} (all brokers need the same listener names)"),
-        ..HealthFinding::warning(LISTENER_MISSING, title, effect, action)
+        ..HealthFinding::warning(FindingKind::ListenerMissing, title, effect, action)
     }
 }

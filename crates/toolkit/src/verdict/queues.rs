@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt;
-use tidelog_client::{Admin, QueueSummary};
+use tidelog_client::{Admin, Hindrance, QueueSummary};
 use tidelog_types::HindranceKind;
+use tidelog_types::advice::{Explanation, HasAdvice};
 
 use super::{HealthFinding, sentence};
+use crate::FindingKind;
 use crate::units::rough_duration;
 
 /// The first feature level that has queues.
@@ -78,14 +80,20 @@ fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
         .as_ref()
         .filter(|it| it.kind != HindranceKind::OpenTransaction.name())?;
     let (name, message) = (&queue.name, &hindrance.message);
-    let (effect, action) = (message.split_once("; ")).unwrap_or((message, "look at the queue's partitions"));
+    let text = explanation(hindrance);
     let (code, state) = crate::queue::condition(hindrance);
     let title = format!("Queue \"{name}\" {state}");
     Some(HealthFinding {
         brief: format!("queue \"{name}\" {state}: {message}"),
         queue: Some(name.clone()),
-        ..HealthFinding::warning(code, title, sentence(effect), sentence(action))
+        ..HealthFinding::warning(code, title, sentence(&text.fact()), sentence(text.advice()))
     })
+}
+
+fn explanation(hindrance: &Hindrance) -> Explanation {
+    let advice = HindranceKind::from_name(&hindrance.kind).map_or("", HindranceKind::usual_advice);
+    Explanation::from_whole(hindrance.message.clone(), advice)
+        .or_advice("look at the queue and its partitions")
 }
 
 fn long_hold(queue: &QueueSummary, age_ms: i64) -> HealthFinding {
@@ -98,6 +106,26 @@ fn long_hold(queue: &QueueSummary, age_ms: i64) -> HealthFinding {
     HealthFinding {
         brief: format!("queue \"{name}\" holds back retention: {effect}; {action}"),
         queue: Some(name.clone()),
-        ..HealthFinding::warning("QueueHoldsRetention", title, sentence(&effect), sentence(action))
+        ..HealthFinding::warning(
+            FindingKind::QueueHoldsRetention,
+            title,
+            sentence(&effect),
+            sentence(action),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hindrance_keeps_name_with_semicolon() {
+        let fact = "group a; b cannot be read";
+        let kind = HindranceKind::NoLeader;
+        for message in [fact.to_owned(), format!("{fact}; {}", kind.usual_advice())] {
+            let kind = kind.name().to_owned();
+            assert_eq!(explanation(&Hindrance { kind, message }).fact(), fact);
+        }
     }
 }

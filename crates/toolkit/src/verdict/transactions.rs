@@ -5,7 +5,8 @@ use std::time::Duration;
 use tidelog_client::{Admin, ClusterDescription, ErrorKind, HangingTransaction, QueueSummary};
 use tidelog_types::Printable;
 
-use super::{HealthFinding, MAX_NAMES, TRANSACTION_HANGS, first_names, sentence};
+use super::{HealthFinding, MAX_NAMES, first_names, sentence};
+use crate::FindingKind;
 
 /// The first feature level that has transactions.
 const FEATURE_LEVEL: u32 = 4;
@@ -39,7 +40,7 @@ pub async fn findings(admin: &Admin, cluster: &ClusterDescription) -> Vec<Health
         let brief = format!("{}; {action}", title.to_lowercase());
         found.push(
             HealthFinding::warning(
-                TRANSACTION_HANGS,
+                FindingKind::TransactionHangs,
                 title,
                 "Only the first are named here.",
                 sentence(action),
@@ -65,15 +66,20 @@ fn hangs(hanging: &HangingTransaction, queues: &[QueueSummary]) -> HealthFinding
     );
     let action = format!("abort its records there with `tidelog transaction abort --hanging {partition}`");
     let title = format!("A transaction hangs in {partition}");
-    HealthFinding::warning(TRANSACTION_HANGS, title, sentence(&effect), sentence(&action))
-        .error(format!("a transaction hangs in {partition} ({effect}; {action})"))
+    HealthFinding::warning(
+        FindingKind::TransactionHangs,
+        title,
+        sentence(&effect),
+        sentence(&action),
+    )
+    .error(format!("a transaction hangs in {partition} ({effect}; {action})"))
 }
 
 fn not_checked(why: &str) -> HealthFinding {
     HealthFinding {
         brief: format!("the transactions were not checked: {why}"),
         ..HealthFinding::warning(
-            "TransactionsNotChecked",
+            FindingKind::TransactionsNotChecked,
             "The transactions were not checked".to_owned(),
             sentence(why),
             "If this lasts, run `tidelog transaction list --hanging`.",

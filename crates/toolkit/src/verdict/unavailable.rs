@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tidelog_client::{Admin, ClusterDescription, UnavailablePartition};
 
-use super::{HealthFinding, PARTITIONS_OFFLINE, UNDER_MIN_ISR, first_names};
+use super::{HealthFinding, first_names};
+use crate::FindingKind;
 
 /// Time that the cluster gets to name them.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,11 +25,12 @@ pub fn add_names(
     cluster: &ClusterDescription,
     listed: &[UnavailablePartition],
 ) {
-    for finding in findings {
-        let (offline, total) = match finding.name {
-            PARTITIONS_OFFLINE => (true, cluster.offline),
-            UNDER_MIN_ISR => (false, cluster.under_min_isr),
-            _ => continue,
+    for (kind, offline, total) in [
+        (FindingKind::PartitionsOffline, true, cluster.offline),
+        (FindingKind::UnderMinIsr, false, cluster.under_min_isr),
+    ] {
+        let Some(finding) = findings.iter_mut().find(|finding| finding.name == kind) else {
+            continue;
         };
         let own = listed.iter().filter(|one| one.offline == offline);
         let names = own.map(|one| format!("{}-{}", one.topic, one.partition));

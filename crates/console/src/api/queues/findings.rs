@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use tidelog_client::{ErrorKind, QueueSummary};
+use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::units::rough_duration;
 use tidelog_toolkit::verdict::{HealthFinding, counted, queues};
 use tokio::time::timeout;
@@ -30,7 +31,7 @@ pub(in crate::api) async fn findings(session: &Session) -> Vec<HealthFinding> {
         Ok(Ok(found)) => found,
         Ok(Err(error)) if error.kind() == ErrorKind::Unsupported => Vec::new(),
         _ => vec![HealthFinding::warning(
-            "QueuesNotChecked",
+            FindingKind::QueuesNotChecked,
             "The queues were not checked".to_owned(),
             "The brokers did not list them in time, so their problems are missing here.",
             "Open the screen Queues, which shows the reason.",
@@ -59,7 +60,7 @@ fn backlog(queue: &QueueSummary, now_ms: i64) -> Option<HealthFinding> {
     (available > 0 && queue.worker_count == 0 && age_ms >= NOTABLE_AGE_MS).then(|| HealthFinding {
         queue: Some(queue.name.clone()),
         ..HealthFinding::warning(
-            "QueueWithoutWorkers",
+            FindingKind::QueueWithoutWorkers,
             format!("Queue {} has a backlog and no workers", queue.name),
             format!(
                 "It has {} available, and its oldest is {} old.",
@@ -76,7 +77,7 @@ fn dead_letters(queue: &QueueSummary) -> Option<HealthFinding> {
     (dead > 0).then(|| HealthFinding {
         queue: Some(queue.name.clone()),
         ..HealthFinding::warning(
-            "QueueHasDeadLetters",
+            FindingKind::QueueHasDeadLetters,
             format!("Queue {} has {}", queue.name, counted(dead, "dead letter")),
             "Dead letters are not delivered again until they are redriven.",
             "Read their reasons on the queue's page, and redrive or discard them.",

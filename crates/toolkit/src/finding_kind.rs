@@ -1,0 +1,31 @@
+//! The kinds of finding about a cluster's health.
+
+use serde::Serialize;
+
+/// The kind of a finding. The HTTP API shows these names, so they must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum FindingKind {
+    NoMetadataLeader,
+    BrokerDown,
+    BrokerTrouble,
+    DamagedData,
+    DiskFillsUp,
+    DiskSick,
+    MessageIdsFull,
+    ListenerMissing,
+    PartitionsOffline,
+    UnderMinIsr,
+    UnderReplicated,
+    GroupBeyondEnd,
+    GroupFallsBehind,
+    GroupLostRecords,
+    DeadLettersUnread,
+    QueueHasDeadLetters,
+    QueueHeldUp,
+    QueueHoldsRetention,
+    QueueWithoutOwner,
+    QueueWithoutWorkers,
+    QueuesNotChecked,
+    TransactionHangs,
+    TransactionsNotChecked,
+}
