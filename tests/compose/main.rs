@@ -9,7 +9,6 @@
 mod secure;
 
 use std::ffi::OsString;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -17,7 +16,7 @@ use tidelog_client::{Client, NewTopic, OffsetReset, Record};
 use tidelog_tests::compose::{BOOTSTRAP, Compose, SERVICES};
 use tidelog_tests::documented::Document;
 use tidelog_tests::scenario::in_sync;
-use tidelog_tests::wait;
+use tidelog_tests::{checkout, wait};
 
 const TOPIC: &str = "orders";
 /// Timeout for each step. The test checks that a step happens, not how fast.
@@ -63,7 +62,7 @@ async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
     compose.wait_healthy(&["tidelog-2"], TIMEOUT).await?;
     in_sync(&client, TOPIC, 3, TIMEOUT).await?;
 
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = checkout::root();
     let upgrade = Document::read_marked(&root, "docs/operations.md", "sh compose")?;
     let printed = tokio::task::block_in_place(|| compose.shell(&root, &upgrade.script()))?;
     ensure!(printed.matches("healthy").count() == 3, "{printed}");

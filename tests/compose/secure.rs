@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use tidelog_client::ErrorKind;
+use tidelog_tests::checkout;
 use tidelog_tests::documented::Document;
 
 use super::*;
@@ -89,7 +90,7 @@ fn follow_the_page(compose: &Compose, folder: &Path) -> Result<String> {
         mkfifo keyboard
         script -qec 'docker-compose -f deploy/secure/compose.yml run --rm admin user password billing > billing.password' /dev/null <> keyboard
     ";
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = checkout::root();
     std::os::unix::fs::symlink(root.join("deploy"), folder.join("deploy"))?;
     let page = Document::read_marked(&root, "docs/security.md", "sh compose")?;
     let output = compose.shell(folder, &(page.script() + AFTERWARDS))?;

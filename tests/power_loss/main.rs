@@ -23,7 +23,7 @@ use tempfile::TempDir;
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::scenario::in_sync;
-use tidelog_tests::wait;
+use tidelog_tests::{checkout, wait};
 use tokio::task::JoinHandle;
 
 const TOPIC: &str = "ledger";
@@ -66,9 +66,7 @@ impl Shim {
 }
 
 fn compile(flags: &[&str], source: &str, to: &Path, libraries: &[&str]) -> Result<()> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("power_loss")
-        .join(source);
+    let source = checkout::path("tests/power_loss").join(source);
     let output = Command::new("cc")
         .args(["-O2", "-Wall", "-Wextra", "-Werror"])
         .args(flags)

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::cluster::binary;
-use crate::wait;
+use crate::{checkout, wait};
 
 /// The services of brokers 1, 2 and 3.
 pub const SERVICES: [&str; 3] = ["tidelog-1", "tidelog-2", "tidelog-3"];
@@ -48,7 +48,7 @@ impl Compose {
         Ok(Self {
             _ports: ports,
             program: program()?,
-            file: Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file),
+            file: checkout::path(file),
             project: format!("tidelog-test-{}", std::process::id()),
             image: image.to_owned(),
         })

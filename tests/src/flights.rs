@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use flate2::read::MultiGzDecoder;
 
+use crate::checkout;
+
 /// One departure: a line of the table, and the key it is produced with.
 #[derive(Debug, Clone)]
 pub struct Flight {
@@ -21,7 +23,7 @@ const TAIL_NUMBER: usize = 11;
 
 /// Returns the path of the first week's table, which is in the repository.
 pub fn week_file() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("data/flights-week.csv")
+    checkout::path("tests/data/flights-week.csv")
 }
 
 /// Reads all departures from a table, skipping its header.

@@ -1,5 +1,6 @@
 //! Shared code of the whole-cluster tests, the demo and the measurements.
 //!
+//! - [`checkout`]: the files of the checkout under test
 //! - [`cluster`]: brokers as real processes, to be killed, paused and restarted
 //! - [`compose`]: brokers as the containers of the shipped compose file
 //! - [`disks`]: hanging or slow disks; [`clocks`]: wrong wall clocks; both use libraries that
@@ -25,6 +26,7 @@
 //! - [`torture`]: a load and a nemesis, verified by the history checker
 //! - [`wait`]: conditions with a deadline
 
+pub mod checkout;
 pub mod clocks;
 pub mod cluster;
 pub mod compose;

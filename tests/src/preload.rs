@@ -5,9 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::checkout;
+
 /// Compiles a source of this crate into a library in `folder`, for `LD_PRELOAD`.
 pub(crate) fn compiled(source: &str, folder: &Path) -> Result<PathBuf> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
+    let source = checkout::path("tests").join(source);
     let library = folder.join("preloaded.so");
     let output = Command::new("cc")
         .args(["-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"])

@@ -5,14 +5,16 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::checkout;
+
 /// Returns the folder of the programs that speak gRPC.
 pub fn programs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/python")
+    checkout::path("tests/clients/python")
 }
 
 /// Returns the folder of the program that runs Kafka's client libraries.
 pub fn kafka_programs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kafka")
+    checkout::path("tests/clients/kafka")
 }
 
 /// Returns the folder in which this package's programs keep their environments. `cargo xtask`

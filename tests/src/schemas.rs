@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::program::{Program, stderr};
-use crate::python;
+use crate::{checkout, python};
 
 /// The flags that give a broker the registry's listener on any free port.
 pub const LISTEN: [&str; 2] = ["--registry-listen", "127.0.0.1:0"];
@@ -18,13 +18,13 @@ const KINDS: [&str; 4] = ["avro", "protobuf", "json", "line"];
 
 /// Returns the folder with `order.avsc`, `order.proto` and `order.json`.
 pub fn examples() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/schemas")
+    checkout::path("examples/schemas")
 }
 
 /// Returns the folder of the programs. Each takes `URLS SCHEMAS PREFIX [RECORDS]`. Without records
 /// it prints the base64 of one for each kind of topic. It decodes records that are given in hex.
 pub fn programs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/schemas")
+    checkout::path("tests/clients/schemas")
 }
 
 /// Returns the registry's URLs, with commas between them. Each begins with `start`.

@@ -11,7 +11,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::cluster::Broker;
-use crate::python;
+use crate::{checkout, python};
 
 /// The flags that give a broker an SQS listener on any free port.
 pub const LISTEN: [&str; 2] = ["--sqs-listen", "127.0.0.1:0"];
@@ -21,7 +21,7 @@ pub const JSON: &str = "requirements.txt";
 pub const QUERY: &str = "requirements-query.txt";
 
 pub fn programs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sqs")
+    checkout::path("tests/clients/sqs")
 }
 
 /// Gives a broker an SQS listener on any free port, from its next start.

@@ -460,7 +460,7 @@ mod tests {
 
     #[test]
     fn every_pure_crate_has_pure_settings() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = crate::run::workspace_root();
         assert_eq!(
             without_pure_settings(&root).expect("settings"),
             Vec::<String>::new()

@@ -37,12 +37,12 @@ pub(crate) const FOR_DEMO: [&str; 4] = [
 /// The client's examples, which tests run as users do.
 const EXAMPLES: [&str; 3] = ["--examples", "--package", "tidelog-client"];
 
-/// Returns the workspace root. The runtime value from `cargo run` takes precedence, because a
-/// shared build folder may hold another checkout's xtask.
+/// Returns the workspace root. It is read at run time, because a shared build folder may hold
+/// another checkout's xtask. Without cargo, it is the working directory.
 pub(crate) fn workspace_root() -> PathBuf {
-    let here = std::env::var_os("CARGO_MANIFEST_DIR")
-        .map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
-    here.parent().map_or(here.clone(), Path::to_path_buf)
+    let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
+    let root = package.as_deref().and_then(Path::parent);
+    root.map_or_else(|| std::env::current_dir().unwrap_or_default(), Path::to_path_buf)
 }
 
 /// Returns cargo's target directory.

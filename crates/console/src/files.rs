@@ -41,11 +41,13 @@ pub(crate) fn routes() -> Router {
         .route("/ui/{version}/{file}", get(async |uri: Uri| file(&uri)))
 }
 
-/// A debug build reads the file anew, so that a change needs only a reload.
+/// Under `cargo run`, a debug build reads the file each time, so that a change needs only a reload.
 fn text(name: &str) -> Option<Cow<'static, str>> {
     let (_, embedded) = FILES.iter().find(|(known, _)| *known == name)?;
     #[cfg(debug_assertions)]
-    if let Ok(text) = std::fs::read_to_string(format!("{}/page/{name}", env!("CARGO_MANIFEST_DIR"))) {
+    if let Ok(package) = std::env::var("CARGO_MANIFEST_DIR")
+        && let Ok(text) = std::fs::read_to_string(format!("{package}/../console/page/{name}"))
+    {
         return Some(text.into());
     }
     Some((*embedded).into())
@@ -158,7 +160,7 @@ mod tests {
 
     #[test]
     fn every_file_of_the_page_is_served() {
-        for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/page")).unwrap() {
+        for entry in std::fs::read_dir("page").unwrap() {
             let name = entry.unwrap().file_name();
             assert!(text(name.to_str().unwrap()).is_some(), "{name:?}");
         }

@@ -107,9 +107,7 @@ mod tests {
     fn no_bytes_make_a_reader_panic() {
         let mut seeds = Vec::new();
         for folder in ["ours", "python"] {
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
-                .join("tests/fixtures")
-                .join(folder);
+            let folder = Path::new("tests/fixtures").join(folder);
             for file in std::fs::read_dir(folder).unwrap() {
                 seeds.push(std::fs::read(file.unwrap().path()).unwrap());
             }

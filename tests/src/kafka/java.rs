@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::checkout;
+
 /// JVM options for a quick start and little CPU. They lower throughput: do not measure with them.
 pub const QUICK: &[&str] = &["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"];
 
@@ -96,7 +98,7 @@ impl ClassPath {
 
 /// Returns the folder of the pom, which pins the versions.
 pub fn programs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/java")
+    checkout::path("tests/clients/java")
 }
 
 fn pom() -> PathBuf {

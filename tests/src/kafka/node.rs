@@ -1,8 +1,10 @@
 //! Our scripts for Kafka's Node clients, installed beside the packages that they import.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
+
+use crate::checkout;
 
 use super::sources;
 
@@ -17,7 +19,7 @@ pub async fn install(source: &str, folder: PathBuf) -> Result<PathBuf> {
     std::fs::create_dir_all(&folder)?;
     let one_at_a_time = std::fs::File::create(folder.with_extension("lock"))?;
     one_at_a_time.lock()?;
-    for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(source))? {
+    for entry in std::fs::read_dir(checkout::path("tests").join(source))? {
         let entry = entry?;
         if entry.file_type()?.is_file() {
             // Another test may be running the script, so it is replaced in one step.

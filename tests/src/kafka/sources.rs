@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::python;
+use crate::{checkout, python};
 
 /// The version of `rdkafka-sys` whose archive has librdkafka 2.12.1.
 const RDKAFKA_SYS: &str = "4.10.0+2.12.1";
@@ -26,7 +26,7 @@ pub fn folder() -> Result<PathBuf> {
 /// Builds a program of `clients/go` in a copy of its module, because Go adds the indirect
 /// dependencies to the module's files.
 pub async fn go_program(name: &str) -> Result<PathBuf> {
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
+    let module = checkout::path("tests/clients/go");
     let (folder, file) = (folder()?.join(format!("go-{name}")), format!("{name}.go"));
     std::fs::create_dir_all(&folder)?;
     std::fs::copy(module.join("go.mod"), folder.join("go.mod"))?;

@@ -17,6 +17,7 @@ pub use inventory::{Inventory, StoredTopic, topic};
 pub use level_4::ClientSecrets;
 pub use write::{PASSWORD, READER, write};
 
+use crate::checkout;
 use crate::cluster::{Cluster, Layout};
 
 /// Number of brokers of a stored cluster.
@@ -40,7 +41,7 @@ pub struct Manifest {
 
 /// Returns the path of a revision's archive.
 pub fn archive(revision: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("data/releases/{revision}.tar.gz"))
+    checkout::path(format!("tests/data/releases/{revision}.tar.gz"))
 }
 
 /// Lays out a cluster on the data that a revision stored, without starting it.

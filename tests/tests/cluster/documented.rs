@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tidelog_tests::cluster::binary;
 use tidelog_tests::documented::Document;
 use tidelog_tests::program::examples;
-use tidelog_tests::{ports, python};
+use tidelog_tests::{checkout, ports, python};
 
 /// The documents, in the order in which a newcomer reads them.
 const DOCUMENTS: &[&str] = &[
@@ -84,7 +84,7 @@ const PORTS: [u16; 21] = [
 
 #[test]
 fn documented_commands_work_in_order() -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
+    let root = checkout::root();
     let _held = ports::documented()?;
     for name in DOCUMENTS {
         free_ports()?;
@@ -96,7 +96,7 @@ fn documented_commands_work_in_order() -> Result<()> {
 
 #[test]
 fn every_page_with_commands_is_run() -> Result<()> {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let docs = checkout::path("docs");
     for file in std::fs::read_dir(docs)? {
         let file = file?;
         let name = format!("docs/{}", file.file_name().display());
@@ -111,7 +111,7 @@ fn every_page_with_commands_is_run() -> Result<()> {
 
 #[test]
 fn readme_program_matches_example() -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = checkout::root();
     let page = std::fs::read_to_string(root.join("docs/rust-client.md"))?;
     let example = std::fs::read_to_string(root.join("crates/client/examples/worker.rs"))?;
     let program = example.find("use std").map(|begin| &example[begin..]);

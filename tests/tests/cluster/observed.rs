@@ -11,12 +11,12 @@ use serde_json::Value;
 use tidelog_client::{NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::secure::{self, ADMIN};
-use tidelog_tests::{ports, wait};
+use tidelog_tests::{checkout, ports, wait};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 fn deployed(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
+    checkout::path("deploy").join(path)
 }
 
 /// Returns a program of Debian's package. It is only unpacked, because installing starts a server.

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_tests::cluster::Cluster;
-use tidelog_tests::python;
+use tidelog_tests::{checkout, python};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_records_round_trip() -> Result<()> {
@@ -33,7 +33,7 @@ async fn run_client(program: &str) -> Result<String> {
     let cluster = Cluster::start(3).await?;
     let output = Command::new(interpreter)
         .arg(python::programs().join(program))
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto"))
+        .arg(checkout::path("proto"))
         .arg(cluster.brokers()[0].client_address())
         .output()
         .context("running the Python client")?;

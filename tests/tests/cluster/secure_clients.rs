@@ -9,7 +9,7 @@ use futures::future::join_all;
 use tidelog_tests::cluster::binary;
 use tidelog_tests::kafka::login::{Errors, Site, USER};
 use tidelog_tests::program::stderr;
-use tidelog_tests::{python, secure, sqs};
+use tidelog_tests::{checkout, python, secure, sqs};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -63,7 +63,7 @@ async fn python_logs_in_over_grpc() -> Result<()> {
     let round_trip = async |certs: &Path, login: &[(&str, &str)]| {
         Command::new(environment.join("bin/python"))
             .arg(python::programs().join("roundtrip.py"))
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto"))
+            .arg(checkout::path("proto"))
             .arg(site.cluster.brokers()[0].client_address())
             .env("TIDELOG_CERTS", certs)
             .envs(login.iter().copied())

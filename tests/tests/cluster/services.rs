@@ -13,7 +13,7 @@ use tidelog_client::{Client, NewTopic, Producer, Record};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::program::Program;
-use tidelog_tests::{kafka, python, wait};
+use tidelog_tests::{checkout, kafka, python, wait};
 use tokio::process::Child;
 
 /// Timeout for each step of a service, which may start slowly on a busy machine.
@@ -25,7 +25,7 @@ const MAX_DEAD_LETTER_BYTES: usize = 1_020_000;
 const JVM_TERMINATED: i32 = 143;
 
 fn examples() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples")
+    checkout::path("examples")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -73,7 +73,6 @@ fn version_includes_git_revision_if_known() {
     assert!(version.starts_with(release), "{version}");
     let known = std::process::Command::new("git")
         .args(["ls-files", "--error-unmatch", "build.rs"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .is_ok_and(|output| output.status.success());
     let revision = version[release.len()..].trim().trim_matches(['(', ')']);

@@ -181,9 +181,7 @@ fn owned(batch: &Batch) -> Vec<Content> {
 }
 
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/fixtures")
-        .join(name)
+    Path::new("tests/fixtures").join(name)
 }
 
 fn read(folder: &str, name: &str) -> Bytes {

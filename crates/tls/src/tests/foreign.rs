@@ -207,7 +207,7 @@ fn foreign_files_are_refused_with_their_cause() {
     );
     let with = |chain: &[&Pair], key: &KeyPair| folder(&root.pem, &pems(chain), key.serialize_pem());
     let fixture = |name: &str| {
-        let file = format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));
+        let file = format!("fixtures/{name}");
         std::fs::read_to_string(file).unwrap()
     };
     let made = |name| {

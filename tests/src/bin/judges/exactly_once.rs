@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::kafka;
 use tidelog_tests::kafka::java::ClassPath;
 use tidelog_tests::python::scratch;
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::{checkout, kafka};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -197,7 +197,7 @@ impl Framework {
             Self::Copier | Self::Streams => jvm::class_path()?,
             Self::Flink => {
                 let (project, scratch) = (
-                    Path::new(env!("CARGO_MANIFEST_DIR")).join("judges/flink"),
+                    checkout::path("tests/judges/flink"),
                     std::path::absolute(scratch()?)?,
                 );
                 ClassPath::of_project(&project.join("pom.xml"), &scratch.join("jars-flink"))?

@@ -10,7 +10,7 @@ use serde_json::json;
 use tidelog_tests::kafka::apache::{ApacheKafka, Options};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::python::scratch;
-use tidelog_tests::wait;
+use tidelog_tests::{checkout, wait};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{interval, timeout};
@@ -158,5 +158,5 @@ pub(crate) fn read(path: &str) -> Result<String> {
 }
 
 fn place(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+    checkout::path("tests").join(path)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use tidelog_tests::{kafka, python};
+use tidelog_tests::{checkout, kafka, python};
 use tokio::process::Command;
 
 use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
@@ -17,7 +17,7 @@ const SERVICE: &str = include_str!("../../../judges/kafka-python/service.py");
 
 pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     let listed = list::read(LIST, only)?;
-    let requirements = Path::new(env!("CARGO_MANIFEST_DIR")).join("judges/kafka-python/requirements.txt");
+    let requirements = checkout::path("tests/judges/kafka-python/requirements.txt");
     std::fs::create_dir_all(folder)?;
     let python = python::environment(folder, &requirements)?.join("bin/python");
     let sources = fetched(folder, &python).await?;

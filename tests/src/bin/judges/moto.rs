@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::{python, sqs};
+use tidelog_tests::{checkout, python, sqs};
 use tokio::process::Command;
 
 use crate::by_name::{self, Suite};
@@ -19,7 +19,7 @@ const FILES: [&str; 2] = ["test_sqs.py", "test_sqs_message_attributes.py"];
 
 pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     let listed = list::read(LIST, only)?;
-    let requirements = Path::new(env!("CARGO_MANIFEST_DIR")).join("judges/moto/requirements.txt");
+    let requirements = checkout::path("tests/judges/moto/requirements.txt");
     let python = python::environment(folder, &requirements)?.join("bin/python");
     let sources = fetched(folder, &python).await?;
     check_all_are_listed(&sources.join("tests/test_sqs"))?;

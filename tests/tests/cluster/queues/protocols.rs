@@ -8,7 +8,7 @@ use tidelog_client::{Client, NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::kafka::java::{self, ClassPath};
 use tidelog_tests::program::stderr;
-use tidelog_tests::{kafka, python};
+use tidelog_tests::{checkout, kafka, python};
 use tokio::process::Command;
 
 use super::{TIMEOUT, connect, within};
@@ -55,7 +55,7 @@ async fn workers_of_every_protocol_share_a_queue_beside_a_group() -> Result<()> 
     ]);
     let mut in_python = Command::new(environment.join("bin/python"));
     in_python.arg(python::programs().join("worker.py"));
-    in_python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto"));
+    in_python.arg(checkout::path("proto"));
     in_python.arg(cluster.brokers()[1].client_address());
     let http = cluster.brokers()[2].http_address();
     let (java, python, curl, rust) = tokio::try_join!(

@@ -11,7 +11,7 @@ use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::program::examples;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::torture::copiers::{Copiers, INPUT, Library};
-use tidelog_tests::{kafka, wait};
+use tidelog_tests::{checkout, kafka, wait};
 use tokio_util::sync::CancellationToken;
 
 use super::{TIMEOUT, becomes, create, read, record};
@@ -27,10 +27,7 @@ async fn serve(brokers: u32) -> Result<(Cluster, Client)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn documented_programs_write_one_invoice_for_each_order() -> Result<()> {
-    let (root, scratch) = (
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(".."),
-        Path::new(env!("CARGO_TARGET_TMPDIR")),
-    );
+    let (root, scratch) = (checkout::root(), Path::new(env!("CARGO_TARGET_TMPDIR")));
     let (page, project) = (
         std::fs::read_to_string(root.join("docs/transactions.md"))?,
         root.join("examples/java"),

@@ -1,11 +1,11 @@
 //! The client libraries, and the probe program of each in `tests/clients`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use tidelog_tests::kafka::java::{self, ClassPath};
 use tidelog_tests::kafka::{node, sources};
-use tidelog_tests::python;
+use tidelog_tests::{checkout, python};
 use tokio::process::Command;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -65,7 +65,7 @@ impl Library {
 /// Builds the Go probe in a copy of its module, because Go adds the indirect dependencies to the
 /// module's files.
 async fn go_probe() -> Result<PathBuf> {
-    let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
+    let module = checkout::path("tests/clients/go");
     let folder = sources::folder()?.join("go-probe");
     std::fs::create_dir_all(&folder)?;
     for file in ["go.mod", "probe.go"] {

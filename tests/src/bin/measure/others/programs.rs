@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use tidelog_tests::checkout;
 use tidelog_tests::kafka::sources;
 use tokio::sync::OnceCell;
 
@@ -45,7 +46,7 @@ pub(crate) async fn peers_load() -> Result<&'static Path> {
 /// Builds in a copy of the module, because Go adds the indirect dependencies to the module's files.
 async fn build_load(module: &str) -> Result<PathBuf> {
     let folder = empty_folder(&format!("{module}-load"))?;
-    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(module))? {
+    for file in std::fs::read_dir(checkout::path("tests/clients").join(module))? {
         let file = file?;
         std::fs::copy(file.path(), folder.join(file.file_name()))?;
     }
