@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+const ROOT: &str = "../../proto";
 /// Messages that hold a secret. `src/secrets.rs` gives them a debug text without their fields.
 const WITH_SECRETS: [&str; 4] = [
     ".tidelog.v1.UserPassword",
@@ -11,8 +12,9 @@ const WITH_SECRETS: [&str; 4] = [
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
-    println!("cargo:rerun-if-changed={}", root.display());
+    // Cargo remembers this path. An absolute one could name another checkout.
+    println!("cargo:rerun-if-changed={ROOT}");
+    let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join(ROOT);
 
     let mut files = Vec::new();
     collect(&root, &mut files)?;

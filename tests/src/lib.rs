@@ -1,4 +1,4 @@
-//! Shared code of the whole-cluster tests, the demo and the measurements.
+//! Shared code of the whole-cluster tests, the demo and the package `proving`.
 //!
 //! - [`checkout`]: the files of the checkout under test
 //! - [`cluster`]: brokers as real processes, to be killed, paused and restarted
@@ -23,22 +23,20 @@
 //! - [`scenario`]: loads and readers that several tests share
 //! - [`migration`]: makes an open cluster secure under load
 //! - [`secure`]: clusters with certificates and users
-//! - [`torture`]: a load and a nemesis, verified by the history checker
-//! - [`wait`]: conditions with a deadline
+//! - [`copiers`]: programs that copy numbers in transactions
+//! - [`wait`]: conditions with a deadline; [`retry`]: calls that outlast faults
 
 pub mod checkout;
 pub mod clocks;
 pub mod cluster;
 pub mod compose;
+pub mod copiers;
 pub mod disks;
 pub mod documented;
 pub mod flights;
-#[cfg(feature = "full")]
 pub mod floods;
-#[cfg(feature = "full")]
 pub mod group;
 pub mod http2;
-#[cfg(feature = "full")]
 pub mod kafka;
 pub mod ledger;
 pub mod links;
@@ -47,17 +45,14 @@ mod preload;
 pub mod program;
 pub mod python;
 pub mod replicas;
+pub mod retry;
 pub mod scenario;
-#[cfg(feature = "full")]
 pub mod schemas;
 pub mod secure;
 pub mod small_disk;
 pub mod sqs;
-#[cfg(feature = "full")]
 pub mod stored;
 pub mod streams;
-#[cfg(feature = "full")]
-pub mod torture;
 pub mod wait;
 
 pub use tidelog_ports as ports;

@@ -1,8 +1,6 @@
 //! Programs that use a cluster through SQS's clients.
 
-#[cfg(feature = "full")]
 pub mod client;
-#[cfg(feature = "full")]
 mod request;
 
 use std::path::{Path, PathBuf};

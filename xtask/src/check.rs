@@ -5,7 +5,7 @@ use clap::Args;
 
 use crate::prerequisites;
 use crate::run::{FOR_DEMO, cargo};
-use crate::{cycles, deny, languages, layering, messages, numbers, places, prose, sizes, texts};
+use crate::{cycles, deny, features, languages, layering, messages, numbers, places, prose, sizes, texts};
 
 #[derive(Args)]
 pub(crate) struct CheckArgs {
@@ -21,6 +21,7 @@ pub(crate) struct CheckArgs {
 pub(crate) fn check(args: &CheckArgs) -> Result<()> {
     step("format", || cargo(&["fmt", "--all", "--check"], &[]))?;
     step("layering", layering::check)?;
+    step("features of tests", features::check)?;
     step("import cycles", cycles::check)?;
     step("file sizes", sizes::check)?;
     step("comments and pages", prose::check)?;

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Binaries, Profile, run};
+use crate::run::{Binaries, run};
 
 #[derive(Args)]
 pub(crate) struct ImageArgs {
@@ -38,7 +38,7 @@ pub(crate) fn image(args: &ImageArgs) -> Result<()> {
         );
     }
     prerequisites::for_build()?;
-    let built = Binaries::product(Profile::Release)?;
+    let built = Binaries::product()?;
     make(&built, &args.tag)
 }
 

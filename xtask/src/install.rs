@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Binaries, Profile, absolute};
+use crate::run::{Binaries, absolute};
 
 #[derive(Args)]
 pub(crate) struct InstallArgs {
@@ -21,9 +21,9 @@ pub(crate) struct InstallArgs {
 pub(crate) fn install(args: &InstallArgs) -> Result<()> {
     prerequisites::for_build()?;
     let built = if args.unoptimised {
-        Binaries::for_tests()?
+        Binaries::unoptimised(&[])?
     } else {
-        Binaries::product(Profile::Release)?
+        Binaries::product()?
     };
     let folder = match &args.to {
         Some(folder) => folder.clone(),

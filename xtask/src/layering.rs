@@ -221,9 +221,14 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "ports",
         ],
     ),
+    ("tidelog-tests", &["types", "client", "history", "tls", "ports"]),
     (
-        "tidelog-tests",
-        &["types", "record", "proto", "client", "history", "tls", "ports"],
+        "tidelog-proving",
+        &["types", "proto", "client", "history", "tls", "tests"],
+    ),
+    (
+        "tidelog-features",
+        &["broker", "broker-server", "client", "console", "log", "tests"],
     ),
     ("tidelog-xtask", &[]),
 ];

@@ -6,6 +6,7 @@
 mod check;
 mod cycles;
 mod deny;
+mod features;
 mod image;
 mod install;
 mod languages;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Binaries, Profile, absolute, build_folder, output_of, run};
+use crate::run::{Binaries, absolute, build_folder, output_of, run};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Files that both packages contain besides the program, with their paths in the `.deb`.
@@ -31,7 +31,7 @@ pub(crate) fn package(args: &PackageArgs) -> Result<()> {
         "dpkg-deb is missing: make packages on Debian or Ubuntu, or install dpkg"
     );
     prerequisites::for_build()?;
-    let built = Binaries::product(Profile::Release)?;
+    let built = Binaries::product()?;
     let folder = args.to.clone().unwrap_or_else(|| build_folder().join("packages"));
     for package in make(&built, &folder)? {
         println!("{}", package.display());

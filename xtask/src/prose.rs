@@ -17,6 +17,7 @@ const MIN_WORDS: usize = 3;
 const HELP: &[&str] = &[
     "crates/cli/src",
     "crates/sim/src/main.rs",
+    "proving/src/bin",
     "tests/src/bin",
     "xtask",
 ];

@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::run::{Binaries, DemoArgs, Profile, absolute, build_folder, cargo_command, demo, run};
-use crate::{check, prerequisites, releases, testing};
+use crate::run::{Binaries, DemoArgs, absolute, build_folder, cargo_command, demo, run};
+use crate::{check, features, prerequisites, releases, testing};
 
 /// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
 const SEEDS: &str = "0..1000";
@@ -122,7 +122,7 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
 /// cgroup v1.
 fn helm_chart() -> Result<()> {
     prerequisites::for_kubernetes()?;
-    let built = Binaries::product(Profile::Release)?;
+    let built = Binaries::product()?;
     let mut test = Command::new("deploy/helm/test/run.sh");
     test.arg(built.binary("tidelog")?)
         .arg(build_folder().join("kubernetes"));
@@ -131,9 +131,9 @@ fn helm_chart() -> Result<()> {
 
 /// Runs the long form of a cluster test, which an environment variable selects.
 fn long_test(name: &str, (variable, value): (&str, &str)) -> Result<()> {
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&[])?;
     let mut test = cargo_command();
-    test.args(["test", "--locked", "--package", "tidelog-tests"])
+    test.args(["test", "--locked", "--package=tidelog-tests", features::OF_TESTS])
         .args(["--test", "cluster", name, "--", "--nocapture"])
         .env("TIDELOG_BIN", built.binary("tidelog")?)
         .env(variable, value);
@@ -145,7 +145,7 @@ pub(crate) fn torture(args: &TortureArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
     prerequisites::for_java()?;
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&["--bin=torture"])?;
     let mut torture = built.harness("torture")?;
     torture.args(["--minutes", &args.minutes]).args(&args.rest);
     run(torture, "the torture")
@@ -156,7 +156,7 @@ pub(crate) fn judges(args: &JudgesArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
     prerequisites::for_judges()?;
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&["--bin=judges"])?;
     let mut judges = built.harness("judges")?;
     judges.args(&args.rest);
     run(judges, "the judges")
@@ -165,7 +165,7 @@ pub(crate) fn judges(args: &JudgesArgs) -> Result<()> {
 /// `cargo xtask upgrade`.
 pub(crate) fn upgrade(args: &UpgradeArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&["--bin=upgrade"])?;
     let mut upgrade = built.harness("upgrade")?;
     if let Some(program) = &args.from {
         upgrade.arg("--from").arg(program);

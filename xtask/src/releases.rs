@@ -22,7 +22,7 @@ pub(crate) struct PinArgs {
 pub(crate) fn pin(args: &PinArgs) -> Result<()> {
     prerequisites::for_build()?;
     let program = program(&args.revision)?;
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&["--bin=pin"])?;
     let mut pin = built.harness("pin")?;
     pin.arg(&args.revision).arg(program);
     run(pin, "storing a cluster")

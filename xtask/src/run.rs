@@ -12,30 +12,9 @@ use crate::{prerequisites, progress};
 
 /// Notice about the duration of a first build. The README states it too.
 const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 30 CPU minutes";
-/// Cargo arguments for the programs that tests run. The features match those of the workspace's
-/// tests, so that nothing is compiled twice.
-const FOR_TESTS: [&str; 10] = [
-    "--package",
-    "tidelog",
-    "--package",
-    "tidelog-broker",
-    "--package",
-    "tidelog-tests",
-    "--package",
-    "tidelog-log",
-    "--features",
-    "tidelog-log/conformance,tidelog-broker/testing",
-];
-/// Cargo arguments that select the demo, with the dependencies and features of the program alone.
-/// It can therefore share the build of `cargo build --release`.
-pub(crate) const FOR_DEMO: [&str; 4] = [
-    "--package=tidelog",
-    "--package=tidelog-tests",
-    "--no-default-features",
-    "--bin=demo",
-];
-/// The client's examples, which tests run as users do.
-const EXAMPLES: [&str; 3] = ["--examples", "--package", "tidelog-client"];
+/// Cargo arguments that select the demo. With the program beside it, nearly all of its dependencies
+/// have the features of `cargo build --release`, and are not compiled again.
+pub(crate) const FOR_DEMO: [&str; 3] = ["--package=tidelog", "--package=tidelog-tests", "--bin=demo"];
 
 /// Returns the workspace root. It is read at run time, because a shared build folder may hold
 /// another checkout's xtask. Without cargo, it is the working directory.
@@ -104,10 +83,11 @@ pub(crate) fn absolute(path: &str) -> std::io::Result<PathBuf> {
 pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
     prerequisites::for_build()?;
     let built = if args.unoptimised {
-        Binaries::for_tests()?
+        Binaries::unoptimised(&["--bin=demo"])?
     } else {
-        Profile::Release.announce();
-        Binaries::build_programs(&[&FOR_DEMO[..], &["--bin=tidelog", "--release"]].concat())?
+        let built = Binaries::product()?;
+        built.add_programs(&[&FOR_DEMO[..], &["--release"]].concat())?;
+        built
     };
     eprintln!("demo: {} s of load, a minute in all", args.seconds);
     let seconds = args.seconds.to_string();
@@ -145,37 +125,10 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
 /// `cargo xtask full-year`.
 pub(crate) fn full_year(args: &FullYearArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&["--bin=full-year"])?;
     let mut year = built.harness("full-year")?;
     year.arg(&args.file).args(&args.rest);
     run(year, "the full-year run")
-}
-
-#[derive(Clone, Copy)]
-pub(crate) enum Profile {
-    /// The profile for tests.
-    Dev,
-    /// The profile of the program that is installed, shipped and measured.
-    Release,
-}
-
-impl Profile {
-    /// Returns the profile's name in cargo.
-    fn name(self) -> &'static str {
-        match self {
-            Self::Dev => "dev",
-            Self::Release => "release",
-        }
-    }
-
-    /// Prints the profile and the duration of a first build.
-    pub(crate) fn announce(self) {
-        let name = match self {
-            Self::Dev => "the dev profile, for tests",
-            Self::Release => "release, as `cargo build --release` does",
-        };
-        eprintln!("building tidelog ({name}); {FIRST_BUILD}");
-    }
 }
 
 /// Private copies of the built programs. Another checkout may overwrite a shared build folder while
@@ -185,31 +138,31 @@ pub(crate) struct Binaries {
 }
 
 impl Binaries {
-    /// Builds the product, the whole harness and the client's examples, for tests. Without the
-    /// examples, dependencies would get other features, and everything would be compiled twice.
-    pub(crate) fn for_tests() -> Result<Self> {
-        Profile::Dev.announce();
-        Self::build_programs(&[&["--bins"], &FOR_TESTS[..], &EXAMPLES[..]].concat())
+    /// Builds the product as tests run it, and more targets of the workspace, such as `--bin=pin`.
+    pub(crate) fn unoptimised(targets: &[&str]) -> Result<Self> {
+        Self::build_programs(&[&["--workspace", "--bin=tidelog"], targets].concat())
     }
 
-    /// Builds the product as it is shipped, and one program of the harness.
+    /// Builds the product as it is shipped, and one program of `proving`.
     pub(crate) fn measured_by(program: &str) -> Result<Self> {
-        let profile = Profile::Release;
-        let built = Self::product(profile)?;
+        let built = Self::product()?;
         eprintln!("building the program that runs it: {program}");
-        let harness = ["--bin", program, "--package", "tidelog-tests"];
-        // It makes some of the load, so it is optimised, unlike the demo in the same package.
-        let optimised = ["--config", "profile.release.package.tidelog-tests.opt-level=3"];
-        built.add_programs(&[&harness[..], &optimised, &["--profile", profile.name()]].concat())?;
+        // It makes some of the load, so the harness is optimised, unlike for the demo.
+        built.add_programs(&[
+            "--release",
+            "--config=profile.release.package.tidelog-tests.opt-level=3",
+            "--package=tidelog-proving",
+            "--bin",
+            program,
+        ])?;
         Ok(built)
     }
 
-    /// Builds only the product. For [`Profile::Release`] this equals `cargo build --release`, so
-    /// the two share their build artifacts. If other packages were built too, dependencies would
-    /// get their features and be recompiled.
-    pub(crate) fn product(profile: Profile) -> Result<Self> {
-        profile.announce();
-        Self::build_programs(&["--bins", "--package", "tidelog", "--profile", profile.name()])
+    /// Builds only the product, as `cargo build --release` does. If other packages were built too,
+    /// dependencies would get their features.
+    pub(crate) fn product() -> Result<Self> {
+        eprintln!("building tidelog, as `cargo build --release` does; {FIRST_BUILD}");
+        Self::build_programs(&["--bins", "--package=tidelog", "--release"])
     }
 
     /// Builds the programs that these `cargo build` arguments select.

@@ -93,7 +93,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         Runner::best()
     };
 
-    let built = Binaries::for_tests()?;
+    let built = Binaries::unoptimised(&["--examples"])?;
     let mut tests = runner.command();
     match &reached {
         Some(crates) => tests.args(crates.iter().flat_map(|name| ["--package", name])),

@@ -1,5 +1,5 @@
 // The probe of `cargo xtask measure kills` for franz-go, sarama and kafka-go.
-// tests/src/bin/measure/kills/probe.rs describes its arguments and output.
+// proving/src/bin/measure/kills/probe.rs describes its arguments and output.
 package main
 
 import (

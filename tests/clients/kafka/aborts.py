@@ -1,4 +1,4 @@
-"""Python's part in the judge of aborts. tests/src/bin/judges/aborts/programs.rs describes it.
+"""Python's part in the judge of aborts. proving/src/bin/judges/aborts/programs.rs describes it.
 
 Each function imports its library, because the environment of kafka-python 2 has no other.
 """

@@ -1,4 +1,4 @@
-"""Copies numbers in transactions with librdkafka, as tests/src/torture/copiers describes.
+"""Copies numbers in transactions with librdkafka, as tests/src/copiers describes.
 
     python copier.py BROKERS INPUT OUTPUT TRANSACTIONAL_ID
 

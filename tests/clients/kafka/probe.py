@@ -1,6 +1,6 @@
 """The probe of `cargo xtask measure kills` for librdkafka, kafka-python and aiokafka.
 
-tests/src/bin/measure/kills/probe.rs describes its arguments and output.
+proving/src/bin/measure/kills/probe.rs describes its arguments and output.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-// Node's part in the judge of aborts. tests/src/bin/judges/aborts/programs.rs describes it.
+// Node's part in the judge of aborts. proving/src/bin/judges/aborts/programs.rs describes it.
 
 import { createInterface } from 'node:readline';
 

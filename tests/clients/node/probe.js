@@ -1,5 +1,5 @@
 // The probe of `cargo xtask measure kills` for kafkajs and @platformatic/kafka.
-// tests/src/bin/measure/kills/probe.rs describes its arguments and output.
+// proving/src/bin/measure/kills/probe.rs describes its arguments and output.
 
 import { setTimeout } from 'node:timers/promises'
 

@@ -1,5 +1,5 @@
 // The load that `cargo xtask measure peers` makes with librdkafka and with the clients of NATS and
-// of RabbitMQ's streams. tests/src/bin/measure/peers/own_client.rs makes the same with Tidelog's.
+// of RabbitMQ's streams. proving/src/bin/measure/peers/own_client.rs makes the same with Tidelog's.
 //
 //	load --client NAME --servers A,B,C --log NAME --seconds N [--senders N] [--window N]
 //

@@ -1,5 +1,5 @@
 // The load that `cargo xtask measure queue` puts on Kafka, RabbitMQ and NATS. Tidelog gets the same
-// load from tests/src/bin/measure/queue/tidelog.rs.
+// load from proving/src/bin/measure/queue/tidelog.rs.
 //
 //	load -system NAME -servers A,B,C -queue NAME [FLAGS] fill|work|lone
 //

@@ -1,8 +1,7 @@
 //! A raw Kafka protocol client that sends any request in any version, and a group [`member`] that
-//! uses one of Kafka's own libraries. [`java`] fetches Apache Kafka's jars, and [`apache`] starts
-//! an Apache Kafka cluster. [`login`] has the logins that all libraries try at a secure cluster.
+//! uses one of Kafka's own libraries. [`java`] fetches Apache Kafka's jars. [`login`] has the
+//! logins that all libraries try at a secure cluster.
 
-pub mod apache;
 pub mod java;
 pub mod login;
 pub mod member;

@@ -1,4 +1,4 @@
-// Go's part in the judge of aborts. tests/src/bin/judges/aborts/programs.rs describes it.
+// Go's part in the judge of aborts. proving/src/bin/judges/aborts/programs.rs describes it.
 package main
 
 import (

@@ -13,7 +13,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Copies numbers in transactions, as tests/src/torture/copiers describes. Any error ends it.
+ * Copies numbers in transactions, as tests/src/copiers describes. Any error ends it.
  *
  * <p>Arguments: brokers, input topic, output topic (also the group), transactional id.
  */

@@ -7,7 +7,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * The probe of {@code cargo xtask measure kills} for Kafka's Java client.
- * tests/src/bin/measure/kills/probe.rs describes its arguments and output.
+ * proving/src/bin/measure/kills/probe.rs describes its arguments and output.
  */
 public record Probe(Producer<String, String> producer, String topic, int partition, long pauseMs)
         implements Runnable {

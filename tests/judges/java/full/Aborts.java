@@ -18,7 +18,7 @@ import org.apache.kafka.streams.processor.api.ContextualProcessor;
 import org.apache.kafka.streams.processor.api.ProcessorSupplier;
 import org.apache.kafka.streams.processor.api.Record;
 
-/** Java's part in the judge of aborts. tests/src/bin/judges/aborts/programs.rs describes it. */
+/** Java's part in the judge of aborts. proving/src/bin/judges/aborts/programs.rs describes it. */
 public final class Aborts {
   private static final int TIMEOUT_MS = 15_000;
   private static final Scanner INPUT = new Scanner(System.in, StandardCharsets.UTF_8);

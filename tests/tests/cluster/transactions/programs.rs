@@ -7,10 +7,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use tidelog_client::Client;
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::copiers::{Copiers, INPUT, Library};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::program::examples;
 use tidelog_tests::scenario::in_sync;
-use tidelog_tests::torture::copiers::{Copiers, INPUT, Library};
 use tidelog_tests::{checkout, kafka, wait};
 use tokio_util::sync::CancellationToken;
 

@@ -1,0 +1,153 @@
+//! Runs compatibility suites ("judges"), which others wrote for Kafka's brokers or for SQS, against
+//! three Tidelog brokers. They define the behaviour that clients expect. Run by `cargo xtask
+//! judges`.
+//!
+//! Each judge has a list in `tests/judges` that states which of its tests must pass, and why the
+//! others are skipped.
+
+mod aborts;
+mod by_name;
+mod crates;
+mod exactly_once;
+mod franz_go;
+mod java;
+mod jvm;
+mod kafka_python;
+mod kafka_tools;
+mod mirror_maker;
+mod moto;
+mod node;
+mod security;
+mod serializers;
+mod sqs_clients;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use clap::{Parser, ValueEnum};
+use tidelog_proving::suites::librdkafka;
+use tidelog_tests::kafka::sources;
+
+/// The judges of `--short`, each with the name prefixes of its tests.
+const SHORT: [(Judge, &[&str]); 2] = [
+    (
+        Judge::Java,
+        &["producer/", "classic/", "consumer/", "admin/", "share/"],
+    ),
+    (Judge::Node, &["producers_", "group_reset_"]),
+];
+
+#[derive(Parser)]
+struct Args {
+    /// The suites to run; all by default
+    #[arg(value_enum)]
+    judges: Vec<Judge>,
+    /// Only tests whose names begin with this; repeatable
+    #[arg(long, value_name = "NAME")]
+    only: Vec<String>,
+    /// Run a selection of tests that is cheap enough for every change
+    #[arg(long, conflicts_with_all = ["judges", "only"])]
+    short: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Judge {
+    /// The C client, on which those of Python, Go, Node and .NET are built
+    Librdkafka,
+    /// The share consumer of a newer librdkafka
+    LibrdkafkaShare,
+    /// The Rust client that is built on librdkafka
+    Rdkafka,
+    /// A Rust client that implements the protocol itself
+    Rskafka,
+    /// A Python client that implements the protocol itself
+    KafkaPython,
+    /// A Go client, also with connections that break at random
+    FranzGo,
+    /// Our scripts for kafkajs and @platformatic/kafka
+    Node,
+    /// Our Java programs, whose outcomes are compared with those on Apache Kafka
+    Java,
+    /// 108 commands of Kafka's own tools; always all of them
+    KafkaTools,
+    /// A move from Apache Kafka, as docs/moving-from-kafka.md describes it
+    MirrorMaker,
+    /// Kafka's copier, Streams and Flink copy records exactly once, while they and brokers die
+    ExactlyOnce,
+    /// Every library reads past aborts and sleeps past a timeout, at Tidelog and at Apache Kafka
+    Aborts,
+    /// Logins of Java, franz-go, sarama and kafkajs; users, ACLs and quotas by Kafka's tools
+    Security,
+    /// Confluent's serializers for Python and JavaScript, and franz-go's registry client
+    Serializers,
+    /// boto3, awscli, Celery, sqs-consumer, Go's SDK and Spring Cloud AWS, while brokers are killed
+    SqsClients,
+    /// The SQS tests of moto, a mock of AWS
+    Moto,
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    tidelog_tests::report(run().await)
+}
+
+async fn run() -> Result<()> {
+    let args = Args::parse();
+    let folder = sources::folder()?;
+    let mut failed = Vec::new();
+    for (judge, only) in args.chosen() {
+        if let Err(error) = judge.run(&folder, &only, args.short).await {
+            let name = judge.name();
+            eprintln!("{name} failed: {error:#}");
+            failed.push(name);
+        }
+    }
+    ensure!(failed.is_empty(), "these judges failed: {}", failed.join(", "));
+    Ok(())
+}
+
+impl Args {
+    /// Returns the judges to run, each with its `--only` prefixes.
+    fn chosen(&self) -> Vec<(Judge, Vec<String>)> {
+        if self.short {
+            let owned = |only: &[&str]| only.iter().map(ToString::to_string).collect();
+            return SHORT.map(|(judge, only)| (judge, owned(only))).into();
+        }
+        let judges = if self.judges.is_empty() {
+            Judge::value_variants()
+        } else {
+            &self.judges
+        };
+        judges.iter().map(|judge| (*judge, self.only.clone())).collect()
+    }
+}
+
+impl Judge {
+    async fn run(self, folder: &Path, only: &[String], is_short: bool) -> Result<()> {
+        match self {
+            Self::Librdkafka => librdkafka::judge(only).await,
+            Self::LibrdkafkaShare => librdkafka::judge_share_consumer(only).await,
+            Self::Rdkafka => crates::RDKAFKA.judge(folder, only).await,
+            Self::Rskafka => crates::RSKAFKA.judge(folder, only).await,
+            Self::KafkaPython => kafka_python::judge(folder, only).await,
+            Self::FranzGo => franz_go::judge(folder, only).await,
+            Self::Node => node::judge(folder, only).await,
+            Self::Java if is_short => java::judge_by_record(folder, only).await,
+            Self::Java => java::judge(folder, only).await,
+            Self::KafkaTools => kafka_tools::judge(folder).await,
+            Self::MirrorMaker => mirror_maker::judge(folder).await,
+            Self::ExactlyOnce => exactly_once::judge(only).await,
+            Self::Aborts => aborts::judge(folder, only).await,
+            Self::Security => security::judge(folder, only).await,
+            Self::Serializers => serializers::judge(folder, only).await,
+            Self::SqsClients => sqs_clients::judge(folder, only).await,
+            Self::Moto => moto::judge(folder, only).await,
+        }
+    }
+
+    fn name(self) -> String {
+        let value = self.to_possible_value().expect("no judge is skipped");
+        value.get_name().to_owned()
+    }
+}

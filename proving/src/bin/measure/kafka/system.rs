@@ -1,0 +1,111 @@
+//! A three-broker cluster of either system, and the Kafka requests that are sent to both.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
+use tidelog_proving::apache::{ApacheKafka, Options};
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::kafka::java::ClassPath;
+use tidelog_tests::kafka::{self, KafkaClient};
+use tidelog_tests::wait;
+
+use super::probe;
+use crate::process;
+
+pub(super) const REPLICAS: u32 = 3;
+/// Heap and collector as `kafka-server-start.sh` sets them.
+const JVM: &[&str] = &[
+    "-Xmx1G",
+    "-Xms1G",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+];
+
+pub(crate) enum System {
+    Tidelog(Cluster),
+    Kafka(ApacheKafka),
+}
+
+impl System {
+    /// Starts the brokers of another `tidelog` program, or by default of this build.
+    pub(crate) async fn tidelog(program: Option<&Path>) -> Result<Self> {
+        let mut cluster = Cluster::prepare(REPLICAS, false, &[])?;
+        (1..=REPLICAS).for_each(|id| cluster.broker(id).run_program(program));
+        (1..=REPLICAS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
+        cluster.start_all()?;
+        cluster.wait_ready(READY).await?;
+        Ok(Self::Tidelog(cluster))
+    }
+
+    /// Starts Apache Kafka with these lines added to each node's properties.
+    pub(crate) async fn kafka(jars: &ClassPath, properties: &[&str]) -> Result<Self> {
+        let options = Options {
+            nodes: REPLICAS,
+            properties,
+            listeners: &[],
+            jvm: JVM,
+        };
+        Ok(Self::Kafka(ApacheKafka::start(jars, options).await?))
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Tidelog(_) => "Tidelog",
+            Self::Kafka(_) => "Kafka",
+        }
+    }
+
+    /// Returns the Tidelog cluster, or `None` for Kafka.
+    pub(crate) fn cluster(&self) -> Option<&Cluster> {
+        match self {
+            Self::Tidelog(cluster) => Some(cluster),
+            Self::Kafka(_) => None,
+        }
+    }
+
+    pub(crate) fn bootstrap(&self) -> Result<String> {
+        match self {
+            Self::Tidelog(cluster) => kafka::addresses(cluster),
+            Self::Kafka(kafka) => Ok(kafka.bootstrap()),
+        }
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        match self {
+            Self::Tidelog(cluster) => process::pids(cluster),
+            Self::Kafka(kafka) => kafka.pids(),
+        }
+    }
+
+    /// Creates a topic, and returns once every broker reports a leader for each partition.
+    pub(crate) async fn create_topic(&self, name: &str, partitions: u32) -> Result<()> {
+        let two_in_sync = CreatableTopicConfig::default()
+            .with_name("min.insync.replicas".into())
+            .with_value(Some("2".into()));
+        let topic = CreatableTopic::default()
+            .with_name(TopicName(name.to_owned().into()))
+            .with_num_partitions(partitions.cast_signed())
+            .with_replication_factor(REPLICAS as i16)
+            .with_configs(vec![two_in_sync]);
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(30_000);
+        let bootstrap = self.bootstrap()?;
+        let brokers: Vec<&str> = bootstrap.split(',').collect();
+        let answer = KafkaClient::connect(brokers[0]).await?.call(5, &request).await?;
+        ensure!(
+            answer.topics.iter().all(|topic| topic.error_code == 0),
+            "{answer:?}"
+        );
+        for broker in brokers {
+            wait::until("the topic to be served", READY, async || {
+                probe::leaders(broker, name).await
+            })
+            .await?;
+        }
+        Ok(())
+    }
+}

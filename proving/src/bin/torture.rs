@@ -1,0 +1,130 @@
+//! Runs three brokers under load with a nemesis that injects faults, for minutes. Run by `cargo
+//! xtask torture`.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use clap::Parser;
+use tidelog_proving::torture::nemesis::Fault;
+use tidelog_proving::torture::security::Security;
+use tidelog_proving::torture::{self, ByKind, Kind, Plan, Report};
+
+#[derive(Parser)]
+struct Args {
+    /// Duration of the faults in minutes; settling takes additional time
+    #[arg(long, default_value_t = 3.0, value_parser = minutes)]
+    minutes: f64,
+    /// Seed for choosing the faults; random by default. It does not replay a run
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Leave the brokers' data and logs where they are
+    #[arg(long)]
+    keep: bool,
+    /// Only this kind of fault
+    #[arg(long, value_enum)]
+    only: Option<Fault>,
+    /// The brokers' security
+    #[arg(long, value_enum, default_value = "open")]
+    security: Security,
+}
+
+fn minutes(text: &str) -> Result<f64, String> {
+    text.parse()
+        .ok()
+        .filter(|minutes| (0.1..=24.0 * 60.0).contains(minutes))
+        .ok_or_else(|| "not a number of minutes from 0.1 to 1440".to_owned())
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let code = tidelog_tests::report(run().await);
+    if code != ExitCode::SUCCESS {
+        // The runtime's end would wait for tasks that still retry at brokers that have stopped.
+        std::process::exit(1);
+    }
+    code
+}
+
+async fn run() -> Result<()> {
+    let args = Args::parse();
+    let seed = args.seed.unwrap_or_else(rand::random);
+    println!(
+        "torture for {} minute(s), faults drawn from seed {seed}",
+        args.minutes
+    );
+    let began = Instant::now();
+    let report = torture::run(Plan {
+        faults_for: Duration::from_secs_f64(args.minutes * 60.0),
+        seed,
+        keep: args.keep,
+        only: args.only,
+        security: args.security,
+    })
+    .await?;
+    print(&report, began.elapsed());
+    Ok(())
+}
+
+fn print(report: &Report, took: Duration) {
+    println!("no invariant was violated in {:.0} s", took.as_secs_f64());
+    println!("  faults               {}", by_kind(&report.faults));
+    println!("  events checked       {}", report.events);
+    println!("  acknowledged         {}", by_client(&report.acknowledged));
+    println!("  fate unknown         {}", report.unknown);
+    println!("  handed to the group  {}", by_client(&report.delivered));
+    let queue = report.queue;
+    println!(
+        "  handed to workers    {}, dead letters {}",
+        queue.deliveries, queue.dead_letters
+    );
+    for (name, counts) in &report.ordered {
+        println!(
+            "  {name:20} stored {}, sends repeated {}, handed to workers {}",
+            counts.stored, counts.repeated_sends, counts.deliveries
+        );
+    }
+    println!(
+        "  redriven through SQS {} of {} orders, and a group found none twice",
+        report.redrives.redriven, report.redrives.orders
+    );
+    println!(
+        "{} schemas kept their ids, and their topic stored no bad record",
+        report.schemas
+    );
+    for counts in &report.copies {
+        let name = format!("copied by {}", counts.library);
+        println!(
+            "  {name:20} {}, each once, by {} instances",
+            counts.copied, counts.instances
+        );
+    }
+    println!("  with keys, compacted {}", report.keyed);
+    println!("  changes of a topic   {}", by_kind(&report.changes));
+    if !report.security_changes.is_empty() {
+        println!("  changes of security  {}", by_kind(&report.security_changes));
+    }
+    println!(
+        "  slowest to acknowledge again after healing  {:.2} s",
+        report.slowest_recovery.as_secs_f64()
+    );
+    println!("  batches compared     {}", report.batches_compared);
+}
+
+fn by_client(counts: &ByKind) -> String {
+    let named = counts.iter().map(|(kind, count)| match kind {
+        Kind::Tidelog => ("by Tidelog's client", *count),
+        Kind::Librdkafka => ("by librdkafka", *count),
+    });
+    by_kind(&named.collect::<Vec<_>>())
+}
+
+/// Formats the total count, followed by the count of each kind.
+fn by_kind(counts: &[(&str, usize)]) -> String {
+    let total: usize = counts.iter().map(|(_, count)| count).sum();
+    let kinds: Vec<_> = counts
+        .iter()
+        .map(|(name, count)| format!("{name} {count}"))
+        .collect();
+    format!("{total} ({})", kinds.join(", "))
+}

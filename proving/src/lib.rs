@@ -1,0 +1,9 @@
+//! Shared code of the long proofs and the measurements. `cargo xtask` runs their programs.
+//!
+//! - [`apache`]: an Apache Kafka cluster to compare with
+//! - [`suites`]: the test suites of Kafka's clients
+//! - [`torture`]: a load and a nemesis, verified by the history checker
+
+pub mod apache;
+pub mod suites;
+pub mod torture;

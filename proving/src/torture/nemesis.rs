@@ -1,0 +1,467 @@
+//! Injects one fault after another into the brokers. Each is healed before the next, though a few
+//! kinds combine two faults.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rustix::process::Signal;
+use tidelog_client::Client;
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::disks::SlowDisks;
+use tidelog_tests::links::{Direction, Links};
+use tidelog_tests::small_disk::SmallDisk;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::BROKERS;
+use super::changes::Pause;
+use super::log_files::{self, Harm};
+use super::reshape;
+use super::rollback::Rollback;
+use super::security::Security;
+use super::senders::Recovery;
+use super::thief::Thief;
+
+/// Duration of a fault in milliseconds, from below a broker's session timeout (6 s) to well above
+/// it.
+const FAULT_MS: std::ops::Range<u64> = 300..12_000;
+/// Duration of the calm after a fault, in milliseconds.
+const CALM_MS: std::ops::Range<u64> = 500..5_000;
+/// Time from the choice of voters to a kill, in milliseconds. The change falls into it.
+const VOTER_CHANGE_MS: std::ops::Range<u64> = 0..300;
+
+/// The id of the broker whose disk can be filled.
+const SMALL: u32 = 1;
+/// Size of that broker's in-memory disk. Only written data uses memory.
+const SMALL_DISK_MIB: u32 = 6 * 1024;
+/// That broker's disk reserve. With less free space it refuses clients' records. Below half of the
+/// reserve it stops replicating them, and with even less it refuses commits.
+const RESERVE_MIB: u64 = 512;
+/// The free space of a filled disk: enough for the broker to go on running.
+const LEFT_BYTES: std::ops::Range<u64> = 100 * MIB..500 * MIB;
+const MIB: u64 = 1024 * 1024;
+/// Extra delay of each sync on a slow disk.
+const SLOW_SYNC: Duration = Duration::from_millis(150);
+/// Time for which a thief finds a broker with old metadata.
+const OLD_METADATA: Duration = Duration::from_secs(4);
+
+/// Puts one broker's data on a disk that can be filled.
+pub fn give_a_small_disk(cluster: &mut Cluster) -> Result<SmallDisk> {
+    let broker = cluster.broker(SMALL);
+    broker.set_env("TIDELOG__BROKER__RESERVE", format!("{RESERVE_MIB}MiB"));
+    SmallDisk::mount(broker.data_dir(), SMALL_DISK_MIB)
+}
+
+/// One kind of fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub enum Fault {
+    /// SIGKILL of one broker.
+    Kill,
+    /// SIGKILL of two, a moment apart.
+    KillTwo,
+    /// SIGKILL of all of them at once.
+    KillAll,
+    /// SIGKILL of all, and the metadata leader comes back with older metadata.
+    RollBack,
+    /// SIGSTOP, then SIGCONT.
+    Pause,
+    /// A graceful stop.
+    Stop,
+    /// Cuts one direction between two brokers.
+    CutOneWay,
+    /// Cuts both directions between two brokers.
+    CutBothWays,
+    /// Cuts all traffic to and from one broker.
+    Isolate,
+    /// Cuts all traffic to one broker, which can still send.
+    Deafen,
+    /// Cuts every connection that others open to one broker; its own connections work.
+    CutInbound,
+    /// A pause of one broker while another is killed.
+    PauseAndKill,
+    /// Fills one broker's disk to a random point within its reserve.
+    FillDisk,
+    /// All syncs of one broker hang.
+    HangDisk,
+    /// Each sync of one broker is delayed.
+    SlowDisk,
+    /// A log file of one broker is deleted.
+    DeleteFile,
+    /// A log file of one broker is cut short.
+    CutFile,
+    /// The log files of one broker cannot be read.
+    UnreadableFile,
+    /// A pause of one broker. In a secure run, a credential is taken away meanwhile.
+    RevokeWhilePaused,
+    /// Likewise, with SIGKILL.
+    RevokeWhileDown,
+    /// A bit flips in the log files of each broker, at different records.
+    FlipBits,
+    /// SIGKILL of one broker while partitions move.
+    Move,
+    /// SIGKILL of one broker while the voters become one, and again while they become three.
+    ChangeVoters,
+    /// SIGKILL of one broker while one is removed from the cluster. That one returns empty.
+    Retire,
+}
+
+impl Fault {
+    const ALL: [(Self, u32); 24] = [
+        (Self::Kill, 5),
+        (Self::KillTwo, 2),
+        (Self::KillAll, 2),
+        (Self::RollBack, 3),
+        (Self::Pause, 4),
+        (Self::Stop, 2),
+        (Self::CutOneWay, 3),
+        (Self::CutBothWays, 3),
+        (Self::Isolate, 3),
+        (Self::Deafen, 2),
+        (Self::CutInbound, 4),
+        (Self::PauseAndKill, 2),
+        (Self::FillDisk, 3),
+        (Self::HangDisk, 3),
+        (Self::SlowDisk, 2),
+        (Self::DeleteFile, 2),
+        (Self::CutFile, 2),
+        (Self::UnreadableFile, 2),
+        (Self::RevokeWhilePaused, 2),
+        (Self::RevokeWhileDown, 2),
+        (Self::FlipBits, 2),
+        (Self::Move, 4),
+        (Self::ChangeVoters, 3),
+        (Self::Retire, 3),
+    ];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::KillTwo => "kill two",
+            Self::KillAll => "kill all",
+            Self::RollBack => "roll the metadata leader back",
+            Self::Pause => "pause",
+            Self::Stop => "stop in order",
+            Self::CutOneWay => "cut one way",
+            Self::CutBothWays => "cut both ways",
+            Self::Isolate => "isolate",
+            Self::Deafen => "deafen",
+            Self::CutInbound => "cut what others open",
+            Self::PauseAndKill => "pause and kill",
+            Self::FillDisk => "fill the disk",
+            Self::HangDisk => "hang the disk",
+            Self::SlowDisk => "slow the disk down",
+            Self::DeleteFile => "delete a log file",
+            Self::CutFile => "cut a log file short",
+            Self::UnreadableFile => "make log files unreadable",
+            Self::RevokeWhilePaused => "pause, and take a credential away",
+            Self::RevokeWhileDown => "kill, and take a credential away",
+            Self::FlipBits => "flip bits in log files",
+            Self::Move => "kill while partitions move",
+            Self::ChangeVoters => "kill while the voters change",
+            Self::Retire => "kill while a broker is removed",
+        }
+    }
+
+    /// Picks a fault by weight, but repeats none until each has been used once.
+    fn draw(injected: &BTreeMap<Self, usize>, random: &mut StdRng) -> Self {
+        let mut choices = Self::ALL.to_vec();
+        if injected.len() < choices.len() {
+            choices.retain(|(fault, _)| !injected.contains_key(fault));
+        }
+        let total: u32 = choices.iter().map(|(_, weight)| weight).sum();
+        let mut at = random.random_range(0..total);
+        for (fault, weight) in choices {
+            if at < weight {
+                return fault;
+            }
+            at -= weight;
+        }
+        Self::Kill
+    }
+}
+
+/// Injects faults into a cluster.
+pub struct Nemesis {
+    // Must be dropped before the cluster, which can remove its folders only after the unmount.
+    disk: SmallDisk,
+    cluster: Cluster,
+    links: Links,
+    recovery: Arc<Recovery>,
+    counts: BTreeMap<Fault, usize>,
+    syncs: SlowDisks,
+    security: Security,
+    topic_changes: Pause,
+}
+
+impl Nemesis {
+    /// Creates a nemesis for a cluster behind `links`. `disk` is one broker's small disk, and
+    /// `syncs` controls the syncs of all brokers.
+    pub fn new(
+        cluster: Cluster,
+        links: Links,
+        (disk, syncs): (SmallDisk, SlowDisks),
+        recovery: Arc<Recovery>,
+        security: Security,
+        topic_changes: Pause,
+    ) -> Self {
+        Self {
+            cluster,
+            links,
+            recovery,
+            counts: BTreeMap::new(),
+            disk,
+            syncs,
+            security,
+            topic_changes,
+        }
+    }
+
+    /// Injects one fault, heals it, and waits briefly. The fault is random unless `only` names it.
+    pub async fn inject(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
+        let fault = only.unwrap_or_else(|| Fault::draw(&self.counts, random));
+        *self.counts.entry(fault).or_default() += 1;
+        eprintln!("{:.0}: {}", jiff::Timestamp::now(), fault.name());
+        self.recovery.cancel();
+        let one = random.random_range(1..=BROKERS);
+        let other = 1 + (one + random.random_range(0..BROKERS - 1)) % BROKERS;
+        let away = Duration::from_millis(random.random_range(FAULT_MS));
+        let calm = Duration::from_millis(random.random_range(CALM_MS));
+        if fault == Fault::FillDisk {
+            self.disk.fill(random.random_range(LEFT_BYTES))?;
+        }
+        let rollback = match fault {
+            Fault::RollBack => Some(Rollback::prepare(&mut self.cluster, client).await?),
+            _ => None,
+        };
+        if matches!(fault, Fault::DeleteFile | Fault::CutFile | Fault::UnreadableFile) {
+            // A directory may be replaced only while the other replicas are whole.
+            log_files::wait_replicated(client).await?;
+        }
+        // No topic with three replicas can be created on two brokers.
+        let _paused = match fault {
+            Fault::Retire => Some(self.topic_changes.clone().lock_owned().await),
+            _ => None,
+        };
+        let retired = random.random_range(1..=BROKERS);
+        match fault {
+            Fault::Retire => reshape::retire(client, retired).await?,
+            Fault::FlipBits => log_files::flip_bits(&self.cluster, client, random).await?,
+            Fault::Move => reshape::move_away_and_back(client, random.random_range(1..=BROKERS)).await?,
+            Fault::ChangeVoters => {
+                reshape::choose_voters(client, &[random.random_range(1..=BROKERS)]).await?;
+                tokio::time::sleep(Duration::from_millis(random.random_range(VOTER_CHANGE_MS))).await;
+            }
+            _ => {}
+        }
+        let one = match fault {
+            Fault::UnreadableFile => {
+                log_files::make_unreadable(&mut self.cluster, &self.syncs, client).await?
+            }
+            _ => one,
+        };
+        let thief = match (fault, self.security) {
+            (Fault::RevokeWhilePaused | Fault::RevokeWhileDown, Security::Secure) => {
+                let numbers = (self.counts.values().sum(), self.counts[&fault] - 1);
+                Some(Thief::arrive(&self.cluster, client, one, numbers).await?)
+            }
+            _ => None,
+        };
+        self.begin(fault, (one, other), random).await?;
+        if let Some(rollback) = &rollback {
+            rollback.restore()?;
+        }
+        tokio::time::sleep(away).await;
+        self.security.choose_modes(&mut self.cluster, random);
+        self.mend_files(fault, one, client).await?;
+        if fault == Fault::Retire {
+            self.take_back(retired, one, client).await?;
+        }
+        let attack = match &thief {
+            Some(thief) => Some(self.wake_for(thief, one).await?),
+            None => None,
+        };
+        self.heal().await?;
+        if fault == Fault::ChangeVoters {
+            reshape::choose_voters(client, &(1..=BROKERS).collect::<Vec<_>>()).await?;
+            tokio::time::sleep(Duration::from_millis(random.random_range(VOTER_CHANGE_MS))).await;
+            self.cluster.broker(other).kill()?;
+            self.heal().await?;
+        }
+        self.recovery.start();
+        if matches!(fault, Fault::Move | Fault::ChangeVoters | Fault::Retire) {
+            reshape::wait_settled(client).await?;
+        }
+        drop(attack);
+        if let Some(thief) = thief {
+            thief.check().await?;
+        }
+        if let Some(rollback) = rollback {
+            rollback.check(client).await?;
+        }
+        tokio::time::sleep(calm).await;
+        Ok(())
+    }
+
+    async fn begin(&mut self, fault: Fault, (one, other): (u32, u32), random: &mut StdRng) -> Result<()> {
+        let all_except = |broker: u32| (1..=BROKERS).filter(move |id| *id != broker);
+        let to = |broker: u32| all_except(broker).map(move |id| -> Direction { (id, broker) });
+        let from = |broker: u32| all_except(broker).map(move |id| -> Direction { (broker, id) });
+        match fault {
+            Fault::Kill | Fault::RevokeWhileDown | Fault::Move | Fault::ChangeVoters | Fault::Retire => {
+                self.kill(&[one])
+            }
+            Fault::KillTwo => self.kill(&[one, other]),
+            Fault::KillAll | Fault::RollBack => self.kill(&(1..=BROKERS).collect::<Vec<_>>()),
+            Fault::Pause | Fault::RevokeWhilePaused => self.cluster.broker(one).signal(Signal::STOP),
+            Fault::Stop => {
+                self.cluster.broker(one).stop().await?;
+                self.links.close(one);
+                Ok(())
+            }
+            Fault::CutOneWay => {
+                self.links.cut([(one, other)]);
+                Ok(())
+            }
+            Fault::CutBothWays => {
+                self.links.cut([(one, other), (other, one)]);
+                Ok(())
+            }
+            Fault::Isolate => {
+                self.links.cut(to(one).chain(from(one)));
+                Ok(())
+            }
+            Fault::Deafen => {
+                self.links.cut(to(one));
+                Ok(())
+            }
+            Fault::CutInbound => {
+                self.links.block_inbound(one);
+                Ok(())
+            }
+            Fault::PauseAndKill => {
+                self.cluster.broker(one).signal(Signal::STOP)?;
+                self.kill(&[other])
+            }
+            Fault::DeleteFile => self.harm_file(Harm::Delete, one, random).await,
+            Fault::CutFile => self.harm_file(Harm::Cut, one, random).await,
+            // These faults began before this call.
+            Fault::FillDisk | Fault::UnreadableFile | Fault::FlipBits => Ok(()),
+            Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
+            Fault::SlowDisk => self.syncs.slow_down(self.cluster.broker(one), SLOW_SYNC),
+        }
+    }
+
+    /// Takes the thief's access away, and lets it at the broker. For a while that broker reaches
+    /// the others, but receives no metadata from them.
+    async fn wake_for(&mut self, thief: &Thief, id: u32) -> Result<AbortOnDropHandle<()>> {
+        self.links.block_inbound(id);
+        thief.lose_access().await?;
+        let attack = thief.attack();
+        self.links.open(id)?;
+        match self.cluster.broker(id) {
+            broker if broker.pid().is_some() => broker.signal(Signal::CONT)?,
+            broker => broker.start()?,
+        }
+        tokio::time::sleep(OLD_METADATA).await;
+        Ok(attack)
+    }
+
+    /// Restarts the killed broker, waits until the retired one is removed, and adds that one again.
+    async fn take_back(&mut self, retired: u32, killed: u32, client: &Client) -> Result<()> {
+        self.links.open(killed)?;
+        self.cluster.broker(killed).start()?;
+        reshape::wait_removed(self.cluster.broker(retired), client).await?;
+        log_files::replace_directory(self.cluster.broker(retired)).await?;
+        reshape::restore(client).await
+    }
+
+    async fn harm_file(&mut self, harm: Harm, broker: u32, random: &mut StdRng) -> Result<()> {
+        harm.inflict(self.cluster.broker(broker), random).await?;
+        self.links.close(broker);
+        Ok(())
+    }
+
+    /// Recovers a broker from a fault of its log files.
+    async fn mend_files(&mut self, fault: Fault, broker: u32, client: &Client) -> Result<()> {
+        let broker = self.cluster.broker(broker);
+        match fault {
+            Fault::DeleteFile | Fault::CutFile => {
+                self.links.open(broker.id)?;
+                log_files::restart(broker, &self.syncs, client).await
+            }
+            Fault::UnreadableFile => {
+                self.syncs.heal(broker)?;
+                log_files::mend_unreadable(broker, client).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn kill(&mut self, brokers: &[u32]) -> Result<()> {
+        // All signals are sent before any wait, so that the brokers die together.
+        for id in brokers {
+            self.cluster.broker(*id).signal(Signal::KILL)?;
+        }
+        for id in brokers {
+            self.cluster.broker(*id).kill()?;
+            self.links.close(*id);
+        }
+        Ok(())
+    }
+
+    /// Heals all faults, and restarts stopped brokers. Fails if a broker does not come up.
+    pub async fn heal(&mut self) -> Result<()> {
+        self.links.heal();
+        self.disk.make_room()?;
+        for id in 1..=BROKERS {
+            let broker = self.cluster.broker(id);
+            self.syncs.heal(broker)?;
+            if broker.pid().is_some() {
+                broker.signal(Signal::CONT)?;
+            }
+            self.links.open(id)?;
+        }
+        self.cluster.start_all()?;
+        self.cluster.wait_ready(READY).await
+    }
+
+    /// Returns how often each kind of fault was injected.
+    pub fn counts(&self) -> Vec<(&'static str, usize)> {
+        self.counts
+            .iter()
+            .map(|(fault, count)| (fault.name(), *count))
+            .collect()
+    }
+
+    /// Returns the cluster under test.
+    pub fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    /// Keeps the data and logs, and returns their folder.
+    pub fn keep(&mut self) -> PathBuf {
+        self.disk.keep();
+        self.cluster.keep()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ValueEnum;
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn every_fault_is_injected_before_any_repeats() {
+        let (mut injected, mut random) = (BTreeMap::new(), StdRng::seed_from_u64(1));
+        for _ in Fault::value_variants() {
+            injected.insert(Fault::draw(&injected, &mut random), 1);
+        }
+        assert!(injected.keys().eq(Fault::value_variants()), "{injected:?}");
+    }
+}
