@@ -57,7 +57,7 @@ pub(crate) struct MeasureArgs {
     /// The measurement to run: footprint | throughput | kafka | librdkafka | transactions |
     /// failover | kills | queue | backlog | routing | overtake | rebalance | storm | groups |
     /// partitions | offsets | snapshots | retention | purge | turnover | erasure | compaction |
-    /// week
+    /// week | librdkafka-latency
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -106,7 +106,7 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
         // These measurements run Kafka's clients.
         prerequisites::for_tests()?;
     }
-    if ["kafka", "librdkafka", "kills", "peers"].contains(&args.what.as_str()) {
+    if ["kafka", "librdkafka", "librdkafka-latency", "kills", "peers"].contains(&args.what.as_str()) {
         prerequisites::for_judges()?;
     }
     if args.what == "transactions" {

@@ -19,11 +19,15 @@ const LIST: &str = include_str!("../../../tests/judges/librdkafka.txt");
 const SHARE_LIST: &str = include_str!("../../../tests/judges/librdkafka-share.txt");
 /// Number of tests that run concurrently. Most of them spend their time waiting.
 const CONCURRENCY: usize = 6;
-/// This test allows a produce only a few milliseconds, so it has the broker to itself.
-const LATENCY_TEST: &str = "0055";
-/// Number of tries for each part of that test. A virtual machine can stall any process for
-/// 100 ms, which fails one try. A slow broker fails them all.
-const LATENCY_TRIES: u32 = 3;
+/// The parts of the test that allows a produce only a few milliseconds. A virtual machine can stall
+/// any process for longer, so they are a measurement.
+const LATENCY_TESTS: [&str; 5] = [
+    "0055:idempotence",
+    "0055:acks",
+    "0055:high",
+    "0055:settings",
+    "0055:transactions",
+];
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
 /// sooner by themselves.
 const TIMEOUT: Duration = Duration::from_mins(30);
@@ -89,6 +93,25 @@ pub async fn judge_share_consumer(only: &[String]) -> Result<()> {
     run_all(&tests, &listed).await
 }
 
+/// Runs each part of the latency test `rounds` times, and prints how often it met its limits.
+pub async fn measure_latency(rounds: u32) -> Result<()> {
+    let tests = sources::librdkafka().await?.join("tests");
+    let (cluster, login) = Setup::AutoCreate.start().await?;
+    let mut seeds = 1..;
+    for test in LATENCY_TESTS {
+        let one = ListedTest {
+            test,
+            mode: "classic",
+        };
+        let mut passed = 0;
+        for seed in seeds.by_ref().take(rounds as usize) {
+            passed += u32::from(run(&tests, &cluster, &login, &one, seed).await?.is_none());
+        }
+        println!("{test}: within its limits in {passed} of {rounds} rounds");
+    }
+    Ok(())
+}
+
 async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
     let mut failed = Vec::new();
     for setup in [
@@ -115,13 +138,7 @@ async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
             }
             Ok::<_, anyhow::Error>(failed)
         };
-        let (alone, together): (Vec<_>, Vec<_>) = runs
-            .into_iter()
-            .partition(|(_, one)| one.test.starts_with(LATENCY_TEST));
-        for (seed, one) in alone {
-            failed.extend(run_with_retries(tests, &cluster, &login, one, seed).await?);
-        }
-        let judged = together.chunk_by(is_of_same).map(&run_in_turn);
+        let judged = runs.chunk_by(is_of_same).map(&run_in_turn);
         let judged: Vec<_> = stream::iter(judged).buffer_unordered(CONCURRENCY).collect().await;
         for result in judged {
             failed.extend(result?);
@@ -136,25 +153,6 @@ async fn run_all(tests: &Path, listed: &[ListedTest<'_>]) -> Result<()> {
     );
     println!("librdkafka: all {} tests passed", listed.len());
     Ok(())
-}
-
-/// Like [`run`], but a test fails only if all of its `LATENCY_TRIES` fail.
-async fn run_with_retries(
-    tests: &Path,
-    cluster: &Cluster,
-    login: &str,
-    one: &ListedTest<'_>,
-    seed: u32,
-) -> Result<Option<String>> {
-    let mut failed = run(tests, cluster, login, one, seed).await?;
-    for number in 2..=LATENCY_TRIES {
-        if failed.is_none() {
-            break;
-        }
-        println!("repeating {}: try {number} of {LATENCY_TRIES}", one.test);
-        failed = run(tests, cluster, login, one, seed + number * 100_000).await?;
-    }
-    Ok(failed)
 }
 
 /// Runs one test, and returns its name if it failed. `seed` must be unique, because topic names are

@@ -30,6 +30,7 @@ use std::sync::atomic::Ordering;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use tidelog_proving::suites;
 
 #[derive(Parser)]
 struct Args {
@@ -118,6 +119,12 @@ enum Measurement {
         records: u32,
         /// How many times each client is measured
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+        rounds: u32,
+    },
+    /// How often brokers meet the limits of librdkafka's own latency test, 0055
+    LibrdkafkaLatency {
+        /// How many times each part of the test runs
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
     /// Tidelog's queues compared with Kafka's, RabbitMQ's and NATS's: the time from produce to
@@ -256,6 +263,7 @@ async fn run() -> Result<()> {
             ..
         } => throughput::measure(seconds, retained_mib).await,
         Measurement::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
+        Measurement::LibrdkafkaLatency { rounds } => suites::librdkafka::measure_latency(rounds).await,
         Measurement::Queue(options) => queue::compare::measure(&options).await,
         Measurement::Overtake(options) => queue::overtake::measure(&options).await,
         Measurement::Routing(options) => queue::routing::measure(&options).await,
