@@ -3,7 +3,7 @@
 //! A fenced block marked `sh` is run. A block marked `sh config-only` is for brokers on hosts that
 //! a test does not have: `tidelog server` only checks its configuration, and other `tidelog`
 //! commands are only parsed (`--help`). A block marked `sh compose` needs Docker, and
-//! `tests/compose` runs it. All other blocks are output, code or configuration.
+//! `docker/compose.rs` runs it. All other blocks are output, code or configuration.
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -18,6 +18,7 @@
 //! - [`links`]: proxies between brokers, which can cut each direction separately
 //! - [`replicas`]: compares the brokers' logs on disk
 //! - [`small_disk`]: small filesystems that fill up quickly
+//! - [`steps`]: steps that several test programs share
 //! - [`stored`]: whole clusters that released versions wrote
 //! - [`streams`]: standard streams that reject or block writes
 //! - [`scenario`]: loads and readers that several tests share
@@ -51,6 +52,7 @@ pub mod schemas;
 pub mod secure;
 pub mod small_disk;
 pub mod sqs;
+pub mod steps;
 pub mod stored;
 pub mod streams;
 pub mod wait;

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, binary};
 pub fn examples() -> Result<PathBuf> {
     std::env::var_os("TIDELOG_EXAMPLES")
         .map(PathBuf::from)
-        .context("TIDELOG_EXAMPLES is not set: run this by `cargo xtask test`, or name the folder of the client's built examples in it")
+        .context("TIDELOG_EXAMPLES is not set: run this by `cargo xtask test --all`, or name the folder of the client's built examples in it")
 }
 
 /// Runs the program with the cluster's addresses in its environment.

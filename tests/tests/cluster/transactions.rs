@@ -5,88 +5,17 @@ mod deleted_user;
 mod expected_offset;
 mod failures;
 mod operating;
-mod programs;
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, OffsetAt, Record, TransactionalProducer};
-use tidelog_tests::cluster::Cluster;
-use tidelog_tests::program::Program;
+use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic};
 use tidelog_tests::secure;
+use tidelog_tests::steps::transactions::{
+    TIMEOUT, becomes, code, create, instance, read, read_with, record, start, text,
+};
 use tidelog_tests::wait;
 use tokio::time::timeout;
-
-const TIMEOUT: Duration = Duration::from_mins(2);
-/// A transaction timeout that no test reaches.
-const LONG: Duration = Duration::from_mins(30);
-
-/// Starts brokers with these topics, each of one partition.
-async fn start(brokers: u32, topics: &[&str]) -> Result<(Cluster, Client)> {
-    let cluster = Cluster::start(brokers).await?;
-    let client = Client::builder(cluster.bootstrap()).connect().await?;
-    create(&client, topics).await?;
-    Ok((cluster, client))
-}
-
-async fn create(client: &Client, topics: &[&str]) -> Result<()> {
-    for topic in topics {
-        client
-            .admin()
-            .create_topic(NewTopic::new(*topic).partitions(1))
-            .await?;
-    }
-    Ok(())
-}
-
-async fn instance(client: &Client, id: &str) -> Result<TransactionalProducer> {
-    Ok(client.transactions(id).timeout(LONG).build().await?)
-}
-
-fn record(topic: &str, value: &str) -> Record {
-    Record::to(topic).value(value.to_owned())
-}
-
-fn text(value: Option<&[u8]>) -> String {
-    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
-}
-
-/// Returns the values that a committed reader gets now.
-async fn read(client: &Client, topic: &str) -> Result<Vec<String>> {
-    read_with(client, topic, false).await
-}
-
-async fn read_with(client: &Client, topic: &str, uncommitted: bool) -> Result<Vec<String>> {
-    let reader = client.consumer().topic(topic, OffsetAt::Earliest);
-    let mut reader = reader.read_uncommitted(uncommitted).build().await?;
-    let (ends, mut values) = (reader.end_offsets().await?, Vec::new());
-    while let Some(record) = timeout(TIMEOUT, reader.recv_until(&ends)).await?? {
-        values.push(text(record.value.as_deref()));
-    }
-    Ok(values)
-}
-
-/// Waits until a committed reader gets exactly these values.
-async fn becomes(client: &Client, topic: &str, wanted: &[&str]) -> Result<()> {
-    wait::until(topic, TIMEOUT, async || {
-        let found = read(client, topic).await?;
-        ensure!(found == wanted, "{found:?} in place of {wanted:?}");
-        Ok(())
-    })
-    .await
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-fn run(program: &Program, line: &str) -> Result<String> {
-    tokio::task::block_in_place(|| program.ok(&words(line)))
-}
-
-fn code<T>(result: tidelog_client::Result<T>) -> Option<ErrorCode> {
-    result.err().and_then(|error| error.code())
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_get_all_of_a_transaction_or_nothing() -> Result<()> {

@@ -1,9 +1,7 @@
 //! A console login ends with what gave it, and leaves nothing behind.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY, http_get_with};
 use tidelog_tests::program::{Program, refused};
@@ -81,52 +79,6 @@ async fn login_makes_no_credential_and_sixteen_remain_of_many() -> Result<()> {
     let tokens = secure::admin(&cluster).json(&["token", "list", "-o", "json"])?;
     assert_eq!(tokens.as_array().map(Vec::len), Some(16));
     Ok(())
-}
-
-#[tokio::test]
-async fn login_by_certificate_ends_with_its_ca() -> Result<()> {
-    let mut cluster = Cluster::prepare(1, false, &[])?;
-    secure::configure(&mut cluster)?;
-    let (own, other) = (secure::certs(&cluster), cluster.folder().join("other"));
-    Program::of(&cluster).ok(&["cert", &other.display().to_string(), "--user=admin"])?;
-    let authorities = [
-        std::fs::read(own.join("ca.crt"))?,
-        std::fs::read(other.join("ca.crt"))?,
-    ];
-    let trusted = own.join("broker-1/ca.crt");
-    std::fs::write(&trusted, authorities.concat())?;
-    cluster.start_all()?;
-    cluster.wait_ready(READY).await?;
-    let broker = &cluster.brokers()[0];
-    let url = format!("https://{}/api/v1/login", broker.http_address());
-    let [kept, ended] = [&own, &other].map(|certs| {
-        let output = Command::new("curl")
-            .current_dir(certs.join("admin"))
-            .args([
-                "-sS",
-                "--insecure",
-                "--noproxy",
-                "*",
-                "--cert",
-                "tls.crt",
-                "--key",
-                "tls.key",
-                "--json",
-                "{}",
-                &url,
-            ])
-            .output()?;
-        let issued: Value = serde_json::from_slice(&output.stdout).context(format!("{output:?}"))?;
-        let api = Api::of(broker).with_token(issued["token"].as_str().context(issued.clone())?);
-        api.get("topics").map(|_| api)
-    });
-    let (kept, ended) = (kept?, ended?);
-    std::fs::rename(own.join("ca.crt"), &trusted)?;
-    wait::until("the login to end", READY, async || {
-        ended.call("GET", "topics", "")?.is_refusal(401, "token")
-    })
-    .await?;
-    kept.get("topics").map(drop)
 }
 
 #[tokio::test]

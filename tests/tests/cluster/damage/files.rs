@@ -1,11 +1,10 @@
-//! Files that vanish or cannot be read under running brokers, and disks as operators arrange them.
+//! Files that vanish or cannot be read under running brokers.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
 use tidelog_tests::disks::SlowDisks;
-use tidelog_tests::program::stderr;
-use tidelog_tests::small_disk::SmallDisk;
+use tidelog_tests::steps::health::health;
 
 use super::*;
 
@@ -34,17 +33,6 @@ async fn start_in_sync(broker: &mut Broker, client: &Client) -> Result<()> {
     broker.start()?;
     broker.wait_ready(READY).await?;
     wait_isr(client, 3).await
-}
-
-/// Waits until `tidelog cluster health` ends with `code`, and returns its output.
-pub(super) async fn health(cluster: &Cluster, code: i32) -> Result<String> {
-    wait::until("the health to change", TIMEOUT, async || {
-        let output = Program::of(cluster).run(&["cluster", "health"])?;
-        let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), stderr(&output));
-        ensure!(output.status.code() == Some(code), "{text}");
-        Ok(text)
-    })
-    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -124,51 +112,4 @@ async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     })
     .await?;
     health(&cluster, 0).await.map(drop)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn log_files_on_own_disk_are_watched() -> Result<()> {
-    let mut cluster = Cluster::prepare(1, false, &[])?;
-    let data_dir = cluster.broker(1).data_dir().to_owned();
-    let disk = SmallDisk::mount(&data_dir.join("batches"), 256)?;
-    std::fs::create_dir(data_dir.join("batches/lost+found"))?;
-    cluster.broker(1).set_env("TIDELOG__BROKER__RESERVE", "64MiB");
-    cluster.start_all()?;
-    cluster.wait_ready(READY).await?;
-    let client = connect(&cluster).await?;
-    client
-        .admin()
-        .create_topic(NewTopic::new(TOPIC).partitions(1))
-        .await?;
-    send(&client, 0..5).await?;
-    ensure!(data_dir.join("batches/00000001.log").exists());
-    replicas::verify(&data_dir)?;
-
-    disk.shrink_to_leave(32 << 20)?;
-    let text = health(&cluster, 5).await?;
-    ensure!(text.contains("free disk space is below"), "{text}");
-    cluster.broker(1).stop().await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn read_only_disk_is_named_at_start() -> Result<()> {
-    let mut cluster = Cluster::prepare(1, false, &[])?;
-    let broker = cluster.broker(1);
-    let _disk = SmallDisk::mount(broker.data_dir(), 1)?;
-    let mut remount = Command::new("mount");
-    ensure!(
-        remount
-            .args(["-o", "remount,ro"])
-            .arg(broker.data_dir())
-            .status()?
-            .success()
-    );
-    broker.start()?;
-    broker.wait_ended(READY).await?;
-    let log = broker.log_tail();
-    ensure!(
-        log.contains("remount the filesystem read-write") && !log.contains("chown"),
-        "{log}"
-    );
-    Ok(())
 }

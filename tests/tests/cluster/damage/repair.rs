@@ -1,6 +1,8 @@
 //! Replicas find their damaged batches, and repair them from each other (R18).
 
-use super::files::{health, read};
+use tidelog_tests::steps::health::health;
+
+use super::files::read;
 use super::*;
 
 const RECORDS: u64 = 40;

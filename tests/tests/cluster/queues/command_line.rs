@@ -8,9 +8,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, refused, stderr};
+use tidelog_tests::steps::queues::within;
 use tokio::io::{AsyncBufReadExt, BufReader};
-
-use super::within;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

@@ -10,9 +10,8 @@ use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, arn};
+use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
-
-use super::{HOUR, Queue, TIMEOUT, connect, run_all};
 
 impl Queue {
     /// Creates a queue whose dead letters go to `NAME-dead`.

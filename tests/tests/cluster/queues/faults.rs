@@ -3,9 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{Outcome, RecordState};
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, within};
 use tidelog_tests::wait;
-
-use super::{HOUR, Queue, TIMEOUT, connect, release, within};
 
 /// Each broker dies in turn. So does the queue's coordinator, therefore, and the broker of the
 /// worker's stream.

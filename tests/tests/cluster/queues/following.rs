@@ -8,9 +8,8 @@ use serde_json::json;
 use tidelog_client::{Client, ConfigChange, ErrorCode, NewPartitions, NewQueue, QueueChange, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::sqs::client::{SqsClient, url};
+use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
-
-use super::{HOUR, Queue, TIMEOUT, connect, run_all};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_follows_its_log_and_its_settings() -> Result<()> {

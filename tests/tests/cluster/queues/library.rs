@@ -11,9 +11,8 @@ use tidelog_client::{
 };
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, stderr};
+use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, release, run_all, within};
 use tidelog_tests::wait;
-
-use super::{HOUR, Queue, TIMEOUT, connect, release, run_all, within};
 
 const ATTEMPTS: &str = "share.delivery.count.limit";
 const HOUR_MS: i64 = 3_600_000;

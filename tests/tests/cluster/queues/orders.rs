@@ -14,10 +14,9 @@ use serde_json::Value;
 use tidelog_client::{Admin, NewQueue, NewTopic, Record};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::queues::{TIMEOUT, connect};
 use tidelog_tests::wait;
 use tokio::process::{Child, Command};
-
-use super::{TIMEOUT, connect};
 
 const WORKERS: usize = 8;
 /// The orders are produced in this many parts, each followed by a kill.

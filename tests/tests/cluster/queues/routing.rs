@@ -6,9 +6,8 @@ use tidelog_client::{
     Client, NewQueue, NewTopic, Outcome, QueueChange, ReceiveOptions, Record, RecordState, Redrive,
 };
 use tidelog_tests::cluster::Cluster;
+use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect};
 use tidelog_tests::wait;
-
-use super::{HOUR, Queue, TIMEOUT, connect};
 
 const SUBJECTS: &str = "share.filter.subjects";
 const SUBJECT: &str = "tidelog.subject";

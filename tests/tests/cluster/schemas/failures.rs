@@ -11,9 +11,8 @@ use tidelog_client::Client;
 use tidelog_tests::cluster::READY;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::schemas::{produce, register, start, words};
 use tidelog_tests::{stored, wait};
-
-use super::{produce, register, start, words};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 

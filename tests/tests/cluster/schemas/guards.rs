@@ -3,9 +3,8 @@
 use anyhow::Result;
 use serde_json::{Value, json};
 use tidelog_tests::cluster::api::Api;
+use tidelog_tests::steps::schemas::words;
 use tidelog_tests::{schemas, secure};
-
-use super::words;
 
 fn record(name: &str, fields: &Value) -> Value {
     json!({"schema": json!({"type": "record", "name": name, "fields": fields}).to_string()})

@@ -5,9 +5,8 @@ use serde_json::json;
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::schemas::{produce, register, start, words};
 use tidelog_tests::{schemas, secure};
-
-use super::{produce, register, start, words};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_publishes_shows_and_searches_json() -> Result<()> {

@@ -2,10 +2,9 @@
 
 use anyhow::{Result, ensure};
 use tidelog_client::{Client, Consumer, ErrorCode, OffsetReset};
+use tidelog_tests::steps::transactions::{LONG, TIMEOUT, becomes, code, instance, record, start, text};
 use tidelog_tests::wait;
 use tokio::time::timeout;
-
-use super::{LONG, TIMEOUT, becomes, code, instance, record, start, text};
 
 async fn member(client: &Client, reset: OffsetReset) -> Result<Consumer> {
     Ok(client

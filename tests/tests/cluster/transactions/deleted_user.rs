@@ -3,9 +3,8 @@
 use anyhow::{Result, ensure};
 use tidelog_client::{Client, NewQueue, ReceiveOptions};
 use tidelog_tests::cluster::READY;
+use tidelog_tests::steps::transactions::{LONG, TIMEOUT, becomes, create, instance, record, text};
 use tidelog_tests::{secure, wait};
-
-use super::{LONG, TIMEOUT, becomes, create, instance, record, text};
 
 /// Polls until it has locked one record, and returns its value.
 async fn lock_one(client: &Client) -> Result<String> {

@@ -10,9 +10,8 @@ use tidelog_tests::cluster::Broker;
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::steps::transactions::{TIMEOUT, read, record, start, words};
 use tidelog_tests::wait;
-
-use super::{TIMEOUT, read, record, start, words};
 
 /// Returns the numbers of writers, of rounds, and of rounds for each killed leader. `nightly` sets
 /// the variable.

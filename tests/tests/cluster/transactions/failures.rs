@@ -10,9 +10,8 @@ use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::steps::transactions::{TIMEOUT, becomes, instance, read, record, run, start, words};
 use tidelog_tests::wait;
-
-use super::{TIMEOUT, becomes, instance, read, record, run, start, words};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_and_aborted_transactions_survive_restarts_and_moves() -> Result<()> {

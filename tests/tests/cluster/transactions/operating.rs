@@ -6,9 +6,8 @@ use tidelog_client::{ErrorCode, NewQueue};
 use tidelog_tests::cluster::api::Api;
 use tidelog_tests::cluster::http_get;
 use tidelog_tests::program::{Program, refused};
+use tidelog_tests::steps::transactions::{TIMEOUT, becomes, code, instance, record, run, start, words};
 use tidelog_tests::wait;
-
-use super::{TIMEOUT, becomes, code, instance, record, run, start, words};
 
 fn values(page: &Value) -> Vec<&str> {
     let records = page["records"].as_array().into_iter().flatten();

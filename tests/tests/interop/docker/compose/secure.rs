@@ -15,7 +15,7 @@ const METADATA_REQUEST: &[u8] = b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x01\0\0\0\0\0\0";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secure_containers_serve_users_and_no_strangers() -> Result<()> {
-    let Some(image) = image() else { return Ok(()) };
+    let image = image()?;
     let compose = Compose::of("deploy/secure/compose.yml", &image)?;
     let folder = tempfile::tempdir()?;
     let password = follow_the_page(&compose, folder.path())?;

@@ -44,7 +44,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("cargo xtask test", ".ci/run, which runs this test by it"),
     (
         "cargo xtask image",
-        "tests/compose, of which the image is made in the same way",
+        "compose.rs, of which the image is made in the same way",
     ),
     ("cargo xtask install", ".ci/run"),
     (
@@ -67,11 +67,8 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "java -cp examples/java/target/dependency/* examples/java/src/main/java/example/Inventory.java",
         "services.rs, which compiles the file first",
     ),
-    ("docker-compose up -d", "tests/compose"),
-    (
-        "docker-compose -f deploy/secure/compose.yml up -d",
-        "tests/compose",
-    ),
+    ("docker-compose up -d", "compose.rs"),
+    ("docker-compose -f deploy/secure/compose.yml up -d", "compose.rs"),
 ];
 
 /// Timeout for the commands of one document, in seconds.

@@ -11,10 +11,9 @@ use tidelog_tests::copiers::{Copiers, INPUT, Library};
 use tidelog_tests::kafka::java::{ClassPath, QUICK};
 use tidelog_tests::program::examples;
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::steps::transactions::{TIMEOUT, becomes, create, read, record};
 use tidelog_tests::{checkout, kafka, wait};
 use tokio_util::sync::CancellationToken;
-
-use super::{TIMEOUT, becomes, create, read, record};
 
 async fn serve(brokers: u32) -> Result<(Cluster, Client)> {
     let mut cluster = Cluster::prepare(brokers, false, &[])?;

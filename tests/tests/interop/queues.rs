@@ -8,10 +8,9 @@ use tidelog_client::{Client, NewQueue, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::Cluster;
 use tidelog_tests::kafka::java::{self, ClassPath};
 use tidelog_tests::program::stderr;
+use tidelog_tests::steps::queues::{TIMEOUT, connect, within};
 use tidelog_tests::{checkout, kafka, python};
 use tokio::process::Command;
-
-use super::{TIMEOUT, connect, within};
 
 const TOPIC: &str = "orders";
 const QUEUE: &str = "payment";

@@ -1,11 +1,8 @@
 //! Tests the packages, each in a clean container without a network.
-//!
-//! If a Docker engine is available, `cargo xtask test` builds them and passes their folder in
-//! `TIDELOG_PACKAGES`. It passes an image without Tidelog in `TIDELOG_BASE_IMAGE`.
 
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use tidelog_tests::program::stderr;
 
 /// Shell functions that the test scripts share.
@@ -16,11 +13,8 @@ consume() { healthy; test "$(tidelog consume orders --from beginning --until-end
 "#;
 
 fn in_a_container(script: &str) -> Result<()> {
-    let Ok(packages) = std::env::var("TIDELOG_PACKAGES") else {
-        eprintln!("SKIPPED: no Docker engine answers here: the packages were NOT tested");
-        return Ok(());
-    };
-    let image = std::env::var("TIDELOG_BASE_IMAGE").context("TIDELOG_BASE_IMAGE")?;
+    let packages = super::variable("TIDELOG_PACKAGES")?;
+    let image = super::variable("TIDELOG_BASE_IMAGE")?;
     let output = Command::new("docker")
         .args(["run", "--rm", "--init", "--network=none", "--volume"])
         .args([&format!("{packages}:/packages:ro"), &image])

@@ -1,8 +1,5 @@
 //! Tests the shipped compose file: three containers form a cluster, are reachable only from the
 //! host, run without privileges, and survive the loss of one container.
-//!
-//! If a Docker engine is available, `cargo xtask test` builds an image of the program under test
-//! and passes its name in `TIDELOG_IMAGE`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -24,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
-    let Some(image) = image() else { return Ok(()) };
+    let image = image()?;
     let compose = Compose::up(&image)?;
     let started = Instant::now();
     compose.wait_healthy(&SERVICES, TIMEOUT).await?;
@@ -92,14 +89,8 @@ async fn console_shows(count: usize, scheme: &str, login: &[&str]) -> Result<()>
     .await
 }
 
-fn image() -> Option<OsString> {
-    let image = std::env::var_os("TIDELOG_IMAGE");
-    if image.is_none() {
-        eprintln!(
-            "SKIPPED: TIDELOG_IMAGE is not set, since no Docker engine answers here: the compose file was NOT tested"
-        );
-    }
-    image
+fn image() -> Result<OsString> {
+    super::variable("TIDELOG_IMAGE").map(OsString::from)
 }
 
 /// Checks that a broker does not run as root, can write only its data, keeps that data private, and

@@ -7,12 +7,11 @@ use anyhow::{Context, Result, ensure};
 use tidelog_client::Client;
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::stderr;
+use tidelog_tests::steps::queues::{Queue, TIMEOUT, connect, within};
 use tidelog_tests::{kafka, sqs};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
-
-use super::{Queue, TIMEOUT, connect, within};
 
 fn program(requirements: &str, name: &str) -> Result<Command> {
     let mut command = Command::from(sqs::program(

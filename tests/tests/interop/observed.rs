@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tidelog_client::{NewQueue, NewTopic, OffsetReset, Record};
-use tidelog_tests::cluster::{Cluster, READY, http_get};
+use tidelog_tests::cluster::http_get;
 use tidelog_tests::secure::{self, ADMIN};
 use tidelog_tests::{checkout, ports, wait};
 
@@ -179,25 +179,4 @@ async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<(
             .any(|line| line["group"] == "billing" && line["message"] == "a member joined a group")
     );
     Ok(())
-}
-
-#[tokio::test]
-async fn broker_without_its_peers_vouches_for_no_broker_and_no_leader() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let address = cluster.brokers()[0].http_address();
-    let shows = async |line: &str| {
-        wait::until(line, READY, async || {
-            let (_, text) = http_get(&address, "/metrics")?;
-            ensure!(text.lines().any(|one| one == line));
-            Ok(())
-        })
-        .await
-    };
-    shows("tidelog_alive_brokers 3").await?;
-    for id in [2, 3] {
-        cluster.broker(id).kill()?;
-    }
-    shows("tidelog_alive_brokers 0").await?;
-    shows("tidelog_metadata_leader_id 0").await?;
-    shows("tidelog_registered_brokers 3").await
 }

@@ -1,0 +1,119 @@
+//! Runs the scripts of `tests/browser` against real brokers. They drive the console in Chromium.
+//!
+//! A script asks for what only this test can do with a line such as `ask kill 2`, and waits for a
+//! line in return.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::json;
+use tidelog_tests::cluster::{Broker, Cluster, Layout, READY, binary};
+use tidelog_tests::kafka::node;
+use tidelog_tests::secure;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::Command;
+
+/// Timeout for one script, on a busy machine.
+const TIMEOUT: Duration = Duration::from_mins(8);
+
+async fn run(script: &str, mut cluster: Cluster) -> Result<()> {
+    let folder = node::install("browser", Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser")).await?;
+    let site = json!({
+        "program": binary()?,
+        "bootstrap": cluster.bootstrap().join(","),
+        "http": cluster.brokers().iter().map(Broker::http_address).collect::<Vec<_>>(),
+        "certs": Some(secure::certs(&cluster)).filter(|certs| certs.exists()),
+    });
+    let mut child = Command::new("node")
+        .arg(folder.join(format!("{script}.mjs")))
+        .env("SITE", site.to_string())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .context("starting node")?;
+    let mut answers = child.stdin.take().context("its input")?;
+    let mut lines = BufReader::new(child.stdout.take().context("its output")?).lines();
+    let serving = async {
+        while let Some(line) = lines.next_line().await? {
+            match line.split(' ').collect::<Vec<_>>()[..] {
+                ["ask", "kill", id] => cluster.broker(id.parse()?).kill()?,
+                ["ask", "start"] => cluster.start_all()?,
+                ["ask", ..] => bail!("the script wants {line:?}"),
+                _ => {
+                    println!("{line}");
+                    continue;
+                }
+            }
+            answers.write_all(b"done\n").await?;
+        }
+        Ok(child.wait().await?)
+    };
+    let status = tokio::time::timeout(TIMEOUT, serving)
+        .await
+        .context("the script hangs")??;
+    ensure!(status.success(), "{script}.mjs ended with {status}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn records_are_listed_searched_followed_and_shown_as_text() -> Result<()> {
+    run("records", Cluster::start(3).await?).await
+}
+
+#[tokio::test]
+async fn records_with_a_schema_are_shown_found_and_published_as_json() -> Result<()> {
+    run("schemas", Cluster::start(1).await?).await
+}
+
+#[tokio::test]
+async fn overview_names_a_dead_broker_and_a_slow_member() -> Result<()> {
+    run("overview", Cluster::start(3).await?).await
+}
+
+#[tokio::test]
+async fn changes_arrive_exactly_and_only_from_the_own_page() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster
+        .broker(2)
+        .set_env("TIDELOG__LISTENERS__HTTP__CONSOLE", "read-only");
+    cluster
+        .broker(3)
+        .set_env("TIDELOG__LISTENERS__HTTP__CONSOLE", "off");
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    run("changes", cluster).await
+}
+
+#[tokio::test]
+async fn dead_letter_is_found_and_redriven_by_keyboard() -> Result<()> {
+    run("queues", Cluster::start(1).await?).await
+}
+
+#[tokio::test]
+async fn login_gives_a_users_rights_and_no_more() -> Result<()> {
+    run("login", secure::start(3, &[]).await?).await
+}
+
+#[tokio::test]
+async fn moves_and_a_retiring_broker_are_followed_and_steered() -> Result<()> {
+    let mut cluster = Cluster::lay_out(&Layout {
+        voters: 3,
+        ..Layout::of(4)
+    })?;
+    for id in 1..=4 {
+        cluster
+            .broker(id)
+            .set_env("TIDELOG__BROKER__RACK", format!("rack-{id}"));
+    }
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    run("moves", cluster).await
+}
+
+#[tokio::test]
+async fn users_are_shown_and_buttons_follow_their_rights() -> Result<()> {
+    run("rights", secure::start(1, &[]).await?).await
+}

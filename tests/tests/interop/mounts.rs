@@ -1,0 +1,64 @@
+//! Disks as operators arrange them. Mounting one needs root.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use tidelog_client::{Client, NewTopic, Record};
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::replicas;
+use tidelog_tests::small_disk::SmallDisk;
+use tidelog_tests::steps::health::health;
+
+const TOPIC: &str = "records";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_files_on_own_disk_are_watched() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let data_dir = cluster.broker(1).data_dir().to_owned();
+    let disk = SmallDisk::mount(&data_dir.join("batches"), 256)?;
+    std::fs::create_dir(data_dir.join("batches/lost+found"))?;
+    cluster.broker(1).set_env("TIDELOG__BROKER__RESERVE", "64MiB");
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
+    client
+        .admin()
+        .create_topic(NewTopic::new(TOPIC).partitions(1))
+        .await?;
+    let producer = client.producer().build().await?;
+    for number in 0..5_u8 {
+        producer
+            .send(Record::to(TOPIC).value(vec![number; 20_000]))
+            .await?;
+    }
+    ensure!(data_dir.join("batches/00000001.log").exists());
+    replicas::verify(&data_dir)?;
+
+    disk.shrink_to_leave(32 << 20)?;
+    let text = health(&cluster, 5).await?;
+    ensure!(text.contains("free disk space is below"), "{text}");
+    cluster.broker(1).stop().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_only_disk_is_named_at_start() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    let broker = cluster.broker(1);
+    let _disk = SmallDisk::mount(broker.data_dir(), 1)?;
+    let mut remount = Command::new("mount");
+    ensure!(
+        remount
+            .args(["-o", "remount,ro"])
+            .arg(broker.data_dir())
+            .status()?
+            .success()
+    );
+    broker.start()?;
+    broker.wait_ended(READY).await?;
+    let log = broker.log_tail();
+    ensure!(
+        log.contains("remount the filesystem read-write") && !log.contains("chown"),
+        "{log}"
+    );
+    Ok(())
+}
