@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::prerequisites;
+use crate::progress::timed;
 use crate::run::{FOR_DEMO, cargo};
 use crate::{cycles, deny, features, languages, layering, messages, numbers, places, prose, sizes, texts};
 
@@ -30,11 +31,19 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
     step("error messages for clients", messages::check)?;
     step("numbers of rules and invariants", numbers::check)?;
     prerequisites::for_build()?;
-    step("JavaScript, Python, Java and Go", languages::check)?;
+    let languages = || step("JavaScript, Python, Java and Go", languages::check);
     if args.quick {
-        return Ok(());
+        return languages();
     }
-    step("dependencies", deny::check)?;
+    // These two mostly wait for downloads, so the compiler works meanwhile.
+    std::thread::scope(|scope| {
+        let others = scope.spawn(|| languages().and_then(|()| step("dependencies", deny::check)));
+        lints().and(others.join().expect("a check does not panic"))
+    })?;
+    if args.without_docs { Ok(()) } else { docs() }
+}
+
+fn lints() -> Result<()> {
     step("lints", || {
         cargo(
             &[
@@ -43,17 +52,18 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
                 "--all-targets",
                 "--locked",
                 "--",
-                "--deny",
-                "warnings",
+                "-Dwarnings",
             ],
             &[],
         )
     })?;
-    // The lints see the demo only with the features of the tests.
+    // Lints and tests have the features of all crates, which hide those that a manifest lacks.
+    step("the client's own features", || {
+        cargo(&["check", "--locked", "--package=tidelog-client"], &[])
+    })?;
     step("the demo's own features", || {
         cargo(&[&["check", "--locked"], &FOR_DEMO[..]].concat(), &[])
-    })?;
-    if args.without_docs { Ok(()) } else { docs() }
+    })
 }
 
 /// Builds the crates' docs, and refuses warnings such as broken links.
@@ -77,5 +87,5 @@ pub(crate) fn docs() -> Result<()> {
 
 fn step(name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
     eprintln!("check: {name}");
-    run().map_err(|error| error.context(format!("check of {name} failed")))
+    timed(&format!("check: {name}"), run).map_err(|error| error.context(format!("check of {name} failed")))
 }

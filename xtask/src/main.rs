@@ -46,7 +46,7 @@ enum Command {
     /// Start three brokers, stream real flights through them, lose a broker on the way, and count
     /// every record
     Demo(run::DemoArgs),
-    /// Run the tests, or those that a change can reach
+    /// Run the tests that need only Rust, those of one crate, or all
     Test(testing::TestArgs),
     /// Check format, lints, docs, layering, import cycles, file sizes and dependencies, and the
     /// JavaScript, Python, Java and Go files

@@ -60,7 +60,7 @@ pub(crate) fn check() -> Result<()> {
 fn split<'a>(path: &Path, text: &'a str) -> (&'a str, &'a str) {
     let of_tests = path
         .components()
-        .any(|part| matches!(part.as_os_str().to_str(), Some("tests" | "tests.rs" | "compose")));
+        .any(|part| matches!(part.as_os_str().to_str(), Some("tests" | "tests.rs")));
     if of_tests {
         return ("", text);
     }

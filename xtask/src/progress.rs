@@ -1,4 +1,4 @@
-//! Shows that a build goes on while cargo prints nothing.
+//! Shows that work goes on, and how long it took.
 
 use std::io::{BufRead as _, BufReader, IsTerminal as _, Read};
 use std::path::Path;
@@ -7,28 +7,83 @@ use std::time::{Duration, Instant};
 
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Prints cargo's messages until they end. During pauses it prints a status: every second in place
+/// A line about work in progress. During pauses in the output it is printed every second in place
 /// on a terminal, or every ten seconds on its own line in a log.
+pub(crate) struct Status {
+    is_terminal: bool,
+    last_output: Instant,
+}
+
+impl Status {
+    pub(crate) fn new() -> Self {
+        Self {
+            is_terminal: std::io::stderr().is_terminal(),
+            last_output: Instant::now(),
+        }
+    }
+
+    /// Prints the status if it is due.
+    pub(crate) fn show(&mut self, text: impl FnOnce() -> String) {
+        let pause = self.last_output.elapsed().as_secs();
+        if self.is_terminal && pause >= 1 {
+            // A line that wraps could not be cleared.
+            eprint!("{CLEAR_LINE}{:.79}", text());
+            self.last_output = Instant::now();
+        } else if pause >= 10 {
+            self.print(&text());
+        }
+    }
+
+    /// Prints lines that stay.
+    pub(crate) fn print(&mut self, text: &str) {
+        self.clear();
+        eprintln!("{text}");
+        self.last_output = Instant::now();
+    }
+
+    fn clear(&self) {
+        if self.is_terminal {
+            eprint!("{CLEAR_LINE}");
+        }
+    }
+}
+
+impl Drop for Status {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+/// Runs a step, and prints its time if that is a second or more.
+pub(crate) fn timed<T>(step: &str, run: impl FnOnce() -> T) -> T {
+    let begun = Instant::now();
+    let result = run();
+    if begun.elapsed().as_secs() > 0 {
+        Status::new().print(&format!("{step} took {}", minutes(begun.elapsed())));
+    }
+    result
+}
+
+/// Formats a time as minutes and seconds.
+pub(crate) fn minutes(time: Duration) -> String {
+    format!("{}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
+}
+
+/// Prints cargo's messages until they end, and a status between them.
 pub(crate) fn relay(messages: impl Read + Send + 'static, build_folder: &Path) {
     let (sender, lines) = sync_channel(64);
     std::thread::spawn(move || {
         let mut lines = BufReader::new(messages).split(b'\n').map_while(Result::ok);
         lines.try_for_each(|line| sender.send(line))
     });
-    let (seconds, before, after) = if std::io::stderr().is_terminal() {
-        (1, CLEAR_LINE, "")
-    } else {
-        (10, "", "\n")
-    };
-    let begun = Instant::now();
+    let (begun, mut output) = (Instant::now(), Status::new());
     loop {
-        match lines.recv_timeout(Duration::from_secs(seconds)) {
-            Ok(line) => eprintln!("{before}{}", String::from_utf8_lossy(&line)),
+        match lines.recv_timeout(Duration::from_secs(1)) {
+            Ok(line) => output.print(&String::from_utf8_lossy(&line)),
             Err(RecvTimeoutError::Timeout) => {
-                let status = status(begun.elapsed(), &rocksdb_files(build_folder));
-                eprint!("{before}{status}{after}");
+                output.show(|| status(begun.elapsed(), &rocksdb_files(build_folder)));
             }
-            Err(RecvTimeoutError::Disconnected) => return eprint!("{before}"),
+            Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
@@ -48,8 +103,7 @@ fn status(elapsed: Duration, rocksdb_files: &[String]) -> String {
         0 => String::new(),
         parts => format!(", RocksDB: {} of {parts} parts done", count(".o")),
     };
-    let seconds = elapsed.as_secs();
-    format!("    Building for {}:{:02}{rocksdb}", seconds / 60, seconds % 60)
+    format!("    Building for {}{rocksdb}", minutes(elapsed))
 }
 
 #[cfg(test)]

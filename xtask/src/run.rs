@@ -175,32 +175,9 @@ impl Binaries {
     }
 
     fn add_programs(&self, words: &[&str]) -> Result<()> {
-        let mut cargo = cargo_command()
-            .args(["build", "--locked"])
-            .args(words)
-            .args(["--message-format", "json-render-diagnostics"])
-            .args(std::io::stderr().is_terminal().then_some("--color=always"))
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("running cargo build")?;
-        let messages = cargo.stderr.take().context("cargo has no stderr")?;
-        let output = std::thread::scope(|scope| {
-            scope.spawn(|| progress::relay(messages, &build_folder()));
-            cargo.wait_with_output()
-        })?;
-        if !output.status.success() {
-            bail!("the build failed");
-        }
-        for line in String::from_utf8_lossy(&output.stdout).lines() {
-            let Ok(message) = serde_json::from_str::<Value>(line) else {
-                continue;
-            };
-            let Some(executable) = message["executable"].as_str().map(Path::new) else {
-                continue;
-            };
+        for (executable, _) in built_programs(&[&["build"], words].concat())? {
             let name = executable.file_name().context("an executable without a name")?;
-            std::fs::copy(executable, self.folder.join(name))
+            std::fs::copy(&executable, self.folder.join(name))
                 .with_context(|| format!("copying {}", executable.display()))?;
         }
         Ok(())
@@ -235,6 +212,34 @@ impl Drop for Binaries {
         // Leftovers are in the temporary folder, which the system cleans up.
         let _ = std::fs::remove_dir_all(&self.folder);
     }
+}
+
+/// Runs a cargo command that builds. Returns each program, with cargo's message about it.
+pub(crate) fn built_programs(words: &[&str]) -> Result<Vec<(PathBuf, Value)>> {
+    let mut cargo = cargo_command()
+        .args(words)
+        .args(["--locked", "--message-format=json-render-diagnostics"])
+        .args(std::io::stderr().is_terminal().then_some("--color=always"))
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .context("running cargo")?;
+    let messages = cargo.stderr.take().context("cargo has no stderr")?;
+    let output = std::thread::scope(|scope| {
+        scope.spawn(|| progress::relay(messages, &build_folder()));
+        cargo.wait_with_output()
+    })?;
+    if !output.status.success() {
+        bail!("the build failed");
+    }
+    let program = |line: &str| {
+        let message: Value = serde_json::from_str(line).ok()?;
+        Some((message["executable"].as_str()?.into(), message))
+    };
+    Ok(String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .filter_map(program)
+        .collect())
 }
 
 /// Returns a command for cargo, without the variables that `cargo run` set for xtask. The build

@@ -1,294 +1,229 @@
-//! `cargo xtask test`: runs all tests, or only those that a change can affect.
+//! `cargo xtask test`: builds the selected tests, provides what they need, and runs them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::process::Command;
+mod changes;
+mod load;
+mod members;
+mod needs;
+mod pool;
+mod programs;
+mod report;
+mod selection;
+mod tiers;
 
-use anyhow::{Context, Result};
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::num::NonZeroUsize;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
 use clap::Args;
-use serde_json::Value;
 
-use crate::run::{Binaries, cargo, cargo_command, output_of, run};
-use crate::{image, package, prerequisites};
-
-/// The image of the program under test.
-const TEST_IMAGE: &str = "tidelog:test";
-/// A system without Tidelog, to install its packages on.
-const BASE_IMAGE: &str = "tidelog-base:test";
-/// The crate whose tests start the `tidelog` program. They find it by path, so it is not among the
-/// crate's dependencies.
-const STARTS_THE_PROGRAM: &str = "tidelog-tests";
-const SIMULATION: &str = "tidelog-sim";
-const PROGRAM: &str = "tidelog";
+use crate::progress::{minutes, timed};
+use crate::run::cargo;
+use crate::{features, image, prerequisites};
+use members::{Members, SIMULATION};
+use programs::Test;
+use selection::Selection;
+use tiers::Tier;
 
 #[derive(Args)]
 pub(crate) struct TestArgs {
-    /// Run the tests of the crates that differ from a commit, and of those that depend on them
-    #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "HEAD")]
-    changed: Option<String>,
-    /// Use `cargo test` even where cargo-nextest is installed
+    #[command(flatten)]
+    selection: Selection,
+    /// Print the names of the tests, and run none
     #[arg(long)]
-    without_nextest: bool,
-    /// Passed on to the test runner, e.g. a part of a test's name
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    rest: Vec<String>,
-}
-
-/// The test runner. Both runners build and run the same tests.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Runner {
-    Nextest,
-    CargoTest,
-}
-
-impl Runner {
-    fn best() -> Self {
-        if prerequisites::runs("cargo-nextest") {
-            Self::Nextest
-        } else {
-            Self::CargoTest
-        }
-    }
-
-    fn command(self) -> Command {
-        let mut command = cargo_command();
-        match self {
-            Self::Nextest => command.args(["nextest", "run", "--locked", "--no-tests=fail"]),
-            Self::CargoTest => command.args(["test", "--locked", "--no-fail-fast"]),
-        };
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        for name in ["RUST_TEST_THREADS", "NEXTEST_TEST_THREADS"] {
-            if std::env::var_os(name).is_none() {
-                // Many tests wait for timeouts and disks, so use one more thread than there are
-                // cores.
-                command.env(name, (cores + 1).to_string());
-            }
-        }
-        command
-    }
-
-    fn profile_flag(self) -> &'static str {
-        match self {
-            Self::Nextest => "--cargo-profile",
-            Self::CargoTest => "--profile",
-        }
-    }
+    list: bool,
+    /// Also print the output of the tests that pass
+    #[arg(long)]
+    show_output: bool,
+    /// Run this many tests at once; by default one for each core, and more while cores are idle
+    #[arg(short, long, value_name = "N")]
+    jobs: Option<NonZeroUsize>,
 }
 
 /// `cargo xtask test`.
 pub(crate) fn test(args: &TestArgs) -> Result<()> {
-    prerequisites::for_build()?;
-    prerequisites::for_tests()?;
-    let reached = match &args.changed {
-        Some(commit) => Some(reached_by_changes(commit)?),
-        None => None,
-    };
-    if reached.as_ref().is_some_and(BTreeSet::is_empty) {
+    let (selection, begun) = (&args.selection, Instant::now());
+    let mut members = members::read()?;
+    let crates = selection.crates(&members)?;
+    members.retain(|name, _| crates.contains(name));
+    if members.is_empty() {
         eprintln!("test: no crate has changed");
         return Ok(());
     }
-    let runner = if args.without_nextest {
-        Runner::CargoTest
-    } else {
-        Runner::best()
-    };
+    prerequisites::for_build()?;
+    let mut tests = timed("building the tests", || ordinary_tests(&members, selection))?;
+    if args.list {
+        tests.extend(tests_with_own_builds(&members, selection)?);
+        // The reader may stop early, as `head` does.
+        let _ = tests
+            .iter()
+            .try_for_each(|test| writeln!(std::io::stdout(), "{test}"));
+        return Ok(());
+    }
+    let lacks_docker = tests.iter().any(|test| test.tier == Tier::Docker) && !image::has_engine();
+    tests.retain(|test| !lacks_docker || test.tier != Tier::Docker);
+    let built = needs::programs(&tests)?;
+    // Tools and images mostly wait for downloads, so the compiler works meanwhile.
+    let (environment, more) = std::thread::scope(|scope| {
+        let environment = scope.spawn(|| {
+            timed("preparing tools and images", || {
+                needs::environment(&tests, built.as_ref())
+            })
+        });
+        let more = tests_with_own_builds(&members, selection);
+        (environment.join().expect("the preparation does not panic"), more)
+    });
+    tests.extend(more?);
+    let left_out = left_out(selection, lacks_docker);
+    ensure!(!tests.is_empty(), "no test matches. {left_out}");
 
-    let built = Binaries::unoptimised(&["--examples"])?;
-    let mut tests = runner.command();
-    match &reached {
-        Some(crates) => tests.args(crates.iter().flat_map(|name| ["--package", name])),
-        None => tests.arg("--workspace"),
-    };
-    if runner == Runner::CargoTest {
-        // Doc tests are run separately, below.
-        tests.args(["--lib", "--bins", "--tests"]);
+    // The longest tiers come first, so that no long test runs alone at the end.
+    tests.sort_by_key(|test| {
+        (
+            test.tier,
+            !test.starts_brokers(),
+            test.folder.clone(),
+            test.target.clone(),
+        )
+    });
+    let mut outcomes = timed("running the tests", || {
+        pool::run(&tests, &environment?, args.jobs.map(usize::from))
+    })?;
+    for outcome in outcomes
+        .iter()
+        .filter(|outcome| args.show_output && outcome.passed)
+    {
+        println!("{}\n", outcome.output);
     }
-    tests
-        .args(&args.rest)
-        .env("TIDELOG_BIN", built.binary("tidelog")?)
-        .env("TIDELOG_EXAMPLES", built.folder());
-    if image::has_engine() {
-        image::make(&built, TEST_IMAGE)?;
-        tests.env("TIDELOG_IMAGE", TEST_IMAGE);
-        image::make_base(BASE_IMAGE)?;
-        let packages = built.folder().join("packages");
-        package::make(&built, &packages)?;
-        tests.env("TIDELOG_BASE_IMAGE", BASE_IMAGE);
-        tests.env("TIDELOG_PACKAGES", packages);
-    } else {
-        eprintln!(
-            "test: no Docker engine answers here: the compose file and the packages will NOT be tested"
-        );
+    report::times(&mut outcomes)?;
+    report::verdict(&outcomes)?;
+    if selection.names.is_empty() && selection.builds("--doc", Tier::Long) {
+        timed("the doc tests", || doc_tests(&members))?;
     }
-    run(tests, "the tests")?;
-    if args.rest.is_empty() && reached.as_ref().is_none_or(|crates| crates.contains(SIMULATION)) {
-        let mut seeds = runner.command();
-        seeds.args([
-            runner.profile_flag(),
-            "sim",
-            "--package",
-            SIMULATION,
-            "--test",
-            "seeds",
-        ]);
-        run(seeds, "the simulation's seeds")?;
-    }
-    if args.rest.is_empty() && reached.is_none() {
-        run(built_apart(runner, &[], "crash"), "the crash points")?;
-        // nextest does not run the examples in the documentation.
-        cargo(&["test", "--workspace", "--locked", "--doc", "--quiet"], &[])?;
-    }
+    eprintln!(
+        "test: {} passed in {}. {left_out}",
+        tests.len(),
+        minutes(begun.elapsed())
+    );
     Ok(())
 }
 
 /// Runs the tests within individual crates that must catch a mutant.
 pub(crate) fn mutants_within_crates() -> Result<()> {
-    let crates = [
-        "tidelog-group",
-        "tidelog-share",
-        "tidelog-replica",
-        "tidelog-transaction",
-        "tidelog-cluster",
-        "tidelog-registry",
-        "tidelog-broker",
-        "tidelog-broker-server",
-    ];
-    let tests = built_apart(Runner::best(), &crates, "mutant");
-    run(tests, "the mutants within crates")
+    let mut members = members::read()?;
+    members.remove(SIMULATION);
+    let tests = tests_with_feature(&members, "mutants", "mutant")?;
+    report::verdict(&pool::run(&tests, &Vec::new(), None)?)
 }
 
-/// Returns the command for the tests that match `filter`, in the two stores and in `more_crates`.
-/// They need a separate build, because shipped binaries have neither mutants nor crash points.
-fn built_apart(runner: Runner, more_crates: &[&str], filter: &str) -> Command {
-    let mut tests = runner.command();
-    for store in ["tidelog-metadata", "tidelog-storage"] {
-        let features = format!("{store}/mutants,{store}/failpoints");
-        tests.args(["--package", store, "--features", &features]);
-    }
-    for name in more_crates {
-        tests.args(["--package", name, "--features", &format!("{name}/mutants")]);
-    }
-    // These features match the earlier build, so dependencies are not recompiled.
-    let features = "tokio/test-util,rustix/param,rustix/pty,tidelog-client/avro";
-    tests.args(["--package", PROGRAM, "--features", features, "--lib", filter]);
-    tests
-}
-
-/// Returns the crates that differ from `commit`, including uncommitted changes, and all crates that
-/// depend on them. A change outside every crate affects all crates, unless it is a Markdown page.
-fn reached_by_changes(commit: &str) -> Result<BTreeSet<String>> {
-    let changed = output_of("git", &["diff", "--name-only", commit])?;
-    let new = output_of("git", &["ls-files", "--others", "--exclude-standard"])?;
-    let workspace: Value = serde_json::from_str(&output_of(
-        env!("CARGO"),
-        &["metadata", "--format-version=1", "--no-deps"],
-    )?)?;
-    let files: Vec<&Path> = changed.lines().chain(new.lines()).map(Path::new).collect();
-    let root = workspace["workspace_root"]
-        .as_str()
-        .context("no workspace root")?;
-    Ok(reached(&crates(&workspace, Path::new(root))?, &files))
-}
-
-/// A crate of the workspace.
-struct Member {
-    /// The crate's folder, relative to the workspace root.
-    folder: String,
-    /// Workspace and external dependencies, including dev-dependencies.
-    dependencies: BTreeSet<String>,
-}
-
-fn crates(workspace: &Value, root: &Path) -> Result<BTreeMap<String, Member>> {
-    let packages = workspace["packages"].as_array().context("no packages")?;
-    let member = |package: &Value| {
-        let manifest = Path::new(package["manifest_path"].as_str()?);
-        let folder = manifest.parent()?.strip_prefix(root).ok()?;
-        let names = package["dependencies"].as_array()?.iter();
-        let mut dependencies: BTreeSet<String> = names
-            .filter_map(|dependency| Some(dependency["name"].as_str()?.to_owned()))
-            .collect();
-        let name = package["name"].as_str()?.to_owned();
-        if name == STARTS_THE_PROGRAM {
-            dependencies.insert(PROGRAM.to_owned());
+/// Builds the selected tests that have the common profile and features.
+fn ordinary_tests(members: &Members, selection: &Selection) -> Result<Vec<Test>> {
+    let mut words = BTreeSet::new();
+    for (name, member) in members {
+        for target in &member.targets {
+            if selection.builds(target, Tier::of_program(&member.folder, target)) {
+                words.extend([format!("--package={name}"), target.clone()]);
+            }
         }
-        let folder = folder.to_str()?.to_owned();
-        Some((name, Member { folder, dependencies }))
-    };
-    let members = packages.iter().map(|package| {
-        member(package).with_context(|| format!("cargo describes no such package: {}", package["name"]))
+    }
+    let mut tests = build_together(words)?;
+    tests.retain(|test| selection.runs(test));
+    Ok(tests)
+}
+
+/// Builds the selected seeds, which are optimised, and the crash points, which the shipped program
+/// must not have.
+fn tests_with_own_builds(members: &Members, selection: &Selection) -> Result<Vec<Test>> {
+    let mut tests = Vec::new();
+    if members.contains_key(SIMULATION) && selection.builds("--test=seeds", Tier::Long) {
+        let seeds = ["--profile=sim", "--package", SIMULATION, "--test=seeds"];
+        tests.extend(timed("building the seeds", || programs::build(&seeds))?);
+    }
+    if selection.builds("--lib", Tier::Long) {
+        tests.extend(timed("building the crash points", || {
+            tests_with_feature(members, "failpoints", "crash")
+        })?);
+    }
+    let tests = tests.into_iter().map(|test| Test {
+        tier: Tier::Long,
+        ..test
     });
-    members.collect()
+    Ok(tests.filter(|test| selection.runs(test)).collect())
 }
 
-fn reached(crates: &BTreeMap<String, Member>, files: &[&Path]) -> BTreeSet<String> {
-    let mut reached = BTreeSet::new();
-    for file in files {
-        let owner = crates.iter().find(|(_, member)| file.starts_with(&member.folder));
-        match owner {
-            Some((name, _)) => {
-                reached.insert(name.clone());
-            }
-            // Tests run the commands that the Markdown pages show.
-            None if file.extension().is_some_and(|kind| kind == "md") => {
-                reached.insert(STARTS_THE_PROGRAM.to_owned());
-            }
-            None => return crates.keys().cloned().collect(),
-        }
+/// Builds the crates that have `feature`, with their mutants and crash points. Returns the tests
+/// that have `word` in their names.
+fn tests_with_feature(members: &Members, feature: &str, word: &str) -> Result<Vec<Test>> {
+    let mut words = BTreeSet::new();
+    for (name, member) in members
+        .iter()
+        .filter(|(_, member)| member.features.contains(feature))
+    {
+        let features = ["mutants", "failpoints"]
+            .into_iter()
+            .filter(|one| member.features.contains(*one));
+        words.extend(features.map(|one| format!("--features={name}/{one}")));
+        words.extend([format!("--package={name}"), "--lib".to_owned()]);
     }
-    loop {
-        let more: Vec<String> = crates
-            .iter()
-            .filter(|(name, member)| !reached.contains(*name) && !member.dependencies.is_disjoint(&reached))
-            .map(|(name, _)| name.clone())
-            .collect();
-        if more.is_empty() {
-            return reached;
-        }
-        reached.extend(more);
-    }
+    let mut tests = build_together(words)?;
+    tests.retain(|test| test.name.contains(word));
+    Ok(tests)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn workspace() -> BTreeMap<String, Member> {
-        let members = [
-            ("tidelog-types", "crates/types", vec![]),
-            ("tidelog-group", "crates/group", vec!["tidelog-types"]),
-            ("tidelog-client", "crates/client", vec!["tidelog-types"]),
-            (PROGRAM, "crates/cli", vec!["tidelog-group", "tidelog-client"]),
-            (STARTS_THE_PROGRAM, "tests", vec!["tidelog-client", PROGRAM]),
-        ];
-        let members = members.into_iter().map(|(name, folder, dependencies)| {
-            let dependencies = dependencies.into_iter().map(str::to_owned).collect();
-            let folder = folder.to_owned();
-            (name.to_owned(), Member { folder, dependencies })
-        });
-        members.collect()
+/// Builds what these cargo arguments select, with the features of all other tests.
+fn build_together(words: BTreeSet<String>) -> Result<Vec<Test>> {
+    if words.is_empty() {
+        return Ok(Vec::new());
     }
+    let words: Vec<&str> = words
+        .iter()
+        .map(String::as_str)
+        .chain([features::OF_TESTS])
+        .collect();
+    programs::build(&words)
+}
 
-    fn reached_from(files: &[&str]) -> Vec<String> {
-        let files: Vec<&Path> = files.iter().map(Path::new).collect();
-        reached(&workspace(), &files).into_iter().collect()
+/// Runs the examples in the docs of these crates.
+fn doc_tests(members: &Members) -> Result<()> {
+    let libraries = members
+        .iter()
+        .filter(|(_, member)| member.targets.iter().any(|target| target == "--lib"));
+    let packages: Vec<&str> = libraries.flat_map(|(name, _)| ["--package", name]).collect();
+    if packages.is_empty() {
+        return Ok(());
     }
+    cargo(
+        &[
+            &["test", "--locked", "--doc", "--quiet", features::OF_TESTS],
+            &packages[..],
+        ]
+        .concat(),
+        &[],
+    )
+}
 
-    #[test]
-    fn change_reaches_dependent_crates() {
-        assert_eq!(
-            reached_from(&["crates/group/src/lib.rs"]),
-            [PROGRAM, "tidelog-group", STARTS_THE_PROGRAM]
-        );
-        assert_eq!(
-            reached_from(&["tests/tests/cluster/groups.rs"]),
-            [STARTS_THE_PROGRAM]
-        );
-        assert_eq!(reached_from(&["README.md"]), [STARTS_THE_PROGRAM]);
-        assert!(reached_from(&[]).is_empty());
+/// Returns the sentence that names the tests that a run leaves out.
+fn left_out(selection: &Selection, lacks_docker: bool) -> String {
+    let rest = format!("{} (--all runs them)", tiers::REST);
+    let parts = [
+        (
+            !selection.is_whole(),
+            "the tests that the arguments do not select",
+        ),
+        (!selection.has_rest(), &rest),
+        (selection.rest, "the tests of a plain `cargo xtask test`"),
+        (
+            lacks_docker,
+            "the compose files and the packages, because no Docker engine answers",
+        ),
+    ];
+    let parts: Vec<&str> = parts
+        .into_iter()
+        .filter_map(|(applies, part)| applies.then_some(part))
+        .collect();
+    if parts.is_empty() {
+        return "No test was left out.".to_owned();
     }
-
-    #[test]
-    fn workspace_change_reaches_everything() {
-        assert_eq!(reached_from(&["Cargo.lock"]).len(), workspace().len());
-    }
+    format!("Left out: {}.", parts.join("; "))
 }
