@@ -71,12 +71,23 @@ pub fn is_known(key: &str) -> bool {
 }
 
 /// A topic's configs: the overrides, which are valid by construction, and defaults for the rest.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicConfigs {
     set: BTreeMap<String, String>,
     /// True if a user set `retention.ms` at feature level 4 or later. Otherwise seven days in `set`
     /// count as the default of new topics.
     is_retention_chosen: bool,
+    produce: ProduceConfigs,
+}
+
+/// The values that every produce request reads. They are parsed once.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct ProduceConfigs {
+    max_message_bytes: u32,
+    message_id_window_ms: i64,
+    key_validation: SchemaValidation,
+    value_validation: SchemaValidation,
+    is_compacted: bool,
 }
 
 /// The effective value of a config for a topic.
@@ -86,6 +97,12 @@ pub struct EffectiveConfig {
     pub value: String,
     /// True if the topic does not override the config.
     pub is_default: bool,
+}
+
+impl Default for TopicConfigs {
+    fn default() -> Self {
+        Self::trusted(BTreeMap::new())
+    }
 }
 
 impl TopicConfigs {
@@ -106,10 +123,7 @@ impl TopicConfigs {
             validate(key, value, level >= ALL_CONFIGS_LEVEL)?;
         }
         let is_retention_chosen = level >= CHOSEN_RETENTION_LEVEL && set.contains_key(RETENTION_MS);
-        let configs = Self {
-            set,
-            is_retention_chosen,
-        };
+        let configs = Self::trusted(set).with_chosen_retention(is_retention_chosen);
         if !internal {
             if level < ALL_CONFIGS_LEVEL {
                 configs.check_policy()?;
@@ -141,10 +155,12 @@ impl TopicConfigs {
             return Ok(());
         };
         Err(invalid(format!(
-            "{key} = {} has no effect while {CLEANUP_POLICY} = {}; omit {key}, or set {CLEANUP_POLICY} to \
-             {policy} or to compact,delete",
+            "{key} = {} has no effect while {CLEANUP_POLICY} = {}",
             self.set[key],
             self.cleanup_policy()
+        ))
+        .with_advice(format!(
+            "omit {key}, or set {CLEANUP_POLICY} to {policy} or to compact,delete"
         )))
     }
 
@@ -219,8 +235,10 @@ impl TopicConfigs {
         match self.number(MIN_INSYNC_REPLICAS) {
             Some(minimum) if minimum > replication_factor => Err(invalid(format!(
                 "{MIN_INSYNC_REPLICAS} = {minimum} exceeds the topic's replication factor of \
-                 {replication_factor}; choose 1 to {replication_factor}, or create a topic with more \
-                 replicas"
+                 {replication_factor}"
+            ))
+            .with_advice(format!(
+                "choose 1 to {replication_factor}, or create a topic with more replicas"
             ))),
             _ => Ok(()),
         }
@@ -228,11 +246,20 @@ impl TopicConfigs {
 
     /// Wraps configs without validating them again. Used for configs that are read from disk, or
     /// from a metadata log written by a broker that knows more configs than this one.
-    pub const fn trusted(set: BTreeMap<String, String>) -> Self {
-        Self {
+    pub fn trusted(set: BTreeMap<String, String>) -> Self {
+        let mut configs = Self {
             set,
             is_retention_chosen: false,
-        }
+            produce: ProduceConfigs::default(),
+        };
+        configs.produce = ProduceConfigs {
+            max_message_bytes: configs.value(MAX_MESSAGE_BYTES),
+            message_id_window_ms: configs.limit(MESSAGE_ID_WINDOW_MS).unwrap_or_default(),
+            key_validation: configs.value(KEY_SCHEMA_VALIDATION),
+            value_validation: configs.value(VALUE_SCHEMA_VALIDATION),
+            is_compacted: configs.cleans_up_by(COMPACT),
+        };
+        configs
     }
 
     /// Records whether a user set `retention.ms`.
@@ -254,7 +281,7 @@ impl TopicConfigs {
 
     /// Maximum size of a batch, in bytes.
     pub fn max_message_bytes(&self) -> u32 {
-        self.value(MAX_MESSAGE_BYTES)
+        self.produce.max_message_bytes
     }
 
     /// Number of in-sync replicas that an `acks=all` write needs. Defaults to 2 with three or more
@@ -276,25 +303,22 @@ impl TopicConfigs {
     /// Like [`Self::retention_ms`], but at least the window of message ids, because a new leader
     /// reads those from the log.
     pub fn kept_ms(&self) -> Option<i64> {
-        self.retention_ms().map(|ms| ms.max(self.message_id_window_ms()))
+        self.retention_ms()
+            .map(|ms| ms.max(self.produce.message_id_window_ms))
     }
 
     /// Time for which a record's message id makes later records with that id duplicates. Zero if
     /// the topic has no window.
     pub fn message_id_window(&self) -> Duration {
-        Duration::from_millis(self.message_id_window_ms().unsigned_abs())
-    }
-
-    fn message_id_window_ms(&self) -> i64 {
-        self.limit(MESSAGE_ID_WINDOW_MS).unwrap_or_default()
+        Duration::from_millis(self.produce.message_id_window_ms.unsigned_abs())
     }
 
     /// Returns the check that new records' keys or values must pass.
     pub fn schema_validation(&self, part: RecordPart) -> SchemaValidation {
-        self.value(match part {
-            RecordPart::Key => KEY_SCHEMA_VALIDATION,
-            RecordPart::Value => VALUE_SCHEMA_VALIDATION,
-        })
+        match part {
+            RecordPart::Key => self.produce.key_validation,
+            RecordPart::Value => self.produce.value_validation,
+        }
     }
 
     /// Size of a partition's log above which its oldest records are deleted, in bytes. `None` means
@@ -306,7 +330,7 @@ impl TopicConfigs {
 
     /// True if only the newest record of each key is kept.
     pub fn is_compacted(&self) -> bool {
-        self.cleans_up_by(COMPACT)
+        self.produce.is_compacted
     }
 
     /// True if old records are deleted by age or by log size.
@@ -323,7 +347,7 @@ impl TopicConfigs {
     /// covers the window of message ids.
     pub fn min_compaction_lag_ms(&self) -> i64 {
         let lag_ms = self.limit(MIN_COMPACTION_LAG_MS).unwrap_or_default();
-        lag_ms.max(self.message_id_window_ms())
+        lag_ms.max(self.produce.message_id_window_ms)
     }
 
     /// Maximum time that a superseded record may remain, in milliseconds. `None` means no limit.
