@@ -202,6 +202,9 @@ async fn node_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, St
         Ok(Err(status)) if status.code() == Code::FailedPrecondition => {
             Err("a different broker answers there".to_owned())
         }
+        Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+            Err("the leader's certificate is refused there".to_owned())
+        }
         Ok(Err(status)) => Err(status.message().to_owned()),
         Err(_) => Err("timed out".to_owned()),
     }

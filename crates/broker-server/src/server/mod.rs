@@ -193,7 +193,6 @@ impl Server {
         let tasks = TaskTracker::new();
         match Box::pin(Self::attempt(config.clone(), console.clone(), tasks.clone())).await {
             Err(error) if error.is_over_quota() && release_ballast(&config.data_dir) => tracing::warn!(
-                error = error.to_string(),
                 "the disk quota of the broker's OS user is used up, so the broker deleted its placeholder file \
                  `ballast` and starts again; raise the quota, or delete topics"
             ),

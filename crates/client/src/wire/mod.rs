@@ -204,13 +204,9 @@ fn id_bytes(id: TopicId) -> Bytes {
 
 /// Returns the error for a malformed response.
 pub(crate) fn malformed(what: &str) -> Error {
-    Error::new(
-        ErrorKind::Corrupt,
-        format!(
-            "the broker's response has no valid {what}; check that the client and broker versions are \
-             compatible"
-        ),
-    )
+    let text = format!("the broker's response has no valid {what}");
+    Error::new(ErrorKind::Corrupt, text)
+        .with_advice("check that the client and broker versions are compatible")
 }
 
 fn topic_partition(topic: &str, partition: u32) -> Result<TopicPartition> {

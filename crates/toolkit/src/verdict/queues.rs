@@ -81,19 +81,23 @@ fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
         .filter(|it| it.kind != HindranceKind::OpenTransaction.name())?;
     let (name, message) = (&queue.name, &hindrance.message);
     let text = explanation(hindrance);
+    let action = match text.advice() {
+        "" => String::new(),
+        advice => sentence(advice),
+    };
     let (code, state) = crate::queue::condition(hindrance);
     let title = format!("Queue \"{name}\" {state}");
     Some(HealthFinding {
         brief: format!("queue \"{name}\" {state}: {message}"),
         queue: Some(name.clone()),
-        ..HealthFinding::warning(code, title, sentence(&text.fact()), sentence(text.advice()))
+        ..HealthFinding::warning(code, title, sentence(&text.fact()), action)
     })
 }
 
+/// Sets the usual advice apart. Other messages stay whole, and end with advice of their own.
 fn explanation(hindrance: &Hindrance) -> Explanation {
     let advice = HindranceKind::from_name(&hindrance.kind).map_or("", HindranceKind::usual_advice);
     Explanation::from_whole(hindrance.message.clone(), advice)
-        .or_advice("look at the queue and its partitions")
 }
 
 fn long_hold(queue: &QueueSummary, age_ms: i64) -> HealthFinding {
