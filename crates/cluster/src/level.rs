@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::setting::queue::SETTINGS as QUEUE_SETTINGS;
 use tidelog_types::{BrokerId, ErrorCode, Refusal, TopicName};
 
@@ -127,8 +128,8 @@ pub(crate) fn check_topic_name(image: &ClusterImage, name: &TopicName) -> Result
     if image.feature_level < FOURTH || name.as_str() != TopicName::SHARE_GROUP_STATE {
         return Ok(());
     }
-    let text = format!("topic name {name} is reserved for internal use; choose another name");
-    Err(Refusal::new(ErrorCode::InvalidTopicException, text))
+    let text = format!("topic name {name} is reserved for internal use");
+    Err(Refusal::new(ErrorCode::InvalidTopicException, text).with_advice("choose another name"))
 }
 
 /// Refuses to raise the level to `to` while a user's topic has a name that `to` reserves. A deleted
@@ -141,9 +142,10 @@ pub(crate) fn check_reserved_names(image: &ClusterImage, to: FeatureLevel) -> Re
     }
     let text = format!(
         "the cluster stays at feature level {at}, because level {FOURTH} reserves the name of your topic \
-         {name}; delete that topic (you can restore it under another name afterwards)"
+         {name}"
     );
-    Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+    Err(Refusal::new(ErrorCode::UnsupportedVersion, text)
+        .with_advice("delete that topic (you can restore it under another name afterwards)"))
 }
 
 /// Refuses a command that needs a higher level than the cluster's.
@@ -161,11 +163,9 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
     }
     Err(Refusal::new(
         ErrorCode::UnsupportedVersion,
-        format!(
-            "{what} needs feature level {needed}, but the cluster is at level {at}; upgrade all brokers, \
-             then finalize the upgrade or wait one hour"
-        ),
-    ))
+        format!("{what} needs feature level {needed}, but the cluster is at level {at}"),
+    )
+    .with_advice("upgrade all brokers, then finalize the upgrade or wait one hour"))
 }
 
 /// If `command` needs a feature level above 1, returns that level and a description of the command.
@@ -281,35 +281,36 @@ fn level_of_config(name: &str, value: &str) -> FeatureLevel {
 /// Refuses to raise the level while a registered broker is down, does not support the level, or has
 /// not reported its level. Also refuses while no broker is registered.
 fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLevel) -> Result<(), Refusal> {
-    let refused = |why: String| {
-        let text = format!(
-            "the cluster stays at feature level {}, because {why}",
-            image.feature_level
-        );
-        Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+    let refused = |why: Explanation| {
+        let level = image.feature_level;
+        let text = why.after(format!("the cluster stays at feature level {level}, because "));
+        Err(Refusal::explained(ErrorCode::UnsupportedVersion, text))
     };
     if image.brokers.is_empty() {
-        return refused("no broker has registered yet; retry when all brokers have registered".to_owned());
+        return refused(Explanation::new(
+            "no broker has registered yet",
+            "retry when all brokers have registered",
+        ));
     }
     for (broker, known) in &image.brokers {
         if known.fenced {
-            return refused(format!(
-                "broker {broker} is down and may still have an older version; start it, or an empty broker with \
-                 its id, then retry"
+            return refused(Explanation::new(
+                format!("broker {broker} is down and may still have an older version"),
+                "start it, or an empty broker with its id, then retry",
             ));
         }
         match supported.get(broker) {
             Some(level) if *level >= to => {}
             Some(level) => {
-                return refused(format!(
-                    "broker {broker} supports only level {level}, not level {to}; upgrade broker \
-                     {broker} to the version of the other brokers"
+                return refused(Explanation::new(
+                    format!("broker {broker} supports only level {level}, not level {to}"),
+                    format!("upgrade broker {broker} to the version of the other brokers"),
                 ));
             }
             None => {
-                return refused(format!(
-                    "broker {broker} has not reported whether it supports level {to}; check that it is \
-                     running, then retry"
+                return refused(Explanation::new(
+                    format!("broker {broker} has not reported whether it supports level {to}"),
+                    "check that it is running, then retry",
                 ));
             }
         }

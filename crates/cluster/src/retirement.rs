@@ -9,6 +9,7 @@
 
 use std::fmt;
 
+use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicName, plural};
 
 use crate::broker::BrokerImage;
@@ -46,21 +47,32 @@ impl Obstacle {
     }
 }
 
+impl HasAdvice for Obstacle {
+    fn advice(&self) -> &str {
+        match self {
+            Self::Replicas(_) | Self::Vote => "decommission it to change that",
+            Self::LastCopy(_) | Self::MinimumCopy(_) => {
+                "restore the topic and move it, or delete it permanently"
+            }
+            Self::Moves(_) | Self::Deletions | Self::VoterChange => "",
+        }
+    }
+}
+
 /// Completes a sentence whose subject is the broker.
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const AGAIN: &str = "decommission it to change that";
-        const RESTORE: &str = "restore the topic and move it, or delete it permanently";
+        let advice = self.advice();
         match self {
-            Self::Replicas(count) => write!(f, "has {} with no move; {AGAIN}", plural(*count, "replica")),
+            Self::Replicas(count) => write!(f, "has {} with no move; {advice}", plural(*count, "replica")),
             Self::Moves(count) => write!(f, "waits for {} to move", plural(*count, "replica")),
             Self::Deletions => f.write_str("is deleting its former replicas"),
-            Self::LastCopy(name) => write!(f, "has the last copy of the deleted topic {name}; {RESTORE}"),
+            Self::LastCopy(name) => write!(f, "has the last copy of the deleted topic {name}; {advice}"),
             Self::MinimumCopy(name) => write!(
                 f,
-                "has a copy that the deleted topic {name} needs for its min.insync.replicas; {RESTORE}"
+                "has a copy that the deleted topic {name} needs for its min.insync.replicas; {advice}"
             ),
-            Self::Vote => write!(f, "is a metadata voter; {AGAIN}"),
+            Self::Vote => write!(f, "is a metadata voter; {advice}"),
             Self::VoterChange => f.write_str("waits for the new metadata voters to take over"),
         }
     }
@@ -111,9 +123,8 @@ pub fn obstacle(image: &ClusterImage, broker: &BrokerImage, voters: &[BrokerId])
 
 /// Returns the response to a registration of a removed broker's directory.
 pub fn refusal(broker: BrokerId) -> Refusal {
-    let text = format!(
-        "broker {broker} was removed from the cluster, so its data directory cannot be used again; delete the \
-         directory. On an empty one, the broker joins as a new broker"
-    );
+    let text =
+        format!("broker {broker} was removed from the cluster, so its data directory cannot be used again");
     Refusal::new(ErrorCode::BrokerIdNotRegistered, text)
+        .with_advice("delete the directory. On an empty one, the broker joins as a new broker")
 }

@@ -1,6 +1,7 @@
 //! Errors for a group coordinator that cannot serve requests.
 
 use tidelog_coordinator::NotServed;
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, Refusal};
 
 /// Converts the reason why a request was not served into a client error. If the coordinator has
@@ -10,19 +11,22 @@ pub(crate) fn refusal(why: NotServed) -> Refusal {
     let (code, message) = match why {
         NotServed::NotHere => (
             ErrorCode::NotCoordinator,
-            "this broker is not the group's coordinator; look up the coordinator and retry there".to_owned(),
+            Explanation::new(
+                "this broker is not the group's coordinator",
+                "look up the coordinator and retry there",
+            ),
         ),
         NotServed::Loading => (
             ErrorCode::CoordinatorLoadInProgress,
-            "the group coordinator is loading its state; retry shortly".to_owned(),
+            Explanation::new("the group coordinator is loading its state", "retry shortly"),
         ),
         NotServed::TooLarge(why) => (
             ErrorCode::InvalidRequest,
-            format!("cannot write the group's update to __consumer_offsets: {why}"),
+            why.context("cannot write the group's update to __consumer_offsets"),
         ),
         NotServed::Log(error) => return log_refused(error),
     };
-    Refusal::new(code, message)
+    Refusal::explained(code, message)
 }
 
 fn log_refused(error: Refusal) -> Refusal {

@@ -167,9 +167,10 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
     let refused = |why: String| Refusal::new(ErrorCode::InvalidRegularExpression, why);
     if source.len() > MAX_REGEX_BYTES {
         let length = source.len();
-        return Err(refused(format!(
-            "the regular expression is too long ({length} bytes); the maximum is {MAX_REGEX_BYTES}"
-        )));
+        return Err(
+            refused(format!("the regular expression is too long ({length} bytes)"))
+                .with_advice(format!("the maximum is {MAX_REGEX_BYTES}")),
+        );
     }
     let (compiled, prefix) =
         whole_name(&source).map_err(|why| refused(format!("the regular expression `{source}` {why}")))?;

@@ -7,6 +7,7 @@ mod reads;
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
     BatchKind, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionLog, ProducerState, Refusal,
@@ -675,15 +676,16 @@ impl Replica {
     fn not_leader(&self) -> Refusal {
         let (leader, epoch) = self.leader();
         let message = match leader {
-            Some(leader) => {
-                format!(
-                    "this broker is not the partition leader; the leader is broker {leader} (epoch {epoch})"
-                )
-            }
-            None => "this broker is not the partition leader, and the leader is unknown; refresh metadata"
-                .to_owned(),
+            Some(leader) => Explanation::new(
+                "this broker is not the partition leader",
+                format!("the leader is broker {leader} (epoch {epoch})"),
+            ),
+            None => Explanation::new(
+                "this broker is not the partition leader, and the leader is unknown",
+                "refresh metadata",
+            ),
         };
-        Refusal::new(ErrorCode::NotLeaderOrFollower, message)
+        Refusal::explained(ErrorCode::NotLeaderOrFollower, message)
             .with_leader(leader.map(|leader| (leader, epoch)))
     }
 }
@@ -692,12 +694,11 @@ impl Replica {
 /// back until the high watermark has reached that end (R25).
 fn mismatch(expected: Offset, end: Offset) -> Refusal {
     let text = format!(
-        "the partition ends at offset {end}, not at the expected offset {expected}, so nothing was appended; \
-         read up to that end, then decide again"
+        "the partition ends at offset {end}, not at the expected offset {expected}, so nothing was appended"
     );
     Refusal {
         end_offset: Some(end),
-        ..Refusal::new(ErrorCode::OffsetMismatch, text)
+        ..Refusal::new(ErrorCode::OffsetMismatch, text).with_advice("read up to that end, then decide again")
     }
 }
 

@@ -140,8 +140,8 @@ impl MoveProgress {
         if !self.spans.iter().any(waits) {
             return Ok(());
         }
-        let text = "messages wait behind others that are in flight or delayed; start the task again later";
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        let text = "messages wait behind others that are in flight or delayed";
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("start the task again later"))
     }
 
     /// Sets the task's last state. A task that leaves a record behind is not complete.

@@ -79,9 +79,9 @@ impl FromStr for Receipt {
 
     fn from_str(text: &str) -> Result<Self, Refusal> {
         Self::decode(text).ok_or_else(|| {
-            let text = "the receipt (the id of a delivery) is malformed; pass the `receipt` of a received \
-                        message unchanged";
+            let text = "the receipt (the id of a delivery) is malformed";
             Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("pass the `receipt` of a received message unchanged")
         })
     }
 }

@@ -11,8 +11,9 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
         NotServed::NotHere => moved(),
         NotServed::Loading => Refusal::new(
             ErrorCode::CoordinatorLoadInProgress,
-            "the queue's coordinator is loading its state; retry shortly",
-        ),
+            "the queue's coordinator is loading its state",
+        )
+        .with_advice("retry shortly"),
         NotServed::TooLarge(why) => Refusal::new(
             ErrorCode::InvalidRequest,
             format!(
@@ -33,53 +34,50 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
 }
 
 fn unwritable(code: ErrorCode, error: &Refusal) -> Refusal {
-    let text = format!(
-        "cannot save the queue's state in the internal topic __share_group_state: {}",
-        error.message
-    );
-    Refusal::new(code, text)
+    error
+        .with_code(code)
+        .context("cannot save the queue's state in the internal topic __share_group_state")
 }
 
 pub(crate) fn moved() -> Refusal {
-    let text = "the queue's coordinator has moved to another broker; retry";
-    Refusal::new(ErrorCode::NotCoordinator, text)
+    let text = "the queue's coordinator has moved to another broker";
+    Refusal::new(ErrorCode::NotCoordinator, text).with_advice("retry")
 }
 
 /// The dispatcher knows the queue, so one of the two brokers has old metadata.
 pub(crate) fn unknown_queue() -> Refusal {
-    let text =
-        "the queue was just created or deleted, and the brokers' metadata has not caught up yet; retry";
-    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+    let text = "the queue was just created or deleted, and the brokers' metadata has not caught up yet";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry")
 }
 
 pub(crate) fn not_started() -> Refusal {
-    let text = "the queue has not stored its start offset for this partition yet; retry shortly";
-    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+    let text = "the queue has not stored its start offset for this partition yet";
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry shortly")
 }
 
 pub(crate) fn cannot_lock() -> Refusal {
-    let text = "the queue cannot deliver records, because writes to the internal topic __share_group_state \
-                fail; check the cluster's health and free disk space";
+    let text =
+        "the queue cannot deliver records, because writes to the internal topic __share_group_state fail";
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        .with_advice("check the cluster's health and free disk space")
 }
 
 pub(crate) fn too_many_waiters(limit: usize) -> Refusal {
-    let text = format!("the queue has reached its limit of {limit} waiting workers; use fewer workers");
-    Refusal::new(ErrorCode::GroupMaxSizeReached, text)
+    let text = format!("the queue has reached its limit of {limit} waiting workers");
+    Refusal::new(ErrorCode::GroupMaxSizeReached, text).with_advice("use fewer workers")
 }
 
 pub(crate) fn resumed() -> Refusal {
-    let text =
-        "this stream was closed, because the worker has reconnected on a newer stream; use the newer stream";
-    Refusal::new(ErrorCode::UnknownMemberId, text)
+    let text = "this stream was closed, because the worker has reconnected on a newer stream";
+    Refusal::new(ErrorCode::UnknownMemberId, text).with_advice("use the newer stream")
 }
 
 pub(crate) fn bad_range() -> Refusal {
     let text = format!(
         "an acknowledged offset range ends before it starts, or the request covers more than \
-         {MAX_ACKNOWLEDGED_RECORDS} records; correct the range, or split the request"
+         {MAX_ACKNOWLEDGED_RECORDS} records"
     );
-    Refusal::new(ErrorCode::InvalidRequest, text)
+    Refusal::new(ErrorCode::InvalidRequest, text).with_advice("correct the range, or split the request")
 }
 
 /// `why` completes "the record at offset N".

@@ -14,18 +14,20 @@ fn about(id: &TransactionalId, code: ErrorCode, what: &str) -> Refusal {
 }
 
 pub(crate) fn still_ending(id: &TransactionalId) -> Refusal {
-    let what = "is still ending its last transaction; retry, and check the cluster's health if this lasts";
+    let what = "is still ending its last transaction";
     about(id, ErrorCode::ConcurrentTransactions, what)
+        .with_advice("retry, and check the cluster's health if this lasts")
 }
 
 pub(crate) fn fenced(id: &TransactionalId) -> Refusal {
-    let what = "was taken over by a newer instance; stop this producer, or give each instance its own id";
+    let what = "was taken over by a newer instance";
     about(id, ErrorCode::ProducerFenced, what)
+        .with_advice("stop this producer, or give each instance its own id")
 }
 
 pub(crate) fn other_producer(id: &TransactionalId) -> Refusal {
-    let what = "has expired, or belongs to another producer id; create the producer again";
-    about(id, ErrorCode::InvalidProducerIdMapping, what)
+    let what = "has expired, or belongs to another producer id";
+    about(id, ErrorCode::InvalidProducerIdMapping, what).with_advice("create the producer again")
 }
 
 pub(crate) fn unknown(id: &TransactionalId) -> Refusal {
@@ -33,13 +35,13 @@ pub(crate) fn unknown(id: &TransactionalId) -> Refusal {
 }
 
 pub(crate) fn aborted(id: &TransactionalId) -> Refusal {
-    let what = "had its transaction aborted, by its timeout or by an operator; abort it, and begin another";
-    about(id, ErrorCode::TransactionAbortable, what)
+    let what = "had its transaction aborted, by its timeout or by an operator";
+    about(id, ErrorCode::TransactionAbortable, what).with_advice("abort it, and begin another")
 }
 
 pub(crate) fn not_added(id: &TransactionalId) -> Refusal {
-    let what = "has no open transaction with this partition; abort, and begin another";
-    about(id, ErrorCode::InvalidTxnState, what)
+    let what = "has no open transaction with this partition";
+    about(id, ErrorCode::InvalidTxnState, what).with_advice("abort, and begin another")
 }
 
 pub(crate) fn nothing_open(id: &TransactionalId) -> Refusal {
@@ -52,49 +54,46 @@ pub(crate) fn committed(id: &TransactionalId) -> Refusal {
 }
 
 pub(crate) fn timeout(id: &TransactionalId, asked: Duration, max: Duration) -> Refusal {
-    let what = format!(
-        "asks for a transaction timeout of {} ms; use 1 to {} ms, or raise the brokers' \
-         transactions.max_timeout_ms",
-        asked.as_millis(),
+    let what = format!("asks for a transaction timeout of {} ms", asked.as_millis());
+    about(id, ErrorCode::InvalidTransactionTimeout, &what).with_advice(format!(
+        "use 1 to {} ms, or raise the brokers' transactions.max_timeout_ms",
         max.as_millis()
-    );
-    about(id, ErrorCode::InvalidTransactionTimeout, &what)
+    ))
 }
 
 pub(crate) fn too_wide(id: &TransactionalId, max: usize) -> Refusal {
-    let what = format!("has a transaction with over {max} partitions; abort it, and use smaller ones");
-    about(id, ErrorCode::PolicyViolation, &what)
+    let what = format!("has a transaction with over {max} partitions");
+    about(id, ErrorCode::PolicyViolation, &what).with_advice("abort it, and use smaller ones")
 }
 
 pub(crate) fn too_many_ids(id: &TransactionalId, max: usize) -> Refusal {
-    let what = format!(
-        "is new, but its coordinator has reached its limit of {max} ids; reuse ids, or lower the brokers' \
-         transactions.id_expiration_ms"
-    );
+    let what = format!("is new, but its coordinator has reached its limit of {max} ids");
     about(id, ErrorCode::PolicyViolation, &what)
+        .with_advice("reuse ids, or lower the brokers' transactions.id_expiration_ms")
 }
 
 pub(crate) fn unknown_partition(partition: TopicIdPartition) -> Refusal {
     let text = format!(
-        "the transaction coordinator does not know partition {} of the topic with id {}; retry if the topic \
-         is new",
+        "the transaction coordinator does not know partition {} of the topic with id {}",
         partition.partition, partition.topic_id
     );
-    Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
+    Refusal::new(ErrorCode::UnknownTopicOrPartition, text).with_advice("retry if the topic is new")
 }
 
 pub(crate) fn not_served(why: NotServed) -> Refusal {
-    const MOVED: &str =
-        "this broker is not the transaction's coordinator; look up the coordinator and retry there";
+    let moved = || {
+        let text = "this broker is not the transaction's coordinator";
+        Refusal::new(ErrorCode::NotCoordinator, text).with_advice("look up the coordinator and retry there")
+    };
     let error = match why {
-        NotServed::NotHere => return Refusal::new(ErrorCode::NotCoordinator, MOVED),
+        NotServed::NotHere => return moved(),
         NotServed::Loading => {
-            let text = "the transaction coordinator is loading its state; retry shortly";
-            return Refusal::new(ErrorCode::CoordinatorLoadInProgress, text);
+            let text = "the transaction coordinator is loading its state";
+            return Refusal::new(ErrorCode::CoordinatorLoadInProgress, text).with_advice("retry shortly");
         }
         NotServed::TooLarge(_) => {
-            let text = "the transaction has too many partitions for one record; use smaller transactions";
-            return Refusal::new(ErrorCode::PolicyViolation, text);
+            let text = "the transaction has too many partitions for one record";
+            return Refusal::new(ErrorCode::PolicyViolation, text).with_advice("use smaller transactions");
         }
         NotServed::Log(error) => error,
     };
@@ -102,9 +101,7 @@ pub(crate) fn not_served(why: NotServed) -> Refusal {
         ErrorCode::NotLeaderOrFollower
         | ErrorCode::FencedLeaderEpoch
         | ErrorCode::UnknownLeaderEpoch
-        | ErrorCode::UnknownTopicOrPartition => {
-            Refusal::new(ErrorCode::NotCoordinator, MOVED).with_leader(error.leader)
-        }
+        | ErrorCode::UnknownTopicOrPartition => moved().with_leader(error.leader),
         _ => error.as_cause_of(
             ErrorCode::CoordinatorNotAvailable,
             "the transaction coordinator cannot access __transaction_state",

@@ -72,7 +72,13 @@ impl Explanation {
     /// Returns the message after `what` and a colon.
     #[must_use]
     pub fn context(&self, what: impl Display) -> Self {
-        Self::from_whole(format!("{what}: {self}"), self.advice())
+        self.after(format_args!("{what}: "))
+    }
+
+    /// Returns the message as the rest of a sentence that begins with `opening`.
+    #[must_use]
+    pub fn after(&self, opening: impl Display) -> Self {
+        Self::from_whole(format!("{opening}{self}"), self.advice())
     }
 }
 

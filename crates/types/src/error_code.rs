@@ -355,6 +355,22 @@ impl Refusal {
         }
     }
 
+    /// Returns the same message under another code, without the hints that belong to this one.
+    #[must_use]
+    pub fn with_code(&self, code: ErrorCode) -> Self {
+        Self {
+            is_outcome_unknown: self.is_outcome_unknown,
+            ..Self::explained(code, self.explanation())
+        }
+    }
+
+    /// Puts `what` and a colon before the message.
+    #[must_use]
+    pub fn context(mut self, what: impl fmt::Display) -> Self {
+        self.message = format!("{what}: {}", self.message);
+        self
+    }
+
     /// Records that the message warns of an unknown outcome.
     #[must_use]
     pub fn with_unknown_outcome(mut self) -> Self {
@@ -389,5 +405,17 @@ mod tests {
             assert!(names.insert(code.name()), "{code} is named twice");
         }
         assert_eq!(ErrorCode::from_number(0), None);
+    }
+
+    #[test]
+    fn refusal_keeps_its_values_when_passed_on() {
+        let cause = Refusal::new(ErrorCode::RequestTimedOut, "group a; b is slow");
+        let cause = cause.with_advice("wait").with_unknown_outcome();
+        let refusal = cause.with_code(ErrorCode::NotCoordinator).context("commit");
+        assert!(refusal.is_outcome_unknown);
+        assert_eq!(
+            refusal.with_advice("retry").message,
+            "commit: group a; b is slow; retry"
+        );
     }
 }

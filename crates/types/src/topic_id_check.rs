@@ -28,8 +28,8 @@ pub fn check_topic_id(
         ),
         None => format!("with id {requested} is unknown to this broker: the topic was deleted"),
     };
-    let message = format!("topic {name} {cause}, or the broker's metadata is behind; refresh metadata");
-    Err(Refusal::new(ErrorCode::UnknownTopicId, message))
+    let message = format!("topic {name} {cause}, or the broker's metadata is behind");
+    Err(Refusal::new(ErrorCode::UnknownTopicId, message).with_advice("refresh metadata"))
 }
 
 #[cfg(test)]

@@ -72,10 +72,8 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
         (MESSAGE_TIMESTAMP_TYPE, _) => default_only(key, value, "timestamping at log append time"),
         (COMPRESSION_TYPE, _) if !all => default_only(key, value, "broker-side compression"),
         (_, Some(setting)) => setting.kind.check(value).map_err(|allowed| {
-            invalid(format!(
-                "{key} = {:?} is not allowed; use {allowed}",
-                quoted(value)
-            ))
+            invalid(format!("{key} = {:?} is not allowed", quoted(value)))
+                .with_advice(format!("use {allowed}"))
         }),
         (_, None) => match without_effect {
             Some((_, default)) if all => check_type(key, value, default),
@@ -148,17 +146,16 @@ fn default_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is not allowed, because {what} is not supported yet; omit {key}, or set it to \
-             {default}",
+            "{key} = {:?} is not allowed, because {what} is not supported yet",
             quoted(value)
-        )))
+        ))
+        .with_advice(format!("omit {key}, or set it to {default}")))
     }
 }
 
 fn creation_only(key: &str, what: &str) -> Refusal {
-    invalid(format!(
-        "{key} is not a topic config; the {what} can be chosen only when a topic is created"
-    ))
+    invalid(format!("{key} is not a topic config"))
+        .with_advice(format!("the {what} can be chosen only when a topic is created"))
 }
 
 /// Truncates a refused value, so that the error message stays short.

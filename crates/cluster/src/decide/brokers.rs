@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal};
 
@@ -55,7 +56,7 @@ pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &Re
 }
 
 fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result<(), Refusal> {
-    let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    let invalid = |message: String| Refusal::new(ErrorCode::InvalidRequest, message);
     let id = register.broker;
     if image.removed_brokers.get(&id) == Some(&register.directory) && !mutant::is_on(Mutant::TakeBackRetired)
     {
@@ -65,16 +66,16 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
         valid_rack(id, rack)?;
     }
     if image.broker(id).is_none() && image.brokers.len() >= MAX_BROKERS {
-        return invalid(format!(
+        return Err(invalid(format!(
             "broker {id} cannot register, because the cluster has reached its limit of {MAX_BROKERS} \
              brokers"
-        ));
+        )));
     }
     if register.listeners.len() > MAX_LISTENERS {
-        return invalid(format!(
-            "broker {id} has {} listeners; at most {MAX_LISTENERS} are allowed",
-            register.listeners.len()
-        ));
+        return Err(
+            invalid(format!("broker {id} has {} listeners", register.listeners.len()))
+                .with_advice(format!("at most {MAX_LISTENERS} are allowed")),
+        );
     }
     let texts = register
         .listeners
@@ -84,17 +85,17 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
         .chain([&register.peer_address])
         .any(|text| text.len() > MAX_ADDRESS_BYTES)
     {
-        return invalid(format!(
-            "an advertised address or listener name of broker {id} has more than {MAX_ADDRESS_BYTES} \
-             bytes; shorten it in the configuration"
-        ));
+        return Err(invalid(format!(
+            "an advertised address or listener name of broker {id} has more than {MAX_ADDRESS_BYTES} bytes"
+        ))
+        .with_advice("shorten it in the configuration"));
     }
     if register.supported_level < image.feature_level {
-        return invalid(format!(
-            "broker {id} supports feature level {}, but the cluster is at level {}; upgrade it to the \
-             version of the other brokers",
+        return Err(invalid(format!(
+            "broker {id} supports feature level {}, but the cluster is at level {}",
             register.supported_level, image.feature_level
-        ));
+        ))
+        .with_advice("upgrade it to the version of the other brokers"));
     }
     Ok(())
 }
@@ -284,22 +285,31 @@ pub(super) fn misplacement(
     image: &ClusterImage,
     replicas: &[BrokerId],
     holders: &[BrokerId],
-) -> Option<String> {
+) -> Option<Explanation> {
     if replicas.is_empty() {
-        return Some("the list of brokers is empty; name at least one".to_owned());
+        return Some(Explanation::new(
+            "the list of brokers is empty",
+            "name at least one",
+        ));
     }
     let mut seen = BTreeSet::new();
     replicas.iter().find_map(|&id| match image.broker(id) {
-        _ if !seen.insert(id) => Some(format!("broker {id} is named twice; name each broker once")),
-        None => Some(format!(
-            "the cluster has no broker {id}; check its id, or start it first"
+        _ if !seen.insert(id) => Some(Explanation::new(
+            format!("broker {id} is named twice"),
+            "name each broker once",
         )),
-        Some(broker) if !broker.is_active() && !holders.contains(&id) => {
-            Some(format!("broker {id} is down; start it, or name another"))
-        }
-        Some(broker) if broker.retiring && !holders.contains(&id) => {
-            Some(format!("broker {id} is retiring; name another"))
-        }
+        None => Some(Explanation::new(
+            format!("the cluster has no broker {id}"),
+            "check its id, or start it first",
+        )),
+        Some(broker) if !broker.is_active() && !holders.contains(&id) => Some(Explanation::new(
+            format!("broker {id} is down"),
+            "start it, or name another",
+        )),
+        Some(broker) if broker.retiring && !holders.contains(&id) => Some(Explanation::new(
+            format!("broker {id} is retiring"),
+            "name another",
+        )),
         Some(_) => None,
     })
 }

@@ -9,7 +9,7 @@
 //!    listed topics, even if it was down during the purge. The list is trimmed once all brokers
 //!    have done so.
 
-use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, TopicId, TopicIdPartition};
+use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicId, TopicIdPartition};
 
 use super::{Decision, partition_change_or_epoch, refuse, user_topic};
 use crate::change::Change;
@@ -84,20 +84,20 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
         return restored_before(topic, restore);
     }
     let Some(topic) = image.deleted_topic(id) else {
-        let text = format!("no deleted topic has the id {id}; the topic was purged or never existed");
-        return refuse(ErrorCode::UnknownTopicId, text);
+        let text = format!("no deleted topic has the id {id}");
+        return Err(Refusal::new(ErrorCode::UnknownTopicId, text)
+            .with_advice("the topic was purged or never existed"));
     };
     let name = restore.name.as_ref().unwrap_or(&topic.name);
     if name.is_internal() {
-        let text = format!("topic name {name} is reserved for internal topics; choose another name");
-        return refuse(ErrorCode::InvalidTopicException, text);
+        let text = format!("topic name {name} is reserved for internal topics");
+        return Err(Refusal::new(ErrorCode::InvalidTopicException, text).with_advice("choose another name"));
     }
     level::check_topic_name(image, name)?;
     if image.topic_by_name(name).is_some() {
-        let text = format!(
-            "another topic named {name} already exists; restore the deleted topic under another name"
-        );
-        return refuse(ErrorCode::TopicAlreadyExists, text);
+        let text = format!("another topic named {name} already exists");
+        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text)
+            .with_advice("restore the deleted topic under another name"));
     }
     let mut changes = vec![Change::Topic {
         topic_id: id,

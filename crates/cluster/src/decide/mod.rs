@@ -142,11 +142,9 @@ fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&B
         Some(broker) if broker.epoch == epoch => Ok(broker),
         Some(broker) => Err(Refusal::new(
             ErrorCode::StaleBrokerEpoch,
-            format!(
-                "broker {id} has stale epoch {epoch}; it has since registered with epoch {}",
-                broker.epoch
-            ),
-        )),
+            format!("broker {id} has stale epoch {epoch}"),
+        )
+        .with_advice(format!("it has since registered with epoch {}", broker.epoch))),
         None => Err(Refusal::new(
             ErrorCode::StaleBrokerEpoch,
             format!("broker {id} is not registered with the cluster"),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::{
     BrokerId, ErrorCode, PartitionRegistration, Reassignment, Refusal, TopicIdPartition, plural,
 };
@@ -17,8 +18,8 @@ use crate::outcome::CommandOutput;
 
 pub(super) fn start(image: &ClusterImage, targets: &PartitionMoves) -> Decision {
     if targets.len() > MAX_MOVES_AT_ONCE {
-        let text = format!("a command can move at most {MAX_MOVES_AT_ONCE} partitions; send several");
-        return refuse(ErrorCode::InvalidRequest, text);
+        let text = format!("a command can move at most {MAX_MOVES_AT_ONCE} partitions");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("send several"));
     }
     let listed: usize = image
         .kept_partitions()
@@ -26,10 +27,10 @@ pub(super) fn start(image: &ClusterImage, targets: &PartitionMoves) -> Decision 
         .sum();
     if listed >= MAX_REMOVED && targets.values().any(Option::is_some) {
         let text = format!(
-            "no partition can move while brokers have yet to delete {listed} replicas of earlier moves; \
-             start the brokers that are down"
+            "no partition can move while brokers have yet to delete {listed} replicas of earlier moves"
         );
-        return refuse(ErrorCode::ReassignmentInProgress, text);
+        return Err(Refusal::new(ErrorCode::ReassignmentInProgress, text)
+            .with_advice("start the brokers that are down"));
     }
     let (mut changes, mut refused) = (Vec::new(), BTreeMap::new());
     for (id, target) in targets {
@@ -77,19 +78,17 @@ fn find(
     id: TopicIdPartition,
 ) -> Result<(&TopicImage, &PartitionRegistration), Refusal> {
     let Some(topic) = image.topic(id.topic_id) else {
-        let text = format!(
-            "no topic has the id {}; the topic may have been deleted",
-            id.topic_id
+        let text = format!("no topic has the id {}", id.topic_id);
+        return Err(
+            Refusal::new(ErrorCode::UnknownTopicId, text).with_advice("the topic may have been deleted")
         );
-        return refuse(ErrorCode::UnknownTopicId, text);
     };
     let Some(known) = topic.partition(id.partition) else {
         let (name, last) = (&topic.name, topic.partitions.len() - 1);
-        let text = format!(
-            "topic {name} has no partition {}; choose 0 to {last}",
-            id.partition
+        let text = format!("topic {name} has no partition {}", id.partition);
+        return Err(
+            Refusal::new(ErrorCode::UnknownTopicOrPartition, text).with_advice(format!("choose 0 to {last}"))
         );
-        return refuse(ErrorCode::UnknownTopicOrPartition, text);
     };
     Ok((topic, known))
 }
@@ -100,32 +99,33 @@ fn check_target(
     (name, old): (&str, &PartitionRegistration),
     to: &[BrokerId],
 ) -> Result<(), Refusal> {
-    let cannot = |why: String| {
-        Refusal::new(
-            ErrorCode::InvalidReplicaAssignment,
-            format!("{name} cannot move, because {why}"),
-        )
+    let cannot = |why: Explanation| {
+        let text = why.after(format!("{name} cannot move, because "));
+        Refusal::explained(ErrorCode::InvalidReplicaAssignment, text)
     };
     if let Some(why) = misplacement(image, to, &old.replicas) {
         return Err(cannot(why));
     }
     if topic.configs.check_replicas(to.len() as u32).is_err() {
-        return Err(cannot(format!(
-            "its topic's min.insync.replicas needs more than {}; name more brokers, or lower that config first",
-            plural(to.len(), "replica")
+        return Err(cannot(Explanation::new(
+            format!(
+                "its topic's min.insync.replicas needs more than {}",
+                plural(to.len(), "replica")
+            ),
+            "name more brokers, or lower that config first",
         )));
     }
     if let Some(broker) = to.iter().find(|broker| old.has_removed(**broker)) {
-        let text = format!(
-            "{name} cannot move to broker {broker} until that has deleted its former replica; retry in a few \
-             seconds"
+        let text = format!("{name} cannot move to broker {broker} until that has deleted its former replica");
+        return Err(
+            Refusal::new(ErrorCode::ReassignmentInProgress, text).with_advice("retry in a few seconds")
         );
-        return refuse(ErrorCode::ReassignmentInProgress, text);
     }
     if old.leader.is_none() && to.iter().any(|broker| !old.replicas.contains(broker)) {
         let broker = old.last_known_leader.unwrap_or(old.origin()[0]);
-        return Err(cannot(format!(
-            "it has no leader to copy from; start broker {broker}, or delete the topic"
+        return Err(cannot(Explanation::new(
+            "it has no leader to copy from",
+            format!("start broker {broker}, or delete the topic"),
         )));
     }
     Ok(())
@@ -133,8 +133,8 @@ fn check_target(
 
 pub(super) fn set_rate(image: &ClusterImage, rate: Option<u64>) -> Decision {
     if rate == Some(0) {
-        let text = "the move rate must be above 0; to stop a move, cancel it".to_owned();
-        return refuse(ErrorCode::InvalidConfig, text);
+        let text = "the move rate must be above 0";
+        return Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("to stop a move, cancel it"));
     }
     let change = (rate != image.move_rate).then_some(Change::MoveRate(rate));
     Ok((change.into_iter().collect(), CommandOutput::MoveRateSet))

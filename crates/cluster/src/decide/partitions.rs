@@ -17,13 +17,11 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decision {
     registered(image, alter.leader)?;
     let partition = alter.partition;
     let Some(topic) = image.topic(partition.topic_id) else {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::UnknownTopicId,
-            format!(
-                "no topic has the id {}; the topic may have been deleted",
-                partition.topic_id
-            ),
-        );
+            format!("no topic has the id {}", partition.topic_id),
+        )
+        .with_advice("the topic may have been deleted"));
     };
     let Some(old) = topic.partition(partition.partition) else {
         return refuse(
@@ -56,22 +54,24 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decision {
 
 fn check_proposer(name: &str, old: &PartitionRegistration, alter: &AlterPartition) -> Result<(), Refusal> {
     if alter.leader_epoch < old.leader_epoch {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::FencedLeaderEpoch,
             format!(
-                "ISR update for {name} has stale leader epoch {}; the current epoch is {}",
-                alter.leader_epoch, old.leader_epoch
+                "ISR update for {name} has stale leader epoch {}",
+                alter.leader_epoch
             ),
-        );
+        )
+        .with_advice(format!("the current epoch is {}", old.leader_epoch)));
     }
     if alter.leader_epoch > old.leader_epoch {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::UnknownLeaderEpoch,
             format!(
-                "ISR update for {name} has unknown leader epoch {}; the current epoch is {}",
-                alter.leader_epoch, old.leader_epoch
+                "ISR update for {name} has unknown leader epoch {}",
+                alter.leader_epoch
             ),
-        );
+        )
+        .with_advice(format!("the current epoch is {}", old.leader_epoch)));
     }
     if old.leader != Some(alter.leader.broker) {
         return refuse(

@@ -32,21 +32,22 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
     }
     if image.queues.contains_key(&create.queue_id) {
         let text = format!(
-            "cannot create queue \"{name}\", because another queue already has the requested queue_id; \
-             send a new random id, or omit it"
+            "cannot create queue \"{name}\", because another queue already has the requested queue_id"
         );
-        return refuse(ErrorCode::InvalidRequest, text);
+        return Err(
+            Refusal::new(ErrorCode::InvalidRequest, text).with_advice("send a new random id, or omit it")
+        );
     }
     if image.queues.len() >= MAX_QUEUES {
         let text = format!(
             "cannot create queue \"{name}\", because the cluster has reached its limit of {MAX_QUEUES} \
-             queues; delete unused ones"
+             queues"
         );
-        return refuse(ErrorCode::InvalidRequest, text);
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("delete unused ones"));
     }
     if create.topics.is_empty() && create.extras.topic.is_none() && !create.follows_members {
-        let text = format!("cannot create queue \"{name}\" without a topic; specify at least one");
-        return refuse(ErrorCode::InvalidRequest, text);
+        let text = format!("cannot create queue \"{name}\" without a topic");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("specify at least one"));
     }
     let mut queue = QueueImage {
         id: create.queue_id,
@@ -110,11 +111,10 @@ fn check_notes(queue: &QueueImage) -> Result<(), Refusal> {
         return Ok(());
     }
     let text = format!(
-        "the tags and attributes of queue \"{}\" would exceed {MAX_NOTES_BYTES} bytes; remove some tags, or \
-         shorten them",
+        "the tags and attributes of queue \"{}\" would exceed {MAX_NOTES_BYTES} bytes",
         queue.name
     );
-    refuse(ErrorCode::InvalidRequest, text)
+    Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("remove some tags, or shorten them"))
 }
 
 /// Adds a task, or takes over a report on it. A repeated or late report changes nothing.
@@ -134,11 +134,10 @@ fn note_move(queue: &mut QueueImage, task: &MoveTask) -> Result<(), Refusal> {
         *last = last.at(task.updated_ms);
     }
     if task.state != MoveState::Running || moves.last().is_some_and(|last| last.state.is_active()) {
-        let text = format!(
-            "queue \"{}\" already has a running move task; wait for it to end, or cancel it",
-            queue.name
+        let text = format!("queue \"{}\" already has a running move task", queue.name);
+        return Err(
+            Refusal::new(ErrorCode::InvalidRequest, text).with_advice("wait for it to end, or cancel it")
         );
-        return refuse(ErrorCode::InvalidRequest, text);
     }
     moves.push(task.clone());
     moves.drain(..moves.len().saturating_sub(MAX_MOVE_TASKS));
@@ -195,10 +194,10 @@ fn check_rights(old: &QueueImage, new: &QueueImage, alter: &AlterQueue) -> Resul
         return Ok(());
     }
     let text = format!(
-        "queue \"{}\" was not changed, because another request changed it at the same time; retry",
+        "queue \"{}\" was not changed, because another request changed it at the same time",
         new.name
     );
-    refuse(ErrorCode::CoordinatorNotAvailable, text)
+    Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry"))
 }
 
 /// Adds topics to a queue, and drops those that are purged.
@@ -212,10 +211,10 @@ fn add_topics(image: &ClusterImage, queue: &mut QueueImage, topics: &[TopicId]) 
         let first_partitions = user_topic(image, id, "have a queue")?.partitions.len() as u32;
         if queue.topics.len() >= MAX_QUEUE_TOPICS {
             let text = format!(
-                "queue \"{}\" cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues",
+                "queue \"{}\" cannot have more than {MAX_QUEUE_TOPICS} topics",
                 queue.name
             );
-            return refuse(ErrorCode::InvalidRequest, text);
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("use several queues"));
         }
         queue.topics.push(QueueTopic { id, first_partitions });
     }
@@ -228,11 +227,11 @@ fn check_dead_letter_topic(image: &ClusterImage, queue: &QueueImage, is_new: boo
     let Some(name) = &queue.settings.dead_letter_topic else {
         return Ok(());
     };
-    let why = match image.topic_by_name(name) {
-        _ if image.is_internal(name) => "it is an internal topic; choose another topic",
-        None if is_new => "it does not exist; create it first",
+    let (why, advice) = match image.topic_by_name(name) {
+        _ if image.is_internal(name) => ("it is an internal topic", "choose another topic"),
+        None if is_new => ("it does not exist", "create it first"),
         Some(topic) if queue.has_topic(topic.id) => {
-            "the queue already consumes from it; choose another topic"
+            ("the queue already consumes from it", "choose another topic")
         }
         _ => return Ok(()),
     };
@@ -240,5 +239,5 @@ fn check_dead_letter_topic(image: &ClusterImage, queue: &QueueImage, is_new: boo
         "topic {name} cannot be the dead-letter topic of queue \"{}\": {why}",
         queue.name
     );
-    refuse(ErrorCode::InvalidConfig, text)
+    Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice(advice))
 }

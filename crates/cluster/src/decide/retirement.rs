@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Reassignment, Refusal};
 
-use super::{Decision, brokers, refuse};
+use super::{Decision, brokers};
 use crate::broker::BrokerImage;
 use crate::change::Change;
 use crate::image::ClusterImage;
@@ -16,11 +17,17 @@ use crate::voters::MAX_VOTERS;
 fn find(image: &ClusterImage, id: BrokerId) -> Result<&BrokerImage, Refusal> {
     image.broker(id).map(AsRef::as_ref).ok_or_else(|| {
         let text = if image.removed_brokers.contains_key(&id) {
-            format!("broker {id} has been removed; to bring it back, start it on an empty data directory")
+            Explanation::new(
+                format!("broker {id} has been removed"),
+                "to bring it back, start it on an empty data directory",
+            )
         } else {
-            format!("the cluster has no broker {id}; check its id, or start it first")
+            Explanation::new(
+                format!("the cluster has no broker {id}"),
+                "check its id, or start it first",
+            )
         };
-        Refusal::new(ErrorCode::BrokerIdNotRegistered, text)
+        Refusal::explained(ErrorCode::BrokerIdNotRegistered, text)
     })
 }
 
@@ -30,19 +37,19 @@ pub(super) fn retire(image: &ClusterImage, id: BrokerId, retiring: bool) -> Deci
         return Ok((Vec::new(), CommandOutput::BrokersChanged));
     }
     if retiring && image.staying_brokers() == 1 {
-        let text =
-            format!("broker {id} cannot retire, because no other broker would be left; start another first");
-        return refuse(ErrorCode::InvalidRequest, text);
+        let text = format!("broker {id} cannot retire, because no other broker would be left");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("start another first"));
     }
     if retiring
         && image.removed_brokers.len() >= MAX_REMOVED_BROKERS
         && !image.removed_brokers.contains_key(&id)
     {
         let text = format!(
-            "broker {id} cannot retire, because the cluster has reached its limit of {MAX_REMOVED_BROKERS} removed \
-             ids; keep the id, and give it to the next machine"
+            "broker {id} cannot retire, because the cluster has reached its limit of \
+             {MAX_REMOVED_BROKERS} removed ids"
         );
-        return refuse(ErrorCode::InvalidRequest, text);
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+            .with_advice("keep the id, and give it to the next machine"));
     }
     let broker = BrokerImage {
         retiring,
@@ -58,12 +65,12 @@ pub(super) fn retire(image: &ClusterImage, id: BrokerId, retiring: bool) -> Deci
 pub(super) fn remove(image: &ClusterImage, id: BrokerId) -> Decision {
     let broker = find(image, id)?;
     let why = match retirement::obstacle(image, broker, &[]) {
-        _ if !broker.retiring => Some("is not retiring".to_owned()),
-        obstacle => obstacle.map(|obstacle| obstacle.to_string()),
+        _ if !broker.retiring => Some("is not retiring".into()),
+        obstacle => obstacle.map(|obstacle| Explanation::of(&obstacle)),
     };
     if let Some(why) = why {
-        let text = format!("broker {id} cannot be removed, because it {why}");
-        return refuse(ErrorCode::InvalidRequest, text);
+        let text = why.after(format!("broker {id} cannot be removed, because it "));
+        return Err(Refusal::explained(ErrorCode::InvalidRequest, text));
     }
     let listed = image
         .kept_partitions()
@@ -118,28 +125,30 @@ fn without(old: &PartitionRegistration, gone: BrokerId) -> PartitionRegistration
 }
 
 pub(super) fn set_voters(image: &ClusterImage, voters: &BTreeSet<BrokerId>) -> Decision {
-    let cannot = |why: String| {
-        refuse(
-            ErrorCode::InvalidRequest,
-            format!("the voters cannot change, because {why}"),
-        )
+    let cannot = |why: Explanation| {
+        let text = why.after("the voters cannot change, because ");
+        Err(Refusal::explained(ErrorCode::InvalidRequest, text))
     };
     let count = voters.len();
     if count.is_multiple_of(2) || count > MAX_VOTERS {
-        return cannot(format!(
-            "{count} are named; name 1, 3, 5, 7 or 9, since an even number adds no safety"
+        return cannot(Explanation::new(
+            format!("{count} are named"),
+            "name 1, 3, 5, 7 or 9, since an even number adds no safety",
         ));
     }
     for &id in voters {
         if find(image, id)?.retiring {
-            return cannot(format!("broker {id} is retiring; name another"));
+            return cannot(Explanation::new(
+                format!("broker {id} is retiring"),
+                "name another",
+            ));
         }
     }
     let down: Vec<_> = voters.iter().filter(|id| !image.is_active(**id)).collect();
     if 2 * down.len() > count {
-        return cannot(format!(
-            "most of the new ones are down; start broker {}, or name others",
-            down[0]
+        return cannot(Explanation::new(
+            "most of the new ones are down",
+            format!("start broker {}, or name others", down[0]),
         ));
     }
     let change = (image.voters.as_ref() != Some(voters)).then(|| Change::Voters(voters.clone()));

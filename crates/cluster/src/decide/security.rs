@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidelog_types::{ErrorCode, Refusal, UserName};
 
-use super::{Decision, refuse};
+use super::Decision;
 use crate::change::Change;
 use crate::command::AlterSecurity;
 use crate::image::ClusterImage;
@@ -15,8 +15,10 @@ use crate::security::{Edit, Entry, Key, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Quota
 pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
     if alter.edits.len() > MAX_EDITS {
         let count = alter.edits.len();
-        let text = format!("too many changes in one request ({count}); send at most {MAX_EDITS}");
-        return refuse(ErrorCode::InvalidRequest, text);
+        let text = format!("too many changes in one request ({count})");
+        return Err(
+            Refusal::new(ErrorCode::InvalidRequest, text).with_advice(format!("send at most {MAX_EDITS}"))
+        );
     }
     let mut draft = Draft {
         security: (*image.security).clone(),
@@ -157,8 +159,8 @@ impl Draft {
         if self.security.count_like(key) < limit {
             return Ok(());
         }
-        let text = format!("the cluster has reached its limit of {limit} {kind}; {advice}");
-        refuse(ErrorCode::PolicyViolation, text)
+        let text = format!("the cluster has reached its limit of {limit} {kind}");
+        Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice(advice))
     }
 
     fn remove(&mut self, key: Key) {

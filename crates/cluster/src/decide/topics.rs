@@ -1,6 +1,7 @@
 //! Creating topics, altering their configs and adding partitions. See `deletion` for deleting and
 //! restoring.
 
+use tidelog_types::advice::Explanation;
 use tidelog_types::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_PARTITIONS_PER_TOPIC, MAX_TOPICS};
 use tidelog_types::{
     BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, PartitionRegistration, Refusal,
@@ -65,13 +66,11 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         ));
     }
     if image.is_purged(create.topic_id) {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::UnknownTopicId,
-            format!(
-                "topic {name} was created, then deleted while this request was being retried; create it \
-                 again if needed"
-            ),
-        );
+            format!("topic {name} was created, then deleted while this request was being retried"),
+        )
+        .with_advice("create it again if needed"));
     }
     let placed = place_new_topic(image, create)?;
     let (partitions, replication_factor) = (placed.len() as u32, placed[0].len() as u32);
@@ -115,12 +114,9 @@ fn place_new_topic(image: &ClusterImage, create: &CreateTopic) -> Result<Vec<Vec
         return Ok(place(&brokers, partitions, factor, create.placement_start));
     };
     if create.partitions.or(create.replication_factor).is_some() {
-        let text = format!(
-            "topic {} has replicas that are placed by hand; leave out its partition count and replication \
-             factor",
-            create.name
-        );
-        return refuse(ErrorCode::InvalidRequest, text);
+        let text = format!("topic {} has replicas that are placed by hand", create.name);
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+            .with_advice("leave out its partition count and replication factor"));
     }
     check_partitions(image, create, create.replicas.len() as u32)?;
     check_placed(image, &create.name, &create.replicas, first.len())?;
@@ -136,16 +132,18 @@ fn check_placed(
 ) -> Result<(), Refusal> {
     let why = placed.iter().find_map(|replicas| {
         let other_factor = || {
-            format!(
-                "one would have {}; give each {factor}",
-                plural(replicas.len(), "replica")
+            Explanation::new(
+                format!("one would have {}", plural(replicas.len(), "replica")),
+                format!("give each {factor}"),
             )
         };
         brokers::misplacement(image, replicas, &[]).or_else(|| (replicas.len() != factor).then(other_factor))
     });
     why.map_or(Ok(()), |why| {
-        let text = format!("the new partitions of topic {name} cannot be placed, because {why}");
-        refuse(ErrorCode::InvalidReplicaAssignment, text)
+        let text = why.after(format!(
+            "the new partitions of topic {name} cannot be placed, because "
+        ));
+        Err(Refusal::explained(ErrorCode::InvalidReplicaAssignment, text))
     })
 }
 
@@ -180,23 +178,23 @@ fn new_partition(
 fn check_partitions(image: &ClusterImage, create: &CreateTopic, partitions: u32) -> Result<u32, Refusal> {
     let name = &create.name;
     if !(1..=MAX_PARTITIONS_PER_TOPIC).contains(&partitions) {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::InvalidPartitions,
-            format!(
-                "topic {name} cannot have {partitions} partitions; choose 1 to {MAX_PARTITIONS_PER_TOPIC}"
-            ),
-        );
+            format!("topic {name} cannot have {partitions} partitions"),
+        )
+        .with_advice(format!("choose 1 to {MAX_PARTITIONS_PER_TOPIC}")));
     }
     check_cluster_has_room(image, &create.name, partitions)?;
     let (topics, deleted) = (image.topics().len(), image.deleted_topics().len());
     if topics + deleted >= MAX_TOPICS as usize && !create.internal {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::InvalidRequest,
             format!(
                 "cannot create topic {name}, because the cluster has reached its limit of {MAX_TOPICS} \
-                 topics ({topics} live, {deleted} deleted but restorable); permanently delete unused topics"
+                 topics ({topics} live, {deleted} deleted but restorable)"
             ),
-        );
+        )
+        .with_advice("permanently delete unused topics"));
     }
     Ok(partitions)
 }
@@ -208,15 +206,15 @@ fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> 
         return Ok(());
     }
     let deleted: usize = image.deleted_topics().map(|topic| topic.partitions.len()).sum();
-    refuse(
+    Err(Refusal::new(
         ErrorCode::InvalidPartitions,
         format!(
             "cannot add {} for topic {name}, because the cluster already has {present} of at most \
-             {MAX_PARTITIONS_PER_CLUSTER} partitions ({deleted} in deleted but restorable topics); \
-             permanently delete unused topics",
+             {MAX_PARTITIONS_PER_CLUSTER} partitions ({deleted} in deleted but restorable topics)",
             plural(more, "partition")
         ),
     )
+    .with_advice("permanently delete unused topics"))
 }
 
 fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: u32) -> Result<u32, Refusal> {
@@ -227,16 +225,18 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
     if (1..=active).contains(&factor) {
         return Ok(factor);
     }
-    refuse(
+    Err(Refusal::new(
         too_few_brokers(image, factor),
         format!(
-            "topic {} cannot have replication factor {factor}: each replica needs its own broker, but \
-             the cluster has only {active} alive ({registered} registered); start more brokers, or use \
-             a replication factor from 1 to {}",
-            create.name,
-            active.max(1)
+            "topic {} cannot have replication factor {factor}: each replica needs its own broker, but the \
+             cluster has only {active} alive ({registered} registered)",
+            create.name
         ),
     )
+    .with_advice(format!(
+        "start more brokers, or use a replication factor from 1 to {}",
+        active.max(1)
+    )))
 }
 
 /// Returns the error code for a replication factor that the live brokers cannot satisfy. The error
@@ -258,39 +258,41 @@ pub(super) fn add_partitions(image: &ClusterImage, add: &AddPartitions) -> Decis
         partitions: add.total,
     };
     if add.total <= add.expected {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::InvalidPartitions,
             format!(
-                "topic {name} has {} and cannot be changed to {}; the partition count can only increase",
+                "topic {name} has {} and cannot be changed to {}",
                 plural(add.expected, "partition"),
                 add.total
             ),
-        );
+        )
+        .with_advice("the partition count can only increase"));
     }
     if present == add.total {
         // A retry of the same proposal, whose response was lost.
         return Ok((Vec::new(), added));
     }
     if present != add.expected {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::InvalidPartitions,
             format!(
-                "another request changed topic {name}, which now has {} instead of the expected {}; check \
-                 the topic and retry",
+                "another request changed topic {name}, which now has {} instead of the expected {}",
                 plural(present, "partition"),
                 add.expected
             ),
-        );
+        )
+        .with_advice("check the topic and retry"));
     }
     if add.total > MAX_PARTITIONS_PER_TOPIC {
-        return refuse(
+        return Err(Refusal::new(
             ErrorCode::InvalidPartitions,
             format!(
-                "topic {name} has {} and cannot grow to {}; the maximum is {MAX_PARTITIONS_PER_TOPIC}",
+                "topic {name} has {} and cannot grow to {}",
                 plural(present, "partition"),
                 add.total
             ),
-        );
+        )
+        .with_advice(format!("the maximum is {MAX_PARTITIONS_PER_TOPIC}")));
     }
     check_cluster_has_room(image, name, add.total - present)?;
     let placed = place_added(image, topic, add)?;
@@ -320,24 +322,26 @@ fn place_added(
         let (given, new) = (add.replicas.len(), add.total - add.expected);
         if given != new as usize {
             let text = format!(
-                "topic {name} gets {}, but the request places {given}; name the brokers of each",
+                "topic {name} gets {}, but the request places {given}",
                 plural(new, "new partition")
             );
-            return refuse(ErrorCode::InvalidReplicaAssignment, text);
+            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+                .with_advice("name the brokers of each"));
         }
         check_placed(image, name, &add.replicas, replication_factor as usize)?;
         return Ok(add.replicas.clone());
     }
     let active = brokers::active(image);
     if (active.len() as u32) < replication_factor {
-        return refuse(
+        return Err(Refusal::new(
             too_few_brokers(image, replication_factor),
             format!(
                 "cannot add partitions: topic {name} has replication factor {replication_factor}, but the \
-                 number of live brokers is {}; start more brokers",
+                 number of live brokers is {}",
                 active.len()
             ),
-        );
+        )
+        .with_advice("start more brokers"));
     }
     let brokers = brokers::for_new_replicas(image, &active, replication_factor);
     // Derive the original placement start from the first replica of partition 0. The result is

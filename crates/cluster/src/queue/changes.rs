@@ -66,11 +66,12 @@ fn complete(
     {
         let text = format!(
             "every record would expire before its delivery, because {TIME_TO_LIVE_MS}={} is not above \
-             {DELAY_MS}={}, and both count from the record's timestamp; raise the time to live, or lower the delay",
+             {DELAY_MS}={}, and both count from the record's timestamp",
             time_to_live.as_millis(),
             settings.delay.as_millis()
         );
-        return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+        return Err(Refusal::new(ErrorCode::InvalidConfig, text)
+            .with_advice("raise the time to live, or lower the delay"));
     }
     Ok(settings)
 }

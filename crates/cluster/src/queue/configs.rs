@@ -95,8 +95,8 @@ impl QueueSettings {
         for (name, value) in configs {
             check_name(name)?;
             check_value(name, value).map_err(|allowed| {
-                let text = format!("{name} cannot be \"{value:.MAX_VALUE_BYTES$}\"; use {allowed}");
-                Refusal::new(ErrorCode::InvalidConfig, text)
+                let text = format!("{name} cannot be \"{value:.MAX_VALUE_BYTES$}\"");
+                Refusal::new(ErrorCode::InvalidConfig, text).with_advice(format!("use {allowed}"))
             })?;
         }
         Ok(Self::trusted(configs))
@@ -176,8 +176,8 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     let known = sorted_names().join(", ");
-    let text = format!("\"{name:.MAX_VALUE_BYTES$}\" is not a queue config; use one of {known}");
-    Err(Refusal::new(ErrorCode::InvalidConfig, text))
+    let text = format!("\"{name:.MAX_VALUE_BYTES$}\" is not a queue config");
+    Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice(format!("use one of {known}")))
 }
 
 /// Returns the value of every config, followed by those that were set without effect.

@@ -98,21 +98,16 @@ impl Registry<'_> {
         let flawed = stored
             .filter(|stored| self.mends_flaws && content.flaw.is_none() && stored.is_flawed_form_of(content));
         if flawed.is_none() && stored.is_some_and(|stored| !stored.equals(content)) {
-            return Err(forbidden(format!(
-                "the id {id} belongs to another schema here; import before the first registration, or delete that \
-                 schema permanently"
-            )));
+            return Err(forbidden(format!("the id {id} belongs to another schema here"))
+                .with_advice("import before the first registration, or delete that schema permanently"));
         }
         let version = version.or_else(|| self.image.live_version(subject, id));
         let version = version.unwrap_or_else(|| self.next_version(subject));
         match self.image.entry(subject, version) {
             Some(known) if known == entry && flawed.is_none() => return Ok((Vec::new(), added(id, version))),
             Some(known) if known.id != id => {
-                let text = format!(
-                    "version {version} of {subject} has the id {} here; import the id {id} as another version",
-                    known.id
-                );
-                return Err(forbidden(text));
+                let text = format!("version {version} of {subject} has the id {} here", known.id);
+                return Err(forbidden(text).with_advice(format!("import the id {id} as another version")));
             }
             _ => {}
         }
@@ -224,21 +219,21 @@ impl Registry<'_> {
             return Ok(());
         }
         let text = format!(
-            "subject {} changed while the schema was being judged; retry",
+            "subject {} changed while the schema was being judged",
             new.subject
         );
-        Err(Refusal::new(ErrorCode::InvalidUpdateVersion, text))
+        Err(Refusal::new(ErrorCode::InvalidUpdateVersion, text).with_advice("retry"))
     }
 
     fn check_mode(&self, subject: &Subject, allowed: &[SchemaMode]) -> Result<(), Refusal> {
         match self.image.settings(Some(subject)).mode.unwrap_or_default() {
             mode if allowed.contains(&mode) => Ok(()),
-            _ if self.image.state.switches.overrides => Err(forbidden(
-                "the registry is in the mode READONLY_OVERRIDE; set the registry's mode to READWRITE first",
-            )),
-            mode => Err(forbidden(format!(
-                "subject {subject} is in the mode {mode}; set its mode to READWRITE first"
-            ))),
+            _ if self.image.state.switches.overrides => {
+                Err(forbidden("the registry is in the mode READONLY_OVERRIDE")
+                    .with_advice("set the registry's mode to READWRITE first"))
+            }
+            mode => Err(forbidden(format!("subject {subject} is in the mode {mode}"))
+                .with_advice("set its mode to READWRITE first")),
         }
     }
 
@@ -273,11 +268,13 @@ impl Registry<'_> {
         );
         let is_live = chosen.values().any(|entry| !entry.is_deleted);
         if permanent && is_live {
-            let text = format!("{named} is live; first delete it without `permanent`");
-            return Err(Refusal::new(ErrorCode::SchemaNotDeleted, text));
+            let text = format!("{named} is live");
+            return Err(Refusal::new(ErrorCode::SchemaNotDeleted, text)
+                .with_advice("first delete it without `permanent`"));
         } else if !permanent && !is_live {
-            let text = format!("{named} is soft-deleted already; delete it permanently to remove it");
-            return Err(Refusal::new(ErrorCode::SchemaDeleted, text));
+            let text = format!("{named} is soft-deleted already");
+            return Err(Refusal::new(ErrorCode::SchemaDeleted, text)
+                .with_advice("delete it permanently to remove it"));
         }
         chosen.retain(|_, entry| entry.is_deleted == permanent);
         self.check_unreferenced(subject, &chosen, permanent)?;
@@ -320,11 +317,11 @@ impl Registry<'_> {
             .referrers(subject, |version| chosen.contains_key(&version));
         match referrers.find(|id| self.image.uses(*id).any(remains)) {
             Some(id) => {
-                let text = format!(
-                    "the schema with the id {id} refers to {subject}; list all versions to find those with that id, and \
-                     delete them first. If you see none, ask an administrator"
-                );
-                Err(Refusal::new(ErrorCode::SchemaReferenced, text))
+                let text = format!("the schema with the id {id} refers to {subject}");
+                Err(Refusal::new(ErrorCode::SchemaReferenced, text).with_advice(
+                    "list all versions to find those with that id, and delete them first. If you see \
+                     none, ask an administrator",
+                ))
             }
             None => Ok(()),
         }
@@ -381,7 +378,6 @@ fn check_room(has_room: bool, limit: &str) -> Result<(), Refusal> {
     if has_room {
         return Ok(());
     }
-    let text =
-        format!("the registry is full, because it holds at most {limit}; delete unused versions permanently");
-    Err(Refusal::new(ErrorCode::PolicyViolation, text))
+    let text = format!("the registry is full, because it holds at most {limit}");
+    Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice("delete unused versions permanently"))
 }

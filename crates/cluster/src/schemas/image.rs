@@ -234,9 +234,10 @@ impl SchemaImage {
             let id = self.entry(subject, *version).map(|entry| entry.id);
             let Some((id, schema)) = id.and_then(|id| Some((id, self.schema(id)?))) else {
                 return Err(invalid(format!(
-                    "the reference {} names version {version} of {subject}, which does not exist; register that first",
+                    "the reference {} names version {version} of {subject}, which does not exist",
                     Printable(name)
-                )));
+                ))
+                .with_advice("register that first"));
             };
             if schema.format != format {
                 let text = format!(
@@ -253,8 +254,9 @@ impl SchemaImage {
             size_bytes += schema.size_bytes();
             if names.len() > MAX_REFERENCES || size_bytes > MAX_REFERENCED_BYTES {
                 return Err(invalid(format!(
-                    "the references lead to more than {MAX_REFERENCES} schemas or 4 MiB; refer to fewer"
-                )));
+                    "the references lead to more than {MAX_REFERENCES} schemas or 4 MiB"
+                ))
+                .with_advice("refer to fewer"));
             }
             open.push((Some((reference, id, schema)), schema.references.iter()));
         }

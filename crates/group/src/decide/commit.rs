@@ -165,18 +165,18 @@ pub(crate) fn check_committer(
 fn check_sizes(offsets: &[OffsetToCommit]) -> Result<(), Refusal> {
     if offsets.len() > MAX_OFFSETS_PER_COMMIT {
         let message = format!(
-            "the commit has {} partitions, but at most {MAX_OFFSETS_PER_COMMIT} are allowed; split it",
+            "the commit has {} partitions, but at most {MAX_OFFSETS_PER_COMMIT} are allowed",
             offsets.len()
         );
-        return Err(errors::invalid_request(message));
+        return Err(errors::invalid_request(message).with_advice("split it"));
     }
     let metadata: usize = offsets.iter().map(|offset| offset.metadata.len()).sum();
     if metadata > MAX_COMMIT_METADATA_BYTES && offsets.len() > 1 {
         let message = format!(
             "the commit has {metadata} bytes of metadata, but at most {MAX_COMMIT_METADATA_BYTES} are \
-             allowed; split it"
+             allowed"
         );
-        return Err(errors::invalid_request(message));
+        return Err(errors::invalid_request(message).with_advice("split it"));
     }
     Ok(())
 }
@@ -214,10 +214,10 @@ fn check_offset<'a>(
     }
     if let Some(offset) = wanted.offset.filter(|offset| *offset > Offset::MAX) {
         let message = format!(
-            "offset {offset} of {}-{} is too large; the maximum is 2^63 - 1",
+            "offset {offset} of {}-{} is too large",
             wanted.topic, wanted.partition
         );
-        return Err(errors::invalid_request(message));
+        return Err(errors::invalid_request(message).with_advice("the maximum is 2^63 - 1"));
     }
     match (member, owner(partition)) {
         // Kafka lets a member commit any partition. This coordinator checks the owner, so that a

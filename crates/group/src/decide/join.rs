@@ -150,11 +150,10 @@ fn check_identity(group: &Group, join: &Join) -> Result<(), Refusal> {
     };
     if member.instance_id != join.instance_id {
         let message = format!(
-            "member {} reconnected with a different instance id than it joined with; leave and rejoin the \
-             group",
+            "member {} reconnected with a different instance id than it joined with",
             join.member
         );
-        return Err(errors::invalid_request(message));
+        return Err(errors::invalid_request(message).with_advice("leave and rejoin the group"));
     }
     Ok(())
 }

@@ -52,9 +52,9 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
     if join.protocols.len() > MAX_CLASSIC_PROTOCOLS || metadata_bytes(join) > MAX_CLASSIC_METADATA_BYTES {
         let message = format!(
             "the join request exceeds the limit of {MAX_CLASSIC_PROTOCOLS} protocols or \
-             {MAX_CLASSIC_METADATA_BYTES} bytes of metadata; subscribe to fewer topics"
+             {MAX_CLASSIC_METADATA_BYTES} bytes of metadata"
         );
-        return Err(errors::invalid_request(message));
+        return Err(errors::invalid_request(message).with_advice("subscribe to fewer topics"));
     }
     let others = change.group.others(join).map(bytes_of);
     if others.sum::<usize>() + metadata_bytes(join) > MAX_CLASSIC_GROUP_BYTES {
@@ -78,13 +78,14 @@ fn check_session(config: &GroupConfig, timeout: Duration) -> Result<(), Refusal>
     if (shortest..=longest).contains(&timeout) {
         return Ok(());
     }
-    let message = format!(
-        "session.timeout.ms = {} is out of range; use {} to {}",
-        timeout.as_millis(),
-        shortest.as_millis(),
-        longest.as_millis()
-    );
-    Err(Refusal::new(ErrorCode::InvalidSessionTimeout, message))
+    let message = format!("session.timeout.ms = {} is out of range", timeout.as_millis());
+    Err(
+        Refusal::new(ErrorCode::InvalidSessionTimeout, message).with_advice(format!(
+            "use {} to {}",
+            shortest.as_millis(),
+            longest.as_millis()
+        )),
+    )
 }
 
 fn metadata_bytes(join: &ClassicJoin) -> usize {

@@ -68,10 +68,9 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
     let bytes: usize = assignments.values().map(|assignment| assignment.len()).sum();
     if bytes > MAX_CLASSIC_ASSIGNMENT_BYTES {
         let message = format!(
-            "the assignments total {bytes} bytes, but at most {MAX_CLASSIC_ASSIGNMENT_BYTES} are allowed; \
-             use fewer members or partitions"
+            "the assignments total {bytes} bytes, but at most {MAX_CLASSIC_ASSIGNMENT_BYTES} are allowed"
         );
-        return Err(errors::invalid_request(message));
+        return Err(errors::invalid_request(message).with_advice("use fewer members or partitions"));
     }
     let now = change.now();
     let mut waiting = Vec::new();
