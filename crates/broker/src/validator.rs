@@ -75,10 +75,8 @@ impl BatchValidator {
             batch.without_origins(max_bytes)
         });
         let stopping = |_| {
-            Refusal::new(
-                ErrorCode::NotLeaderOrFollower,
-                "this broker is stopping; retry at another",
-            )
+            Refusal::new(ErrorCode::NotLeaderOrFollower, "this broker is stopping")
+                .with_advice("retry at another")
         };
         Ok(renaming.await.map_err(stopping)??)
     }

@@ -216,9 +216,11 @@ impl Metadata {
                         .catches_up(index, deadline.saturating_duration_since(Instant::now()))
                         .await
                     {
-                        let text = "the contacted broker's metadata is out of date, so nothing was changed; \
-                             try again, or use another broker";
-                        return Ok(self.refused(Refusal::new(ErrorCode::NotController, text)));
+                        let text = "the contacted broker's metadata is out of date, so nothing was changed";
+                        return Ok(self.refused(
+                            Refusal::new(ErrorCode::NotController, text)
+                                .with_advice("try again, or use another broker"),
+                        ));
                     }
                 }
                 LocalProposal::NotLeader => {
@@ -273,11 +275,9 @@ impl Metadata {
             index: self.applied_index(),
             result: Err(Refusal::new(
                 ErrorCode::InvalidRequest,
-                format!(
-                    "the metadata change has {bytes} bytes, but at most {max_bytes} are allowed; \
-                     split the request"
-                ),
-            )),
+                format!("the metadata change has {bytes} bytes, but at most {max_bytes} are allowed"),
+            )
+            .with_advice("split the request")),
         })
     }
 
@@ -305,10 +305,11 @@ impl Metadata {
                 ErrorCode::InvalidRequest,
                 format!(
                     "the cluster knows broker {} by a different data directory than its current one \
-                     (directory id {}); start the broker on its previous directory, or on an empty one",
+                     (directory id {})",
                     register.broker, register.directory
                 ),
-            )),
+            )
+            .with_advice("start the broker on its previous directory, or on an empty one")),
         })
     }
 
@@ -321,10 +322,9 @@ impl Metadata {
     /// Returns the refusal for a command that the metadata leader could not decode.
     fn refused_by_old_leader(&self, leader: BrokerId) -> Outcome {
         let text = format!(
-            "the metadata leader, broker {leader}, runs an older version that does not support this \
-             request; upgrade it, then retry"
+            "the metadata leader, broker {leader}, runs an older version that does not support this request"
         );
-        self.refused(Refusal::new(ErrorCode::UnsupportedVersion, text))
+        self.refused(Refusal::new(ErrorCode::UnsupportedVersion, text).with_advice("upgrade it, then retry"))
     }
 
     /// Proposes to the local Raft, if this broker leads.

@@ -12,6 +12,7 @@ use tidelog_record::{
     SchemaKey,
 };
 use tidelog_schema::Steps;
+use tidelog_types::advice::{Explanation, HasAdvice};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
     ErrorCode, RecordPart, Refusal, SchemaId, SchemaValidation, SchemaVersion, Subject, plural,
@@ -83,17 +84,16 @@ impl Registry {
                 Err(Stop::Unknown(_)) if !has_caught_up => {}
                 Err(Stop::Unknown(refusal) | Stop::Refused(refusal)) => return Err(refusal),
                 Err(Stop::TooSlow) => {
-                    let text =
-                        "the batch takes too much work to check against its schemas; send smaller batches";
-                    return Err(Refusal::new(ErrorCode::MessageTooLarge, text));
+                    let text = "the batch takes too much work to check against its schemas";
+                    return Err(
+                        Refusal::new(ErrorCode::MessageTooLarge, text).with_advice("send smaller batches")
+                    );
                 }
             }
             // This is the code that every client repeats, and that says that nothing was appended.
             let later = |old: Refusal| {
-                Refusal::new(
-                    ErrorCode::NotEnoughReplicas,
-                    format!("nothing was appended: {}", old.message),
-                )
+                let text = old.explanation().context("nothing was appended");
+                Refusal::explained(ErrorCode::NotEnoughReplicas, text)
             };
             self.catch_up(since).await.map_err(later)?;
             has_caught_up = true;
@@ -181,10 +181,9 @@ impl<'a> Pass<'a> {
             0 => String::new(),
             more => format!(" (refused too: {} of the batch)", plural(more, "other record")),
         };
-        let refusal = Refusal::new(
-            ErrorCode::InvalidRecord,
-            format!("record {} {reason}{others}", culprits[0]),
-        );
+        let text = format!("record {} {reason}{others}", culprits[0]);
+        let advice = format!("{}{others}", reason.advice());
+        let refusal = Refusal::explained(ErrorCode::InvalidRecord, Explanation::from_whole(text, &advice));
         let refusal = refusal.with_records(culprits);
         Err(if self.has_missed {
             Stop::Unknown(refusal)
@@ -198,7 +197,7 @@ impl<'a> Pass<'a> {
         &mut self,
         &(part, validation, ref subject): &(RecordPart, SchemaValidation, Subject),
         record: &RecordView<'_>,
-    ) -> Result<Option<String>, Stop> {
+    ) -> Result<Option<Explanation>, Stop> {
         let Some(bytes) = (if part == RecordPart::Key {
             record.key
         } else {
@@ -208,10 +207,12 @@ impl<'a> Pass<'a> {
         };
         let frame = if validation == SchemaValidation::Json {
             if bytes.first() == Some(&0) {
-                return Ok(Some(format!(
-                    "has a schema id in its {0}, but the topic takes plain JSON; send that, or set \
-                     {0}.schema.validation=record",
-                    part.name()
+                return Ok(Some(Explanation::new(
+                    format!(
+                        "has a schema id in its {}, but the topic takes plain JSON",
+                        part.name()
+                    ),
+                    format!("send that, or set {}.schema.validation=record", part.name()),
                 )));
             }
             None
@@ -224,12 +225,18 @@ impl<'a> Pass<'a> {
         } else {
             let part = part.name();
             return Ok(Some(if self.image.subject(subject).is_some() {
-                format!(
-                    "has no schema id in its {part}; write it with a serializer for {subject}, or as \
-                     {part}_json in the HTTP API and with `produce -i json`"
+                Explanation::new(
+                    format!("has no schema id in its {part}"),
+                    format!(
+                        "write it with a serializer for {subject}, or as {part}_json in the HTTP API and \
+                         with `produce -i json`"
+                    ),
                 )
             } else {
-                format!("has no schema id in its {part}; register a schema as {subject}, and write by it")
+                Explanation::new(
+                    format!("has no schema id in its {part}"),
+                    format!("register a schema as {subject}, and write by it"),
+                )
             }));
         };
         let key = frame.map(|frame| frame.schema);
@@ -242,18 +249,22 @@ impl<'a> Pass<'a> {
         let Some(Chosen { version, model, .. }) = &self.last[part as usize] else {
             self.has_missed = true;
             return Ok(Some(match key {
-                Some(key) => format!(
-                    "names the schema {key}, which is not a live version of {subject}; register it there"
+                Some(key) => Explanation::new(
+                    format!("names the schema {key}, which is not a live version of {subject}"),
+                    "register it there",
                 ),
-                None => format!("cannot be checked, because {subject} has no schema; register one"),
+                None => Explanation::new(
+                    format!("cannot be checked, because {subject} has no schema"),
+                    "register one",
+                ),
             }));
         };
         let model = match model {
             Some(Ok(model)) => model,
             Some(Err(flaw)) => {
-                return Ok(Some(format!(
-                    "names {subject} version {version}, which does not parse: {flaw}"
-                )));
+                return Ok(Some(
+                    format!("names {subject} version {version}, which does not parse: {flaw}").into(),
+                ));
             }
             None => return Ok(None),
         };
@@ -268,7 +279,7 @@ impl<'a> Pass<'a> {
         }
         Ok(result
             .err()
-            .map(|mismatch| format!("does not match {subject} version {version}: {mismatch}")))
+            .map(|mismatch| format!("does not match {subject} version {version}: {mismatch}").into()))
     }
 
     /// Returns the live version that a record names, or the latest one.

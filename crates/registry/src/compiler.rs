@@ -85,9 +85,8 @@ pub(crate) async fn compile(
         .unwrap_or_else(|late| Err(late.into()))
         .map_err(|error| {
             tracing::warn!(%error, "this broker cannot run its Protobuf compiler as a child process");
-            let text =
-                format!("this broker cannot run its Protobuf compiler ({error}); retry at another broker");
-            Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text)
+            let text = format!("this broker cannot run its Protobuf compiler ({error})");
+            Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text).with_advice("retry at another broker")
         })?;
     let crashed =
         || format!("compiling it failed within {MAX_CPU_SECONDS} CPU seconds and 1 GiB; simplify it");

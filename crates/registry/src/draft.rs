@@ -86,9 +86,10 @@ impl Draft {
             MAX_METADATA_BYTES,
         )?;
         if self.references.len() > MAX_REFERENCES {
-            return Err(invalid(format!(
-                "the schema has more than {MAX_REFERENCES} references; refer to fewer"
-            )));
+            return Err(
+                invalid(format!("the schema has more than {MAX_REFERENCES} references"))
+                    .with_advice("refer to fewer"),
+            );
         }
         let is_valid =
             |name: &str| (1..=MAX_SUBJECT_BYTES).contains(&name.len()) && name.chars().all(is_printable);
@@ -158,7 +159,6 @@ fn check_size(what: &str, size_bytes: usize, max_bytes: usize) -> Result<(), Ref
     if size_bytes <= max_bytes {
         return Ok(());
     }
-    let text =
-        format!("{what} has {size_bytes} bytes, but at most {max_bytes} are allowed; split or shorten it");
-    Err(Refusal::new(ErrorCode::MessageTooLarge, text))
+    let text = format!("{what} has {size_bytes} bytes, but at most {max_bytes} are allowed");
+    Err(Refusal::new(ErrorCode::MessageTooLarge, text).with_advice("split or shorten it"))
 }

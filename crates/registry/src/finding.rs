@@ -117,7 +117,8 @@ fn require_import(found: &Version) -> Result<(), Refusal> {
     }
     let text = format!(
         "version {version} of {subject} has this schema, but this client numbers its nested messages \
-         differently; declare them before the map fields, and generate the code again"
+         differently"
     );
-    Err(Refusal::new(ErrorCode::UnknownSchema, text))
+    Err(Refusal::new(ErrorCode::UnknownSchema, text)
+        .with_advice("declare them before the map fields, and generate the code again"))
 }

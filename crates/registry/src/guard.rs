@@ -37,10 +37,11 @@ impl Calls {
                 let reason = if is_open { &reason } else { "it cannot be checked" };
                 let text = format!(
                     "{}.schema.validation={validation} would refuse every record of the latest version of \
-                     {subject}, because {reason}; change that schema, or use the check `id`",
+                     {subject}, because {reason}",
                     part.name()
                 );
-                return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+                return Err(Refusal::new(ErrorCode::InvalidConfig, text)
+                    .with_advice("change that schema, or use the check `id`"));
             }
         }
         Ok(())
@@ -55,9 +56,10 @@ impl Calls {
         let validation = self.guarded_validation(subject);
         match self.obstacle(image, content, validation).await? {
             Some(reason) => Err(invalid(format!(
-                "the topic of {subject} has the check `{validation}`, and would refuse every record of this \
-                 schema, because {reason}; change the schema, or the topic's check"
-            ))),
+                "the topic of {subject} has the check `{validation}`, and would refuse every record of \
+                 this schema, because {reason}"
+            ))
+            .with_advice("change the schema, or the topic's check")),
             None => Ok(()),
         }
     }
@@ -91,11 +93,8 @@ impl Calls {
         self.rights
             .require(Need::Subject(AclOperation::AlterConfigs, subject))
             .map_err(|refusal| {
-                let text = format!(
-                    "this version of {subject} changes its topic's check, and {}",
-                    refusal.message
-                );
-                Refusal::new(refusal.code, text)
+                let opening = format!("this version of {subject} changes its topic's check, and ");
+                Refusal::explained(refusal.code, refusal.explanation().after(opening))
             })
     }
 

@@ -145,9 +145,9 @@ impl Registry {
             let mut reasons = Vec::new();
             for (version, id) in versions {
                 if began.elapsed() > time_left {
-                    let text = "comparing the schema with all versions takes too long; delete old versions, or \
-                                use a level that is not transitive";
-                    return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+                    let text = "comparing the schema with all versions takes too long";
+                    return Err(Refusal::new(ErrorCode::PolicyViolation, text)
+                        .with_advice("delete old versions, or use a level that is not transitive"));
                 }
                 match image.schema(id).map(|old| registry.models.load(&image, id, old)) {
                     Some(Ok(old)) => reasons.extend(reasons_against(&new, (&old, version), settings)),

@@ -268,8 +268,8 @@ impl Calls {
                     seen.insert(one.id) && SchemaMetadata::has_properties(&one.content, &properties)
                 });
                 found.ok_or_else(|| {
-                    let text = format!("subject {subject} has no version with this metadata; register one");
-                    Refusal::new(ErrorCode::UnknownSchema, text)
+                    let text = format!("subject {subject} has no version with this metadata");
+                    Refusal::new(ErrorCode::UnknownSchema, text).with_advice("register one")
                 })
             };
             blocking(self.registry.turn(self.deadline()).await?, search).await?
@@ -297,10 +297,8 @@ impl Calls {
             let readable =
                 stored.find(|(id, _)| image.uses(*id).any(|(subject, ..)| self.rights.may_read(subject)));
             readable.ok_or_else(|| {
-                let text = format!(
-                    "schema {key} needs the `describe` right on a topic that uses it; ask for that right"
-                );
-                Refusal::new(ErrorCode::TopicAuthorizationFailed, text)
+                let text = format!("schema {key} needs the `describe` right on a topic that uses it");
+                Refusal::new(ErrorCode::TopicAuthorizationFailed, text).with_advice("ask for that right")
             })
         })
         .await

@@ -112,21 +112,19 @@ pub(crate) async fn blocking<T: Send + 'static>(
         work()
     });
     let stopping = |_| {
-        Refusal::new(
-            ErrorCode::NotController,
-            "this broker is stopping; retry at another broker",
-        )
+        Refusal::new(ErrorCode::NotController, "this broker is stopping")
+            .with_advice("retry at another broker")
     };
     working.await.map_err(stopping)
 }
 
 pub(crate) fn busy() -> Refusal {
-    let text = "this broker is busy with other schemas, so nothing was changed; try again";
-    Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text)
+    let text = "this broker is busy with other schemas, so nothing was changed";
+    Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text).with_advice("try again")
 }
 
 fn out_of_date() -> Refusal {
-    let text = "this broker cannot confirm that it knows all schemas; retry at another broker, and check that a \
-                majority of the voters is running";
+    let text = "this broker cannot confirm that it knows all schemas";
     Refusal::new(ErrorCode::NotController, text)
+        .with_advice("retry at another broker, and check that a majority of the voters is running")
 }

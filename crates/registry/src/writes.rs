@@ -62,8 +62,8 @@ impl Calls {
             let content = self.parse(image, draft, false).await?;
             let found = self.version_with((image, subject), &content, Search::Lookup { with_deleted });
             found.await?.ok_or_else(|| {
-                let text = format!("subject {subject} has no version with this schema; register it first");
-                Refusal::new(ErrorCode::UnknownSchema, text)
+                let text = format!("subject {subject} has no version with this schema");
+                Refusal::new(ErrorCode::UnknownSchema, text).with_advice("register it first")
             })
         };
         self.judged(look).await
@@ -125,7 +125,7 @@ impl Calls {
             let content = self
                 .parse(&copy.schemas, &draft, false)
                 .await
-                .map_err(|refusal| about(&subject, refusal))?;
+                .map_err(|refusal| refusal.context(&subject))?;
             let known = self.version_with((&copy.schemas, &subject), &content, Search::Registration);
             if let Some(version) = known.await? {
                 versions.insert(subject, version.version);
@@ -166,8 +166,9 @@ impl Calls {
             level::check_schemas(&image)?;
             if origin.needs_mode && image.schemas.settings(Some(subject)).mode != Some(SchemaMode::Import) {
                 return Err(forbidden(format!(
-                    "subject {subject} takes an id or a version only in the mode IMPORT; set that mode, or omit both"
-                )));
+                    "subject {subject} takes an id or a version only in the mode IMPORT"
+                ))
+                .with_advice("set that mode, or omit both"));
             }
             let Origin {
                 id,
@@ -259,9 +260,10 @@ impl Calls {
             .subjects(None)
             .filter(|(name, _)| edit.subject.as_ref().is_none_or(|own| own == *name));
         if imports && !force && subjects.any(|(_, subject)| subject.iter(false).next().is_some()) {
-            return Err(forbidden(
-                "the mode IMPORT is meant for subjects without versions; use force to set it anyway",
-            ));
+            return Err(
+                forbidden("the mode IMPORT is meant for subjects without versions")
+                    .with_advice("use force to set it anyway"),
+            );
         }
         self.commit(SchemaEdit::Configure(edit.clone()), need)
             .await
@@ -365,7 +367,7 @@ impl Calls {
                 if Instant::now() < self.deadline() {
                     continue;
                 }
-                return Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, refusal.message));
+                return Err(refusal.with_code(ErrorCode::ThrottlingQuotaExceeded));
             }
             if refusal.code.is_retriable() || std::mem::replace(&mut has_caught_up, true) {
                 return Err(refusal);
@@ -439,8 +441,4 @@ fn sets_level_in_force(image: &SchemaImage, edit: &SettingsEdit) -> bool {
         ..SchemaSettings::default()
     };
     edit.set == same && edit.switches.normalize.is_none() && !edit.resets_compatibility && !edit.resets_mode
-}
-
-fn about(subject: &Subject, refusal: Refusal) -> Refusal {
-    Refusal::new(refusal.code, format!("{subject}: {}", refusal.message))
 }

@@ -217,10 +217,10 @@ fn incomplete_list_error(partition: PartitionIndex, error: &Refusal) -> Refusal 
         _ => "the group coordinator has just moved to another broker",
     };
     let message = format!(
-        "cannot list the groups in {}-{partition}: {why}; retry shortly",
+        "cannot list the groups in {}-{partition}: {why}",
         TopicName::CONSUMER_OFFSETS
     );
-    Refusal::new(error.code, message)
+    Refusal::new(error.code, message).with_advice("retry shortly")
 }
 
 /// One member's stream to its coordinator. When the stream ends, the holder of this value must send

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_record::BatchView;
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, timeout_at};
 
@@ -89,7 +90,7 @@ impl Partition {
             return Ok(offset);
         };
         let view = BatchView::new(first)
-            .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
+            .map_err(|error| Refusal::explained(ErrorCode::CorruptMessage, Explanation::of(&error)))?;
         Ok(view.info().base_offset.min(offset))
     }
 

@@ -9,6 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use tidelog_cluster::plan::{AppliedImage, ServingState};
 use tidelog_log::{LogStore, PendingErasure, StoreError};
 use tidelog_replica::{Replica, Settings};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, ProducerId, Refusal, TopicIdPartition};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
@@ -266,7 +267,7 @@ impl ReplicaManager {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let done = self.context.readers.run(move || Ok(work())).await;
-        done.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))
+        done.map_err(|error| Refusal::explained(ErrorCode::UnknownServerError, Explanation::of(&error)))
     }
 
     /// Returns this broker's replica of a partition, or a NOT_LEADER_OR_FOLLOWER error for the

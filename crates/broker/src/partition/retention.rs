@@ -18,6 +18,7 @@ use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_replica::retention::{
     ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan_with_hold,
 };
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -189,7 +190,8 @@ impl Partition {
             return Ok(nothing(None));
         }
         let log = self.context.store.intervals(self.local, INTERVALS_PER_CHECK);
-        let log = log.map_err(|error| Refusal::new(ErrorCode::StorageError, error.to_string()))?;
+        let log =
+            log.map_err(|error| Refusal::explained(ErrorCode::StorageError, Explanation::of(&error)))?;
         let holds = &self.context.retention.holds;
         let mut answers = holds.answers.lock();
         let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidelog_cluster::Outcome;
 use tidelog_cluster::proposal::Proposal;
 use tidelog_metadata::{Authorize, Metadata, ProposeError};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::Caller;
@@ -39,5 +40,8 @@ pub(super) fn refused_proposal(error: ProposeError) -> Refusal {
         ProposeError::NoLeader(_) => ErrorCode::NotController,
         ProposeError::Indeterminate(_) | ProposeError::Stopped(_) => ErrorCode::RequestTimedOut,
     };
-    Refusal::new(code, error.to_string())
+    Refusal {
+        is_outcome_unknown: matches!(error, ProposeError::Indeterminate(_)),
+        ..Refusal::explained(code, Explanation::of(&error))
+    }
 }

@@ -62,12 +62,13 @@ pub struct LocalReplica {
 pub fn broker_ids(numbers: impl IntoIterator<Item = i64>) -> DecodeResult<Vec<BrokerId>> {
     let ids = numbers.into_iter().enumerate().map(|(at, number)| {
         if at == MAX_NAMED_BROKERS {
-            let text = format!("the list of brokers is too long; name at most {MAX_NAMED_BROKERS}");
-            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
+            let text = "the list of brokers is too long";
+            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+                .with_advice(format!("name at most {MAX_NAMED_BROKERS}")));
         }
         u32::try_from(number).ok().and_then(BrokerId::new).ok_or_else(|| {
-            let text = format!("{number} is not a broker id; ids begin at 1");
-            Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+            let text = format!("{number} is not a broker id");
+            Refusal::new(ErrorCode::InvalidReplicaAssignment, text).with_advice("ids begin at 1")
         })
     });
     ids.collect()
@@ -95,8 +96,8 @@ impl MoveService {
                 let id = resolve(&image, caller, &request)?;
                 if wanted.contains_key(&id) {
                     let MoveRequest { topic, partition, .. } = request;
-                    let text = format!("the request names {topic}-{partition} twice; name it once");
-                    return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+                    let text = format!("the request names {topic}-{partition} twice");
+                    return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("name it once"));
                 }
                 wanted.insert(id, (at, request.replicas));
                 Ok(())
@@ -197,8 +198,8 @@ impl MoveService {
         if !self.replicas.is_fenced() {
             return Ok(());
         }
-        let text = "this broker has no current metadata; retry at another broker";
-        Err(Refusal::new(ErrorCode::NotController, text))
+        let text = "this broker has no current metadata";
+        Err(Refusal::new(ErrorCode::NotController, text).with_advice("retry at another broker"))
     }
 
     /// Returns where the partitions are.
@@ -225,13 +226,13 @@ fn resolve(
         && replicas.len() != known.target().len()
     {
         let text = format!(
-            "the move would change the replication factor of {}-{partition} from {} to {}; name as many brokers \
-             as it has, or allow that change",
+            "the move would change the replication factor of {}-{partition} from {} to {}",
             topic.name,
             known.factor(),
             replicas.len()
         );
-        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text)
+            .with_advice("name as many brokers as it has, or allow that change"));
     }
     Ok(TopicIdPartition {
         topic_id: topic.id,

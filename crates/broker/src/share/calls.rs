@@ -140,7 +140,7 @@ impl QueueRecord {
 
 /// Returns the error for an answer that does not belong to its call.
 pub(crate) fn unexpected() -> Refusal {
-    let text = "another broker sent an unexpected response to a queue request; check that all brokers run \
-                the same version";
+    let text = "another broker sent an unexpected response to a queue request";
     Refusal::new(ErrorCode::UnknownServerError, text)
+        .with_advice("check that all brokers run the same version")
 }

@@ -123,10 +123,10 @@ pub fn check_filter(queue: &QueueImage, record: &QueueRecord, advice: &str) -> R
         return Ok(());
     }
     let text = format!(
-        "queue \"{}\" would never deliver this record, because it does not match the queue's filter; {advice}",
+        "queue \"{}\" would never deliver this record, because it does not match the queue's filter",
         queue.name
     );
-    Err(Refusal::new(ErrorCode::InvalidRequest, text))
+    Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice(advice))
 }
 
 /// Removes the headers that a copy has gained, and gives it its message id back. That makes no
@@ -182,10 +182,10 @@ fn copy_of(
 pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicImage) -> Result<bool, Refusal> {
     let (name, max_bytes) = (&topic.name, topic.configs.max_message_bytes());
     if record.key.is_none() && topic.is_compacted() {
-        let text = format!(
-            "topic {name} is compacted and rejects records without a key; use a topic that is not compacted"
+        let text = format!("topic {name} is compacted and rejects records without a key");
+        return Err(
+            Refusal::new(ErrorCode::InvalidRecord, text).with_advice("use a topic that is not compacted")
         );
-        return Err(Refusal::new(ErrorCode::InvalidRecord, text));
     }
     let headers = record.headers.iter().map(|(key, value)| HeaderRef {
         key,
@@ -207,9 +207,8 @@ pub fn append(builder: &mut BatchBuilder, record: &QueueRecord, topic: &TopicIma
         return Ok(true);
     }
     *builder = BatchBuilder::new(Compression::None);
-    let text =
-        format!("the record exceeds max.message.bytes of topic {name} ({max_bytes} bytes); raise that limit");
-    Err(Refusal::new(ErrorCode::MessageTooLarge, text))
+    let text = format!("the record exceeds max.message.bytes of topic {name} ({max_bytes} bytes)");
+    Err(Refusal::new(ErrorCode::MessageTooLarge, text).with_advice("raise that limit"))
 }
 
 /// Publishes records in order, in as few batches as the topic allows. A record that the topic
@@ -248,15 +247,21 @@ where
                 }
             }
             Ok(_) => {
-                let text = "the partition's leader sent an unexpected response; check that all brokers run one version";
-                return (results, Some(Refusal::new(ErrorCode::UnknownServerError, text)));
+                let text = "the partition's leader sent an unexpected response";
+                return (
+                    results,
+                    Some(
+                        Refusal::new(ErrorCode::UnknownServerError, text)
+                            .with_advice("check that all brokers run one version"),
+                    ),
+                );
             }
             Err(error) => {
                 let culprits = error
                     .records
                     .iter()
                     .filter_map(|culprit| indexes.get(*culprit as usize));
-                let refusal = Refusal::new(error.code, error.message.clone());
+                let refusal = Refusal::explained(error.code, error.explanation());
                 if culprits
                     .map(|index| results[*index] = Some(Err(refusal.clone())))
                     .count()
@@ -323,22 +328,19 @@ impl Progress {
         };
         // A new owner's rights must not serve the topic that the old owner chose.
         if source.0.settings.dead_letter_topic.as_ref() != Some(&job.topic) {
-            let text = "the queue's dead-letter topic has just changed; retrying";
-            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+            let text = "the queue's dead-letter topic has just changed";
+            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text).with_advice("retrying"));
         }
         let target = image.topic_by_name(&job.topic).ok_or_else(|| {
-            let text = format!(
-                "topic {} does not exist; create it, or choose another dead-letter topic",
-                job.topic
-            );
+            let text = format!("topic {} does not exist", job.topic);
             Refusal::new(ErrorCode::InvalidConfig, text)
+                .with_advice("create it, or choose another dead-letter topic")
         })?;
         if source.0.has_topic(target.id) {
-            let text = format!(
-                "topic {} is also one of the queue's own topics; choose another dead-letter topic",
-                job.topic
+            let text = format!("topic {} is also one of the queue's own topics", job.topic);
+            return Err(
+                Refusal::new(ErrorCode::InvalidConfig, text).with_advice("choose another dead-letter topic")
             );
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
         let (reader, mut letters) = (letter_queue(image, source.0), &job.letters[..]);
         while !letters.is_empty() {
@@ -355,8 +357,8 @@ impl Progress {
                 .take_while(|one| found.coverage.proves_missing(one.offset));
             let (now, later) = letters.split_at(covered.count());
             if now.is_empty() {
-                let text = "the partition's leader cannot read the dead records yet; retrying";
-                return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text));
+                let text = "the partition's leader cannot read the dead records yet";
+                return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text).with_advice("retrying"));
             }
             let mut copies = Vec::new();
             for letter in now {

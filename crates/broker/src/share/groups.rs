@@ -31,9 +31,9 @@ impl Brokers {
         let answers = timeout(GROUP_TIMEOUT, asking).await.ok();
         let answers = answers.and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
         answers.map(|all| all.contains(&true)).ok_or_else(|| {
-            let text = "a group coordinator did not report whether its groups read the topic; retry, and \
-                        check the cluster's health";
+            let text = "a group coordinator did not report whether its groups read the topic";
             Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                .with_advice("retry, and check the cluster's health")
         })
     }
 

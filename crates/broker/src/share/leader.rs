@@ -70,11 +70,10 @@ impl Leader {
         if self.metadata.applied_index() < scan.metadata_index {
             let applied = timeout(METADATA_WAIT, self.metadata.wait_for_index(scan.metadata_index));
             if applied.await != Ok(true) {
-                let text = format!(
-                    "its leader, broker {}, has outdated metadata; check that broker",
-                    scan.leader
+                let text = format!("its leader, broker {}, has outdated metadata", scan.leader);
+                return Err(
+                    Refusal::new(ErrorCode::LeaderNotAvailable, text).with_advice("check that broker")
                 );
-                return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
             }
         }
         let (partition, epoch) = (self.replicas.target(scan.partition)?, scan.leader_epoch);
@@ -197,8 +196,8 @@ impl Leader {
     async fn checked(&self, partition: TopicIdPartition, batch: Bytes) -> Result<Batch, Refusal> {
         let batch = Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?;
         let Some(topic) = self.metadata.image().topic(partition.topic_id).cloned() else {
-            let text = "the partition's leader does not know the topic yet, or it was deleted; retry";
-            return Err(Refusal::new(ErrorCode::UnknownTopicId, text));
+            let text = "the partition's leader does not know the topic yet, or it was deleted";
+            return Err(Refusal::new(ErrorCode::UnknownTopicId, text).with_advice("retry"));
         };
         self.validator.check_built(&topic, batch, Instant::now()).await
     }

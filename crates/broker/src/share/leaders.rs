@@ -7,6 +7,7 @@ use tidelog_record::Batch;
 use tidelog_share::Span;
 use tidelog_share::command::AuditResult;
 use tidelog_share::scan::{Scan, ScanResult};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal, TopicIdPartition};
 use tokio::time::timeout;
 
@@ -81,8 +82,8 @@ impl PartitionLeaders {
                 .filter_map(|span| span.overlap(Span::new(covered, Offset::MAX)))
                 .collect();
             if !found.coverage.is_full && !read.spans.is_empty() {
-                let text = "the partition's leader cannot serve all requested records yet; retry";
-                return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text));
+                let text = "the partition's leader cannot serve all requested records yet";
+                return Err(Refusal::new(ErrorCode::OffsetNotAvailable, text).with_advice("retry"));
             }
         }
         Ok(records)
@@ -131,8 +132,8 @@ impl PartitionLeaders {
             Ok(Answer::PublishOnce(records)) => Ok(records),
             Ok(_) => Err(unexpected()),
             Err(error) if error.code == ErrorCode::InvalidConfig && has_window() => {
-                let text = format!("broker {leader}, the partition's leader, has outdated metadata; retry");
-                Err(Refusal::new(ErrorCode::LeaderNotAvailable, text))
+                let text = format!("broker {leader}, the partition's leader, has outdated metadata");
+                Err(Refusal::new(ErrorCode::LeaderNotAvailable, text).with_advice("retry"))
             }
             Err(error) => Err(error),
         }
@@ -145,13 +146,13 @@ impl PartitionLeaders {
             .and_then(|found| Some((found.leader?, found.leader_epoch)))
             .ok_or_else(|| {
                 let text = match image.topic(partition.topic_id) {
-                    Some(topic) => format!(
-                        "{}-{} has no leader; check the cluster's health",
-                        topic.name, partition.partition
+                    Some(topic) => Explanation::new(
+                        format!("{}-{} has no leader", topic.name, partition.partition),
+                        "check the cluster's health",
                     ),
-                    None => "the topic has been deleted".to_owned(),
+                    None => "the topic has been deleted".into(),
                 };
-                Refusal::new(ErrorCode::LeaderNotAvailable, text)
+                Refusal::explained(ErrorCode::LeaderNotAvailable, text)
             })
     }
 
@@ -159,9 +160,8 @@ impl PartitionLeaders {
     async fn call(&self, leader: BrokerId, call: Call, wait: Duration) -> Result<Answer, Refusal> {
         let calling = self.brokers.call(leader, call);
         timeout(wait + TIMEOUT, calling).await.unwrap_or_else(|_| {
-            let text =
-                format!("broker {leader}, the partition's leader, did not answer in time; check its health");
-            Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+            let text = format!("broker {leader}, the partition's leader, did not answer in time");
+            Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("check its health"))
         })
     }
 }

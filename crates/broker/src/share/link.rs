@@ -141,6 +141,7 @@ impl Drop for Cancellation<'_> {
 }
 
 fn unreachable(broker: BrokerId) -> Refusal {
-    let text = format!("broker {broker} cannot be reached; retry, and check the cluster's health");
+    let text = format!("broker {broker} cannot be reached");
     Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        .with_advice("retry, and check the cluster's health")
 }

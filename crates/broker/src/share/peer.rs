@@ -83,11 +83,13 @@ impl ShareService {
                 Some(call) if running.len() < MAX_RUNNING_CALLS => self.begin(call).await,
                 Some(_) => refuse(
                     ErrorCode::CoordinatorNotAvailable,
-                    "is overloaded with requests from other brokers; retry",
+                    "is overloaded with requests from other brokers",
+                    "retry",
                 ),
                 None => refuse(
                     ErrorCode::InvalidRequest,
-                    "could not parse a forwarded request; check that all brokers run the same version",
+                    "could not parse a forwarded request",
+                    "check that all brokers run the same version",
                 ),
             };
             let answers = answers.clone();
@@ -135,9 +137,9 @@ fn end_of_wait(session: SessionId) -> Decision {
     })
 }
 
-fn refuse(code: ErrorCode, what: &str) -> BoxFuture<'static, Result<Answer, Refusal>> {
+fn refuse(code: ErrorCode, what: &str, advice: &str) -> BoxFuture<'static, Result<Answer, Refusal>> {
     let text = format!("a broker that serves this queue {what}");
-    std::future::ready(Err(Refusal::new(code, text))).boxed()
+    std::future::ready(Err(Refusal::new(code, text).with_advice(advice))).boxed()
 }
 
 #[tonic::async_trait]

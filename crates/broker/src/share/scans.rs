@@ -267,8 +267,8 @@ pub(super) fn log_of(
     let high_watermark = partition.readable_end(epoch, Isolation::Committed)?;
     let end = partition.end_of_epoch(Some(epoch), since.unwrap_or(epoch))?;
     let (_, end_of_epoch) = end.ok_or_else(|| {
-        let text = "the partition's leader has just changed; retrying";
-        Refusal::new(ErrorCode::UnknownLeaderEpoch, text)
+        let text = "the partition's leader has just changed";
+        Refusal::new(ErrorCode::UnknownLeaderEpoch, text).with_advice("retrying")
     })?;
     Ok(LeaderLog {
         leader_epoch: epoch,

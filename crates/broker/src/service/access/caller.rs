@@ -85,9 +85,9 @@ impl Caller {
         if self.login.as_ref().is_none_or(|LoginCheck(is_valid)| is_valid()) {
             return Ok(());
         }
-        let text = "nothing was changed, because the user or credential of this login was removed or has \
-             expired; log in again";
-        Err(Refusal::new(ErrorCode::SaslAuthenticationFailed, text))
+        let text =
+            "nothing was changed, because the user or credential of this login was removed or has expired";
+        Err(Refusal::new(ErrorCode::SaslAuthenticationFailed, text).with_advice("log in again"))
     }
 
     /// Returns the caller's host, or an empty string if it is unknown.

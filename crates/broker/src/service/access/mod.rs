@@ -75,13 +75,15 @@ impl Caller {
             if self.may_know(&topic.name) {
                 return refused;
             }
-            let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
-            refused.message = format!(
-                "cannot access the topic with id {}: {} (NAME stands for the topic's name. For a queue \
-                 from SQS's CreateQueue, it is the queue's)",
-                topic.id, refused.message
+            let refused = Right::Topic(operation, "NAME").refusal(self.user());
+            let advice = format!(
+                "{} (NAME stands for the topic's name. For a queue from SQS's CreateQueue, it is the \
+                 queue's)",
+                refused.advice
             );
             refused
+                .with_advice(advice)
+                .context(format!("cannot access the topic with id {}", topic.id))
         })
     }
 
@@ -125,9 +127,9 @@ impl Caller {
             }
         }
         if matches!(self.principal, Principal::ConsoleUser(_)) && operations.contains(&Operation::Alter) {
-            let text = "a web console login cannot change users, tokens or ACL rules; authenticate with a \
-                 password, a certificate or an API token";
-            return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text));
+            let text = "a web console login cannot change users, tokens or ACL rules";
+            return Err(Refusal::new(ErrorCode::ClusterAuthorizationFailed, text)
+                .with_advice("authenticate with a password, a certificate or an API token"));
         }
         Ok(())
     }
@@ -278,18 +280,16 @@ impl Caller {
             _ if !self.is_internal(topic) => return Ok(()),
             Read | Describe | DescribeConfigs if self.sees_internal_topics => return Ok(()),
             Read | Describe | DescribeConfigs | AlterConfigs if !self.sees_internal_topics => {
-                let text = format!(
-                    "internal topic {topic} is hidden from Kafka clients; use the consumer group APIs to \
-                     read offsets"
-                );
-                return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+                let text = format!("internal topic {topic} is hidden from Kafka clients");
+                return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
+                    .with_advice("use the consumer group APIs to read offsets"));
             }
             Write => "clients cannot produce to it",
             Create => "choose another name",
             _ => "it cannot be altered or deleted",
         };
         tracing::debug!(%topic, ?operation, caller = %self, "rejected an operation on an internal topic");
-        let text = format!("{topic} is an internal topic; {what}");
-        Err(Refusal::new(ErrorCode::InvalidTopicException, text))
+        let text = format!("{topic} is an internal topic");
+        Err(Refusal::new(ErrorCode::InvalidTopicException, text).with_advice(what))
     }
 }

@@ -31,17 +31,19 @@ impl CopyRights for Authorizer {
                 owner.address,
                 Right::Topic(operation, topic.as_str()),
             ) {
-                let problem = if self.grants(Some(&owner.user), owner.address, Right::Login) {
-                    format!("lacks the `{operation}` right on topic {topic}; grant that right, or")
+                let (problem, remedy) = if self.grants(Some(&owner.user), owner.address, Right::Login) {
+                    (
+                        format!("lacks the `{operation}` right on topic {topic}"),
+                        "grant that right, or ",
+                    )
                 } else {
-                    "was deleted;".to_owned()
+                    ("was deleted".to_owned(), "")
                 };
-                let text = format!(
-                    "the queue's owner, user {}, {problem} check who reads topic {to} and run `tidelog queue \
-                     take-over` as another user",
-                    owner.user
+                let text = format!("the queue's owner, user {}, {problem}", owner.user);
+                let advice = format!(
+                    "{remedy}check who reads topic {to} and run `tidelog queue take-over` as another user"
                 );
-                return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, text));
+                return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, text).with_advice(advice));
             }
         }
         Ok(())

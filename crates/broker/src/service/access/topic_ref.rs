@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName, check_topic_id};
 
 use super::Operation;
@@ -96,11 +97,9 @@ impl TopicRef {
             }
             Self::Id(id) => {
                 let found = image.topic(*id).ok_or_else(|| {
-                    let text = format!(
-                        "topic id {id} is unknown to this broker; the topic was deleted, or the broker's \
-                         metadata is behind"
-                    );
+                    let text = format!("topic id {id} is unknown to this broker");
                     Refusal::new(ErrorCode::UnknownTopicId, text)
+                        .with_advice("the topic was deleted, or the broker's metadata is behind")
                 })?;
                 check_found(found)?;
                 Ok(Arc::clone(found))
@@ -157,11 +156,9 @@ const MAX_NAMED: usize = 4;
 
 fn several(name: &str, topics: &[&Arc<TopicImage>]) -> Refusal {
     let ids: Vec<_> = topics.iter().map(|topic| topic.id.to_string()).collect();
-    let text = format!(
-        "several deleted topics have the name {name}; specify one by its id, e.g. {}",
-        ids.join(", ")
-    );
+    let text = format!("several deleted topics have the name {name}");
     Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice(format!("specify one by its id, e.g. {}", ids.join(", ")))
 }
 
 /// Displays the topic name or id from the request. The name is truncated, because an invalid name
@@ -179,10 +176,13 @@ impl fmt::Display for TopicRef {
 fn unknown_topic(name: &str) -> Refusal {
     // An invalid name may have any length, so its error quotes only a part.
     let text = match name.parse::<TopicName>() {
-        Ok(name) => format!("topic \"{name}\" does not exist; create it, or check its name"),
-        Err(invalid) => invalid.to_string(),
+        Ok(name) => Explanation::new(
+            format!("topic \"{name}\" does not exist"),
+            "create it, or check its name",
+        ),
+        Err(invalid) => invalid.to_string().into(),
     };
-    Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
+    Refusal::explained(ErrorCode::UnknownTopicOrPartition, text)
 }
 
 #[cfg(test)]

@@ -77,8 +77,9 @@ impl ClusterService {
         if names_current {
             return Ok(());
         }
-        let text = "feature versions cannot be changed; group.version is always 1, and share.version is 2 \
-                    once the cluster is at feature level 4";
-        Err(Refusal::new(ErrorCode::InvalidRequest, text))
+        let text = "feature versions cannot be changed";
+        Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice(
+            "group.version is always 1, and share.version is 2 once the cluster is at feature level 4",
+        ))
     }
 }

@@ -148,11 +148,10 @@ impl ClusterService {
             return Ok(self.metadata.image());
         }
         let text = format!(
-            "this broker's metadata is behind (at log index {}, but the request needs {index}); retry, or \
-             use another broker",
+            "this broker's metadata is behind (at log index {}, but the request needs {index})",
             self.metadata.applied_index()
         );
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("retry, or use another broker"))
     }
 
     fn description(&self) -> ClusterDescription {

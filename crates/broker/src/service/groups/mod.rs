@@ -146,8 +146,8 @@ impl<L: StateLog> GroupService<L> {
         tracing::trace!(%caller, %group, "find coordinator request");
         caller.authorize_group(Operation::Describe, group)?;
         leader::<GroupKind>(&self.image(), coordinator_partition(group)).ok_or_else(|| {
-            let message = format!("group {group} currently has no coordinator; retry");
-            Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
+            let message = format!("group {group} currently has no coordinator");
+            Refusal::new(ErrorCode::CoordinatorNotAvailable, message).with_advice("retry")
         })
     }
 
@@ -281,11 +281,10 @@ impl<L: StateLog> GroupService<L> {
     /// Refuses an id that a new group cannot have. A queue's name gets `code`, as in Kafka.
     fn check_name(&self, group: &GroupId, code: ErrorCode) -> Result<(), Refusal> {
         if self.image().queue_by_name(group).is_some() {
-            let text = format!(
-                "\"{group}\" is a queue, not a consumer group; choose another group id, or read it as a \
-                 queue"
+            let text = format!("\"{group}\" is a queue, not a consumer group");
+            return Err(
+                Refusal::new(code, text).with_advice("choose another group id, or read it as a queue")
             );
-            return Err(Refusal::new(code, text));
         }
         check_printable("group", group.as_str())
     }
@@ -643,6 +642,7 @@ pub fn new_member_id() -> MemberId {
 }
 
 fn too_many(what: &str, count: usize, max: usize) -> Refusal {
-    let text = format!("too many {what} ({count}); at most {max} are allowed, so split the request");
+    let text = format!("too many {what} ({count})");
     Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice(format!("at most {max} are allowed, so split the request"))
 }

@@ -124,22 +124,22 @@ impl LogService {
     ) -> Result<Target, Refusal> {
         let found = topic.find_authorized(&self.shared.metadata.image(), caller, operation)?;
         let Some(registration) = found.partition(index) else {
-            let text = format!(
-                "topic {} has no partition {index}; it has {}, numbered from 0",
-                found.name,
-                plural(found.partitions.len(), "partition")
+            let text = format!("topic {} has no partition {index}", found.name);
+            return Err(
+                Refusal::new(ErrorCode::UnknownTopicOrPartition, text).with_advice(format!(
+                    "it has {}, numbered from 0",
+                    plural(found.partitions.len(), "partition")
+                )),
             );
-            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
         if let Some(leader) = registration.leader
             && leader != self.shared.replicas.local()
         {
-            let text = format!(
-                "this broker is not the leader of {}-{index}; send the request to the leader",
-                found.name
-            );
+            let text = format!("this broker is not the leader of {}-{index}", found.name);
             let leader = Some((leader, registration.leader_epoch));
-            return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, text).with_leader(leader));
+            return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, text)
+                .with_advice("send the request to the leader")
+                .with_leader(leader));
         }
         Ok(Target {
             id: TopicIdPartition {

@@ -374,8 +374,8 @@ fn without_producer() -> Refusal {
 /// repeats, and that says that nothing was appended.
 fn not_joined(error: Refusal) -> Refusal {
     if error.code.is_retriable() {
-        let text = format!("nothing was appended: {}", error.message);
-        Refusal::new(ErrorCode::NotEnoughReplicas, text)
+        let text = error.explanation().context("nothing was appended");
+        Refusal::explained(ErrorCode::NotEnoughReplicas, text)
     } else {
         error
     }

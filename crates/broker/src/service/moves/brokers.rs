@@ -7,6 +7,7 @@ use tidelog_cluster::command::RetireBroker;
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::retirement::{self, Obstacle};
 use tidelog_cluster::{BrokerImage, proposal};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerId, ErrorCode, Refusal};
 use tokio::time::{Instant, timeout_at};
 
@@ -59,15 +60,18 @@ impl MoveService {
         let (image, deadline) = (self.metadata.image(), Instant::now() + within);
         let why = image.broker(broker).and_then(|known| {
             let obstacle = retirement::obstacle(&image, known, &self.metadata.voters());
-            let running = "is running; stop it, or run `tidelog cluster decommission` for it";
+            let running = Explanation::new(
+                "is running",
+                "stop it, or run `tidelog cluster decommission` for it",
+            );
             match obstacle {
                 Some(obstacle) => Some(describe(&obstacle, caller)),
-                None => (!known.fenced).then(|| running.to_owned()),
+                None => (!known.fenced).then_some(running),
             }
         });
         if let Some(why) = why {
-            let text = format!("broker {broker} cannot be unregistered, because it {why}");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            let text = why.after(format!("broker {broker} cannot be unregistered, because it "));
+            return Err(Refusal::explained(ErrorCode::InvalidRequest, text));
         }
         self.retire(caller, (Ok(broker), true), within).await?;
         let mut images = self.metadata.subscribe();
@@ -75,8 +79,8 @@ impl MoveService {
         if matches!(is_gone, Ok(Ok(_))) {
             return Ok(());
         }
-        let text = format!("broker {broker} is retiring, but not removed yet; see `tidelog cluster moves`");
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        let text = format!("broker {broker} is retiring, but not removed yet");
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("see `tidelog cluster moves`"))
     }
 
     /// Chooses the voters. They take over once they have caught up.
@@ -91,15 +95,15 @@ impl MoveService {
         self.check_current()?;
         let (image, voting, mut chosen) = (self.metadata.image(), self.metadata.voters(), BTreeSet::new());
         for &id in &named {
-            let why = if !chosen.insert(id) {
-                "is named twice; name each broker once"
+            let (why, advice) = if !chosen.insert(id) {
+                ("is named twice", "name each broker once")
             } else if image.broker(id).is_some_and(|known| !known.is_active()) && !voting.contains(&id) {
-                "is down; start it, or name another"
+                ("is down", "start it, or name another")
             } else {
                 continue;
             };
             let text = format!("the voters cannot change, because broker {id} {why}");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice(advice));
         }
         let index = self
             .apply(caller, authorize, proposal::set_voters(chosen), within)
@@ -119,8 +123,10 @@ impl Placements {
                 let obstacle = retirement::obstacle(&self.image, broker, &self.voters);
                 Retirement {
                     needs_operator: obstacle.as_ref().is_some_and(Obstacle::needs_operator),
-                    reason: obstacle
-                        .map_or_else(|| "is being removed".to_owned(), |it| describe(&it, &self.caller)),
+                    reason: obstacle.map_or_else(
+                        || "is being removed".to_owned(),
+                        |it| describe(&it, &self.caller).into(),
+                    ),
                 }
             };
             BrokerRole {
@@ -137,13 +143,13 @@ impl Placements {
     }
 }
 
-fn describe(obstacle: &Obstacle, caller: &Caller) -> String {
+fn describe(obstacle: &Obstacle, caller: &Caller) -> Explanation {
     match obstacle {
         Obstacle::LastCopy(topic) | Obstacle::MinimumCopy(topic)
             if !caller.may(Operation::Describe, topic) =>
         {
-            "has a needed copy of a deleted topic that you may not describe".to_owned()
+            "has a needed copy of a deleted topic that you may not describe".into()
         }
-        _ => obstacle.to_string(),
+        _ => Explanation::of(obstacle),
     }
 }

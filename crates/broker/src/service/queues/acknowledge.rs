@@ -36,8 +36,8 @@ impl QueueService {
             self.find(caller, Operation::Read, name)?;
         }
         if entries.len() > MAX_ACKNOWLEDGEMENTS {
-            let text = format!("the request has more than {MAX_ACKNOWLEDGEMENTS} acknowledgements; split it");
-            return Err(invalid(text));
+            let text = format!("the request has more than {MAX_ACKNOWLEDGEMENTS} acknowledgements");
+            return Err(invalid(text).with_advice("split it"));
         }
         let image = self.image_for(&entries).await;
         let mut failures = Vec::new();
@@ -105,9 +105,8 @@ impl QueueService {
             return Err(foreign("its queue has been deleted, or is in another cluster"));
         };
         if let Some(name) = expected.filter(|name| **name != queue.name) {
-            return Err(foreign(&format!(
-                "it was not issued by queue \"{name}\"; send it to the queue that delivered the record"
-            )));
+            return Err(foreign(&format!("it was not issued by queue \"{name}\""))
+                .with_advice("send it to the queue that delivered the record"));
         }
         caller.authorize_group(Operation::Read, &queue.name)?;
         let topic = kept_topic(image, one.partition.topic_id).filter(|topic| queue.has_topic(topic.id));
@@ -123,10 +122,10 @@ impl QueueService {
                 delay: Some(delay), ..
             } if *delay > MAX_DELAY => {
                 let text = format!(
-                    "the redelivery delay of {} s exceeds the limit of 14 days; choose a shorter delay",
+                    "the redelivery delay of {} s exceeds the limit of 14 days",
                     delay.as_secs()
                 );
-                return Err(invalid(text));
+                return Err(invalid(text).with_advice("choose a shorter delay"));
             }
             Outcome::Release { reason, .. } | Outcome::Reject { reason } => {
                 let long = reason.as_ref().filter(|text| text.len() > MAX_REASON_BYTES);

@@ -84,7 +84,8 @@ impl FromStr for Cursor {
             })
         };
         parse().ok_or_else(|| {
-            invalid("the page token is malformed; pass the next_token of the previous response unchanged")
+            invalid("the page token is malformed")
+                .with_advice("pass the next_token of the previous response unchanged")
         })
     }
 }
@@ -143,10 +144,13 @@ impl QueueService {
         if letter_topic.is_some() && letters.is_none() {
             return Err(invalid(format!(
                 "the dead letters of queue \"{}\" cannot be listed or redriven, because its dead-letter \
-                 queue is missing; create a queue on the dead-letter topic, with the same name as that \
-                 topic and starting from the beginning, and first delete any queue that has that name",
+                 queue is missing",
                 queue.name
-            )));
+            ))
+            .with_advice(
+                "create a queue on the dead-letter topic, with the same name as that topic and starting \
+                 from the beginning, and first delete any queue that has that name",
+            ));
         }
         let Some((letters, topic)) = letters.filter(|(_, topic)| topic.partition(partition).is_some()) else {
             return Ok((Page::InQueue(Vec::new()), None));
@@ -237,11 +241,9 @@ impl QueueService {
             None => Vec::new(),
         };
         let found = bounds.get(index).copied().flatten().ok_or_else(|| {
-            let text = format!(
-                "the leader of {}-{partition} did not answer; retry, and check the cluster's health",
-                topic.name
-            );
+            let text = format!("the leader of {}-{partition} did not answer", topic.name);
             Refusal::new(ErrorCode::LeaderNotAvailable, text)
+                .with_advice("retry, and check the cluster's health")
         })?;
         Ok(found.log_start..found.high_watermark)
     }

@@ -7,6 +7,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_share::Request;
 use tidelog_share::record::Disposition;
 use tidelog_share::report::{Phase, RecordReport};
+use tidelog_types::advice::Explanation;
 use tidelog_types::{
     ErrorCode, GroupId, Offset, PartitionIndex, Refusal, TopicIdPartition, TopicName, plural,
 };
@@ -71,30 +72,31 @@ impl Position {
             (None, [only]) => TopicRef::Id(only.id).describe(image, caller)?,
             (None, _) => {
                 return Err(invalid(format!(
-                    "the request names no topic, and queue \"{name}\" reads several topics or none; \
-                     specify the record's topic"
-                )));
+                    "the request names no topic, and queue \"{name}\" reads several topics or none"
+                ))
+                .with_advice("specify the record's topic"));
             }
         };
-        let unknown = |text| Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+        let unknown = |text| Err(Refusal::explained(ErrorCode::UnknownTopicOrPartition, text));
         if !queue.has_topic(topic.id) {
-            return unknown(format!(
-                "queue \"{name}\" does not read topic {}; specify one of the queue's topics",
-                topic.name
+            return unknown(Explanation::new(
+                format!("queue \"{name}\" does not read topic {}", topic.name),
+                "specify one of the queue's topics",
             ));
         }
         if topic.partition(self.partition).is_none() {
             let count = plural(topic.partitions.len(), "partition");
-            return unknown(format!(
-                "topic {} has no partition {}; it has {count}, numbered from 0",
-                topic.name, self.partition
+            return unknown(Explanation::new(
+                format!("topic {} has no partition {}", topic.name, self.partition),
+                format!("it has {count}, numbered from 0"),
             ));
         }
         if self.offset >= Offset::MAX {
             return Err(invalid(format!(
-                "offset {} is larger than any possible offset; check the offset",
+                "offset {} is larger than any possible offset",
                 self.offset
-            )));
+            ))
+            .with_advice("check the offset"));
         }
         let (topic_id, partition) = (topic.id, self.partition);
         Ok((topic, TopicIdPartition { topic_id, partition }))

@@ -72,8 +72,9 @@ impl QueueService {
         let Some(partition) = unanswered(image, queue, &readable) else {
             return Ok(readable);
         };
-        let text = format!("the leader of {partition} did not answer; retry, and check the cluster's health");
-        Err(Refusal::new(ErrorCode::LeaderNotAvailable, text))
+        let text = format!("the leader of {partition} did not answer");
+        Err(Refusal::new(ErrorCode::LeaderNotAvailable, text)
+            .with_advice("retry, and check the cluster's health"))
     }
 
     /// Returns the time of a received record's first delivery, in milliseconds since 1970, if its

@@ -92,9 +92,10 @@ impl QueueService {
         let image = self.image();
         level::check_queues(&image)?;
         if new.topics.len() > MAX_QUEUE_TOPICS {
-            return Err(invalid(format!(
-                "a queue cannot have more than {MAX_QUEUE_TOPICS} topics; use several queues"
-            )));
+            return Err(
+                invalid(format!("a queue cannot have more than {MAX_QUEUE_TOPICS} topics"))
+                    .with_advice("use several queues"),
+            );
         }
         new.configs
             .entry(RETENTION_HOLD.to_owned())
@@ -151,11 +152,9 @@ impl QueueService {
             )));
         }
         if self.shared.dispatcher.brokers().has_group(name).await {
-            let text = format!(
-                "cannot create queue \"{name}\", because a consumer group has that name; choose another \
-                 name, or delete the group"
-            );
-            return Err(Refusal::new(ErrorCode::DuplicateResource, text));
+            let text = format!("cannot create queue \"{name}\", because a consumer group has that name");
+            return Err(Refusal::new(ErrorCode::DuplicateResource, text)
+                .with_advice("choose another name, or delete the group"));
         }
         Ok(())
     }
@@ -248,9 +247,9 @@ impl QueueService {
         if name.as_str() == source.as_str() || topics.iter().any(|topic| topic.name == *name) {
             let text = format!(
                 "the dead-letter topic cannot be named \"{name}\", because the queue or one of its topics \
-                 has that name; choose another name"
+                 has that name"
             );
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            return Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("choose another name"));
         }
         let left = || deadline.saturating_duration_since(Instant::now());
         let (image, queue) = (self.image(), name.as_str().parse().map_err(|_| unexpected())?);
@@ -259,10 +258,11 @@ impl QueueService {
             (Some(known), Some(topic)) if known.has_topic(topic.id) => return Ok(()),
             (Some(_), _) => {
                 let text = format!(
-                    "cannot use \"{name}\" as the dead-letter topic, because a queue with that name exists \
-                     and does not read that topic; choose another name, or delete that queue"
+                    "cannot use \"{name}\" as the dead-letter topic, because a queue with that name \
+                     exists and does not read that topic"
                 );
-                return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+                return Err(Refusal::new(ErrorCode::InvalidConfig, text)
+                    .with_advice("choose another name, or delete that queue"));
             }
             (None, _) => {
                 caller.authorize_group(Operation::AlterConfigs, &queue)?;
@@ -347,9 +347,10 @@ impl QueueService {
         stored.map_err(|why| {
             let text = format!(
                 "queue \"{name}\" was altered, but its old filter may still apply to records that are \
-                 produced now; repeat the change to wait again. Cause: {why}"
+                 produced now"
             );
             Refusal::new(ErrorCode::RequestTimedOut, text)
+                .with_advice(format!("repeat the change to wait again. Cause: {why}"))
         })
     }
 

@@ -141,8 +141,8 @@ impl QueueService {
         }
         self.check_current()?;
         level::check_queues(&image)?;
-        let text = format!("queue \"{name}\" does not exist; check the name, or create the queue");
-        Err(Refusal::new(ErrorCode::GroupIdNotFound, text))
+        let text = format!("queue \"{name}\" does not exist");
+        Err(Refusal::new(ErrorCode::GroupIdNotFound, text).with_advice("check the name, or create the queue"))
     }
 
     async fn decide(&self, queue: QueueId, request: Request) -> Result<Reply, Refusal> {

@@ -56,7 +56,9 @@ impl MoveStep<'_> {
             let moved = match (&interruption, self.target(&run[0])) {
                 (Some(error), _) => Err(error.clone()),
                 (None, Some(name)) => self.move_to(name, run).await,
-                (None, None) => Err(invalid("it has no known source queue; name a destination")),
+                (None, None) => {
+                    Err(invalid("it has no known source queue").with_advice("name a destination"))
+                }
             };
             for item in run {
                 let error = item.result.get_or_insert_with(|| moved.clone()).as_ref().err();
@@ -81,9 +83,9 @@ impl MoveStep<'_> {
             .iter_mut()
             .filter(|item| item.origin.as_ref().is_some_and(|origin| !origin.has_content))
         {
-            item.result.get_or_insert(Err(invalid(
-                "it only points to its original; redrive or discard it",
-            )));
+            item.result.get_or_insert(Err(
+                invalid("it only points to its original").with_advice("redrive or discard it")
+            ));
         }
         let rest: Vec<_> = items.iter_mut().filter(|item| item.result.is_none()).collect();
         if rest.is_empty() {
@@ -197,16 +199,23 @@ impl QueueService {
         queue: &QueueImage,
     ) -> Result<(), Refusal> {
         let topic = topic_for_sends(caller, image, queue)?;
-        let problem = if topic.is_compacted() {
-            "is compacted, so a copy would replace the newer value of its key; choose another destination"
+        let (problem, advice) = if topic.is_compacted() {
+            (
+                "is compacted, so a copy would replace the newer value of its key",
+                "choose another destination",
+            )
         } else if self.has_other_reader(image, queue.id, topic.id).await? {
-            "has other readers, which would get a copy too; choose a destination with a topic of its own"
+            (
+                "has other readers, which would get a copy too",
+                "choose a destination with a topic of its own",
+            )
         } else {
             return Ok(());
         };
         Err(invalid(format!(
             "queue \"{}\" does not have the original record, and its topic {} {problem}",
             queue.name, topic.name
-        )))
+        ))
+        .with_advice(advice))
     }
 }

@@ -76,8 +76,8 @@ impl QueueService {
             }
         }
         let slot = Arc::clone(&self.shared.moves).try_acquire_owned().map_err(|_| {
-            let text = format!("this broker already runs {MAX_MOVES} move tasks; wait for one to end");
-            Refusal::new(ErrorCode::GroupMaxSizeReached, text)
+            let text = format!("this broker already runs {MAX_MOVES} move tasks");
+            Refusal::new(ErrorCode::GroupMaxSizeReached, text).with_advice("wait for one to end")
         })?;
         let readable = self.all_readable(&image, &source).await?;
         let task = MoveTask {
@@ -109,8 +109,8 @@ impl QueueService {
         let task = source.extras.moves.iter().find(|task| task.id == id);
         let task = task.map(|task| task.at(self.now_ms()));
         let Some(mut task) = task.filter(|task| task.state.is_active()) else {
-            let text = format!("queue \"{name}\" has no such running move task; list its tasks");
-            return Err(Refusal::new(ErrorCode::ResourceNotFound, text));
+            let text = format!("queue \"{name}\" has no such running move task");
+            return Err(Refusal::new(ErrorCode::ResourceNotFound, text).with_advice("list its tasks"));
         };
         task.state = MoveState::Cancelling;
         self.store_move(caller, &source, &task).await?;

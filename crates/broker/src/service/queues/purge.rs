@@ -30,11 +30,10 @@ impl QueueService {
         authorize_topics(caller, Operation::Describe, &image, &queue)?;
         if let Some(topic) = topics_of(&image, &queue).find(|topic| topic.deletion.is_some()) {
             let text = format!(
-                "queue \"{name}\" was not purged, because its topic {} is deleted; restore the topic, or \
-                 delete the queue",
+                "queue \"{name}\" was not purged, because its topic {} is deleted",
                 topic.name
             );
-            return Err(invalid(text));
+            return Err(invalid(text).with_advice("restore the topic, or delete the queue"));
         }
         let readable = self.purgeable(&image, &queue).await?;
         if !queue.settings.filter.is_empty() {
@@ -65,10 +64,11 @@ impl QueueService {
             }
             if Instant::now() >= deadline {
                 return Err(invalid(format!(
-                    "queue \"{}\" was not purged, because some of its records wait behind an open transaction, \
-                     and would come afterwards; retry when that has ended, or see `tidelog transaction list`",
+                    "queue \"{}\" was not purged, because some of its records wait behind an open \
+                     transaction, and would come afterwards",
                     queue.name
-                )));
+                ))
+                .with_advice("retry when that has ended, or see `tidelog transaction list`"));
             }
             sleep(PAUSE).await;
         }
@@ -85,11 +85,11 @@ impl QueueService {
             return Ok(logs);
         };
         let text = format!(
-            "queue \"{}\" was not purged, because the leader of {partition} did not answer; retry, and check \
-             the cluster's health",
+            "queue \"{}\" was not purged, because the leader of {partition} did not answer",
             queue.name
         );
-        Err(Refusal::new(ErrorCode::LeaderNotAvailable, text))
+        Err(Refusal::new(ErrorCode::LeaderNotAvailable, text)
+            .with_advice("retry, and check the cluster's health"))
     }
 
     async fn has_committed_between(&self, stable: &Readable, whole: &Readable) -> Result<bool, Refusal> {

@@ -82,10 +82,10 @@ impl QueueService {
         }
         if request.only.len() > MAX_NAMED {
             return Err(invalid(format!(
-                "the request selects {} dead letters, but at most {MAX_NAMED} are allowed; split the \
-                 request",
+                "the request selects {} dead letters, but at most {MAX_NAMED} are allowed",
                 request.only.len()
-            )));
+            ))
+            .with_advice("split the request"));
         }
         let resolve = |one: &Position| Ok((one.resolve(caller, (&image, &queue))?.1, one.offset));
         let only = request
@@ -178,9 +178,11 @@ impl QueueService {
             .collect();
         let colon = if names.is_empty() { "" } else { ": " };
         Err(invalid(format!(
-            "queue \"{}\" holds the dead letters of other queues, and has none of its own; name the queue in \
-             which they died{colon}{}",
-            queue.name,
+            "queue \"{}\" holds the dead letters of other queues, and has none of its own",
+            queue.name
+        ))
+        .with_advice(format!(
+            "name the queue in which they died{colon}{}",
             names.join(", ")
         )))
     }
@@ -355,7 +357,7 @@ impl Run<'_> {
 }
 
 fn crowded() -> Refusal {
-    let text = "the remaining dead letters are too far back in the dead-letter queue; first redrive \
-                (retry) or discard the thousands of older ones";
+    let text = "the remaining dead letters are too far back in the dead-letter queue";
     Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice("first redrive (retry) or discard the thousands of older ones")
 }

@@ -34,14 +34,13 @@ pub(super) fn topic_for_sends(
     let name = &queue.name;
     let [only] = queue.topics[..] else {
         return Err(invalid(format!(
-            "queue \"{name}\" takes no records directly, because it does not have exactly one topic; \
-             produce to one of its topics"
-        )));
+            "queue \"{name}\" takes no records directly, because it does not have exactly one topic"
+        ))
+        .with_advice("produce to one of its topics"));
     };
     let topic = image.topic(only.id).ok_or_else(|| {
-        invalid(format!(
-            "the topic of queue \"{name}\" is deleted; restore the topic, or delete the queue"
-        ))
+        invalid(format!("the topic of queue \"{name}\" is deleted"))
+            .with_advice("restore the topic, or delete the queue")
     })?;
     caller.authorize_by_id(Operation::Write, topic)?;
     Ok(Arc::clone(topic))

@@ -31,9 +31,10 @@ const JOIN_WAIT: Duration = Duration::from_secs(3);
 
 fn fixed_topics(queue: &QueueImage, topic: &TopicName, what: &str) -> Refusal {
     invalid(format!(
-        "queue \"{}\" has a fixed list of topics, so it cannot {what} topic {topic}; use another group id",
+        "queue \"{}\" has a fixed list of topics, so it cannot {what} topic {topic}",
         queue.name
     ))
+    .with_advice("use another group id")
 }
 
 impl QueueService {
@@ -129,7 +130,7 @@ impl QueueService {
         self.check_new_name(name)
             .await
             .map_err(|error| match error.code {
-                ErrorCode::DuplicateResource => Refusal::new(ErrorCode::GroupIdNotFound, error.message),
+                ErrorCode::DuplicateResource => error.with_code(ErrorCode::GroupIdNotFound),
                 _ => error,
             })?;
         let command = CreateQueue {
@@ -229,9 +230,9 @@ impl QueueService {
             .await;
         let within = starts.into_iter().map(|(partition, offset)| {
             let log = readable.get(&partition).ok_or_else(|| {
-                let text = "the queue's start offsets were not set, because a partition's leader did not \
-                            answer; retry";
-                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                let text =
+                    "the queue's start offsets were not set, because a partition's leader did not answer";
+                Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry")
             })?;
             Ok((partition, offset.min(log.end).max(log.start)))
         });

@@ -53,10 +53,10 @@ fn check_shared(topic: &TopicImage, configs: &BTreeMap<String, String>) -> Resul
     };
     let text = format!(
         "the request needs {name}={value} on topic {}, which was not created with this queue and may have \
-         other readers; set that config on the topic first",
+         other readers",
         topic.name
     );
-    Err(Refusal::new(ErrorCode::InvalidConfig, text))
+    Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("set that config on the topic first"))
 }
 
 fn own_topic<'a>(image: &'a ClusterImage, queue: &QueueImage) -> Option<&'a Arc<TopicImage>> {
@@ -79,9 +79,10 @@ impl QueueService {
             .map_err(|error| invalid(format!("{error}")))?;
         let (mut configs, image) = (new.configs, self.image());
         if image.is_internal(&topic_name) {
-            return Err(invalid(format!(
-                "the name {name} is reserved for the cluster itself; choose another"
-            )));
+            return Err(
+                invalid(format!("the name {name} is reserved for the cluster itself"))
+                    .with_advice("choose another"),
+            );
         }
         let settings = prepare_new(&mut configs)?;
         let existing = image.topic_by_name(&topic_name);
@@ -142,8 +143,8 @@ impl QueueService {
             return Err(match error.code {
                 // Another broker has created it, and this one has not learnt of that yet.
                 ErrorCode::DuplicateResource if self.image().queue_by_name(&name).is_none() => {
-                    let text = format!("queue \"{name}\" is being created by another request; retry");
-                    Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                    let text = format!("queue \"{name}\" is being created by another request");
+                    Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry")
                 }
                 _ => error,
             });

@@ -72,10 +72,10 @@ pub struct Worker {
 pub(super) fn check_lock(lock: Option<Duration>) -> Result<(), Refusal> {
     match lock {
         Some(lock) if lock > MAX_LOCK => Err(invalid(format!(
-            "the lock duration of {} s exceeds the limit of 12 hours; choose a shorter lock, and renew it \
-             while you work",
+            "the lock duration of {} s exceeds the limit of 12 hours",
             lock.as_secs()
-        ))),
+        ))
+        .with_advice("choose a shorter lock, and renew it while you work")),
         _ => Ok(()),
     }
 }
@@ -92,18 +92,17 @@ impl QueueService {
         let mut worker = self.worker(caller, options)?;
         if demand.max_records > MAX_ACQUIRED_RECORDS {
             return Err(invalid(format!(
-                "the poll asks for {} messages, but at most {MAX_ACQUIRED_RECORDS} are allowed; ask for \
-                 fewer",
+                "the poll asks for {} messages, but at most {MAX_ACQUIRED_RECORDS} are allowed",
                 demand.max_records
-            )));
+            ))
+            .with_advice("ask for fewer"));
         }
         if demand.wait > MAX_WAIT {
             let text = format!(
-                "the poll's wait time of {} s exceeds the limit of 30 s; poll repeatedly with a shorter \
-                 wait",
+                "the poll's wait time of {} s exceeds the limit of 30 s",
                 demand.wait.as_secs()
             );
-            return Err(invalid(text));
+            return Err(invalid(text).with_advice("poll repeatedly with a shorter wait"));
         }
         let deadline = Instant::now() + demand.wait;
         let mut catches_up = demand.wait < CATCH_UP;
@@ -173,11 +172,11 @@ impl QueueService {
             .try_acquire_owned()
             .map_err(|_| {
                 let text = format!(
-                    "this broker has reached its limit of {} connected queue workers; use another broker, \
-                     or fewer workers",
+                    "this broker has reached its limit of {} connected queue workers",
                     super::MAX_SESSIONS
                 );
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                    .with_advice("use another broker, or fewer workers")
             })?;
         let name = match (options.name.as_str(), caller.host()) {
             ("", host) if caller.client_id.is_empty() => host,
@@ -312,9 +311,8 @@ impl Worker {
         };
         for id in topics {
             let topic = kept_topic(&image, *id).ok_or_else(|| {
-                let text =
-                    "this broker has not received the metadata of one of the queue's topics yet; retry";
-                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                let text = "this broker has not received the metadata of one of the queue's topics yet";
+                Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry")
             })?;
             caller.authorize_by_id(Operation::Read, topic)?;
         }
@@ -325,9 +323,10 @@ impl Worker {
         if held.len() > MAX_HELD_RECEIPTS {
             return Err(invalid(format!(
                 "the request lists {} unacknowledged messages, but a worker may hold at most \
-                 {MAX_HELD_RECEIPTS}; acknowledge some first",
+                 {MAX_HELD_RECEIPTS}",
                 held.len()
-            )));
+            ))
+            .with_advice("acknowledge some first"));
         }
         let own = held.iter().filter(|receipt| receipt.queue == self.queue.0);
         Ok(own.map(|receipt| (receipt.partition, receipt.offset)).collect())

@@ -137,14 +137,13 @@ fn check_counts(requests: &[ChangeRequest]) -> Result<(), Refusal> {
     if (1..=MAX_EDITS).contains(&count) && passwords <= MAX_PASSWORDS {
         return Ok(());
     }
-    Err(invalid(if passwords > MAX_PASSWORDS {
-        format!(
-            "the request sets {passwords} passwords, but at most {MAX_PASSWORDS} are allowed; split the \
-             request"
-        )
-    } else {
-        format!("the request has {count} changes, but it must have 1 to {MAX_EDITS}")
-    }))
+    if passwords > MAX_PASSWORDS {
+        let text = format!("the request sets {passwords} passwords, but at most {MAX_PASSWORDS} are allowed");
+        return Err(invalid(text).with_advice("split the request"));
+    }
+    Err(invalid(format!(
+        "the request has {count} changes, but it must have 1 to {MAX_EDITS}"
+    )))
 }
 
 /// The edits for the requests so far.
@@ -183,9 +182,8 @@ impl Plan<'_> {
             ChangeRequest::CreateAccessKey(new) => self.create_access_key(new)?,
             ChangeRequest::RevokeAccessKey(id) => {
                 self.require(self.current.access_key(id).is_some(), || {
-                    not_found(format!(
-                        "no access key has the id {id}; list the access keys to see their ids"
-                    ))
+                    not_found(format!("no access key has the id {id}"))
+                        .with_advice("list the access keys to see their ids")
                 })?;
                 Edit::RevokeAccessKey(id)
             }
@@ -195,9 +193,8 @@ impl Plan<'_> {
             }
             ChangeRequest::RemoveRule(rule) => {
                 self.require(self.current.has_rule(&rule), || {
-                    not_found(format!(
-                        "ACL rule \"{rule}\" does not exist; list the rules to see how each is written"
-                    ))
+                    not_found(format!("ACL rule \"{rule}\" does not exist"))
+                        .with_advice("list the rules to see how each is written")
                 })?;
                 Edit::RemoveRule(rule)
             }
@@ -282,8 +279,9 @@ impl Plan<'_> {
         let Some(start) = parse_token_id(id) else {
             return Err(invalid(format!(
                 "invalid token id: expected {TOKEN_ID_DIGITS} hex digits, not the token itself \
-                 ({TOKEN_PREFIX}...); list the tokens to see their ids"
-            )));
+                 ({TOKEN_PREFIX}...)"
+            ))
+            .with_advice("list the tokens to see their ids"));
         };
         let mut before = Digest([0; 32]);
         before.0[..start.len()].copy_from_slice(&start);
@@ -292,9 +290,7 @@ impl Plan<'_> {
             .take_while(|digest| digest.0.starts_with(&start))
             .collect();
         self.require(!found.is_empty(), || {
-            not_found(format!(
-                "no token has the id {id}; list the tokens to see their ids"
-            ))
+            not_found(format!("no token has the id {id}")).with_advice("list the tokens to see their ids")
         })?;
         self.edits.extend(found.into_iter().map(Edit::RevokeToken));
         Ok(())

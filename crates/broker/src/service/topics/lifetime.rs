@@ -197,13 +197,16 @@ impl TopicService {
             return Ok(());
         }
         let text = format!(
-            "adding partitions to topic {} is unsafe, because keys would move, so {}; stop its producers, wait \
-             until {}, and use --force on the command line",
+            "adding partitions to topic {} is unsafe, because keys would move, so {}",
             topic.name,
-            harms.join(" and "),
-            waits.join(" and ")
+            harms.join(" and ")
         );
-        Err(Refusal::new(ErrorCode::PolicyViolation, text))
+        Err(
+            Refusal::new(ErrorCode::PolicyViolation, text).with_advice(format!(
+                "stop its producers, wait until {}, and use --force on the command line",
+                waits.join(" and ")
+            )),
+        )
     }
 
     fn growth(
@@ -216,10 +219,11 @@ impl TopicService {
         if found.is_compacted() && !new.force {
             let text = format!(
                 "adding partitions to compacted topic {} is unsafe, because keys would move and their old \
-                 values would never be removed; to add them anyway, use --force on the command line",
+                 values would never be removed",
                 found.name
             );
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+            return Err(Refusal::new(ErrorCode::PolicyViolation, text)
+                .with_advice("to add them anyway, use --force on the command line"));
         }
         if !new.force {
             self.check_keys_may_move(caller, &found)?;
@@ -252,11 +256,10 @@ impl TopicService {
             return Ok(());
         }
         let text = format!(
-            "the change was applied, but the topic still has {} without a ready leader; describe the topic \
-             for details",
+            "the change was applied, but the topic still has {} without a ready leader",
             plural(missing, "partition")
         );
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("describe the topic for details"))
     }
 }
 

@@ -170,12 +170,13 @@ impl TopicService {
         .await;
         if missing > 0 {
             let text = format!(
-                "the topic was created, but after {} ms it still has {} without a ready leader; describe \
-                 the topic for details",
+                "the topic was created, but after {} ms it still has {} without a ready leader",
                 began.elapsed().as_millis(),
                 plural(missing, "partition")
             );
-            return Err(Refusal::new(ErrorCode::RequestTimedOut, text));
+            return Err(
+                Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("describe the topic for details")
+            );
         }
         Ok((created, outcome.index))
     }
@@ -371,9 +372,10 @@ fn replication_factor(
     if registered < min {
         let text = format!(
             "the cluster is starting: the topic needs {min} brokers, but only {registered} of {voters} \
-             have registered so far; retry shortly, or lower the replication factor"
+             have registered so far"
         );
-        return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
+        return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text)
+            .with_advice("retry shortly, or lower the replication factor"));
     }
     Ok(requested.unwrap_or(defaults.replication_factor.min(registered)))
 }

@@ -158,9 +158,9 @@ impl TransactionService {
         };
         let found = self.hanging.find(is_meant).await?;
         if found.is_empty() {
-            let text = "the partition has no hanging transaction, so nothing was aborted; abort a transaction \
-                        that its coordinator knows by its transactional id";
-            return Err(Refusal::new(ErrorCode::InvalidTxnState, text));
+            let text = "the partition has no hanging transaction, so nothing was aborted";
+            return Err(Refusal::new(ErrorCode::InvalidTxnState, text)
+                .with_advice("abort a transaction that its coordinator knows by its transactional id"));
         }
         for open in &found {
             self.hanging.abort(open).await?;

@@ -7,6 +7,7 @@ use tidelog_cluster::upkeep::transaction_topic;
 use tidelog_group::{InstanceId, OffsetPermit, OffsetToCommit};
 use tidelog_metadata::Metadata;
 use tidelog_transaction::{End, Init, Join, Reply, Request};
+use tidelog_types::advice::Explanation;
 use tidelog_types::printable::is_printable;
 use tidelog_types::{
     BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, ProducerId, ProducerIdentity, Refusal,
@@ -81,18 +82,25 @@ impl TransactionService {
             return Ok(());
         }
         let topic = transaction_topic();
-        let unavailable = |why: &str| {
-            let text = format!("the internal topic {} cannot be created yet: {why}", topic.name);
-            Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        let unavailable = |why: Explanation| {
+            let text = why.context(format!("the internal topic {} cannot be created yet", topic.name));
+            Refusal::explained(ErrorCode::CoordinatorNotAvailable, text)
         };
         let replicas = topic.replicas_now(&image, self.metadata.voters().len());
-        let replicas =
-            replicas.ok_or_else(|| unavailable("too few brokers are up; start them, and retry"))?;
+        let replicas = replicas.ok_or_else(|| {
+            unavailable(Explanation::new(
+                "too few brokers are up",
+                "start them, and retry",
+            ))
+        })?;
         let creation = topic.creation(TopicId(uuid::Uuid::new_v4()), replicas);
         let outcome = self.metadata.propose(creation, MAX_WAIT).await;
-        match outcome.map_err(|error| unavailable(&error.to_string()))?.result {
+        match outcome
+            .map_err(|error| unavailable(Explanation::of(&error)))?
+            .result
+        {
             Err(refused) if refused.code != ErrorCode::TopicAlreadyExists => {
-                Err(unavailable(&refused.message))
+                Err(unavailable(refused.explanation()))
             }
             _ => {
                 let mut images = self.metadata.subscribe();
@@ -242,7 +250,7 @@ impl TransactionService {
         );
         let number = joined.await.map_err(|error| match error.code {
             // A client would take the other codes for news of the group's coordinator.
-            code if code.is_retriable() => Refusal::new(ErrorCode::CoordinatorLoadInProgress, error.message),
+            code if code.is_retriable() => error.with_code(ErrorCode::CoordinatorLoadInProgress),
             _ => error,
         })?;
         let permit = OffsetPermit {
@@ -278,8 +286,8 @@ impl TransactionService {
         let topic = image
             .topic_by_name(&TopicName::consumer_offsets())
             .ok_or_else(|| {
-                let text = format!("group {group} currently has no coordinator; retry");
-                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                let text = format!("group {group} currently has no coordinator");
+                Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry")
             })?;
         Ok(TopicIdPartition {
             topic_id: topic.id,
@@ -301,8 +309,7 @@ impl TransactionService {
             return Ok(reply);
         }
         let fresh = self.log.new_producer_id(left()).await;
-        let fresh =
-            fresh.map_err(|error| Refusal::new(ErrorCode::CoordinatorLoadInProgress, error.message))?;
+        let fresh = fresh.map_err(|error| error.with_code(ErrorCode::CoordinatorLoadInProgress))?;
         self.coordinators
             .decide_here(id, request(Some(fresh)), left())
             .await

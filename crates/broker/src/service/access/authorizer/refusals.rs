@@ -88,7 +88,12 @@ impl Refusals {
     /// that it stands for.
     pub(super) fn record(&mut self, kind: RefusalKind) -> Option<(String, u64)> {
         let line = self.count_for_log(&kind);
-        let line = line.map(|count| (kind.right.borrowed().sentence(kind.user.as_ref()), count));
+        let line = line.map(|count| {
+            (
+                kind.right.borrowed().sentence(kind.user.as_ref()).to_string(),
+                count,
+            )
+        });
         self.count += 1;
         let tally = self.tallies.entry(kind.clone()).or_default();
         self.by_age.remove(&tally.number);

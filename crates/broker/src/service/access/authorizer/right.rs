@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use tidelog_cluster::security::{Operation, Resource, SecurityImage};
+use tidelog_types::advice::Explanation;
 use tidelog_types::printable::Printable;
 use tidelog_types::shell::is_plain;
 use tidelog_types::{ErrorCode, Refusal, UserName};
@@ -128,26 +129,33 @@ impl Right<&str> {
             Self::TransactionalId(..) => ErrorCode::TransactionalIdAuthorizationFailed,
             Self::Cluster(_) | Self::ProducerId | Self::Login => ErrorCode::ClusterAuthorizationFailed,
         };
-        Refusal::new(code, self.sentence(user))
+        Refusal::explained(code, self.sentence(user))
     }
 
-    pub(super) fn sentence(self, user: Option<&UserName>) -> String {
+    pub(super) fn sentence(self, user: Option<&UserName>) -> Explanation {
         let (operation, resource) = (self.operation(), self.resource());
         let Some(user) = user else {
-            return format!(
-                "an unauthenticated client lacks the `{operation}` right on {resource}; log in with a \
-                 certificate, a password or a token"
+            return Explanation::new(
+                format!("an unauthenticated client lacks the `{operation}` right on {resource}"),
+                "log in with a certificate, a password or a token",
             );
         };
         let lacks = match self {
             Self::Login => {
-                return format!("user {user} does not exist; create it with: tidelog user create {user}");
+                return Explanation::new(
+                    format!("user {user} does not exist"),
+                    format!("create it with: tidelog user create {user}"),
+                );
             }
             Self::ProducerId => {
-                return format!(
-                    "user {user} cannot get a producer id without the `write` right on at least one topic; \
-                     remove any rule that denies it, and grant it with: tidelog acl add {user} write \
-                     topic:NAME"
+                return Explanation::new(
+                    format!(
+                        "user {user} cannot get a producer id without the `write` right on at least one topic"
+                    ),
+                    format!(
+                        "remove any rule that denies it, and grant it with: tidelog acl add {user} write \
+                         topic:NAME"
+                    ),
                 );
             }
             Self::Pattern(_) => " (required by the subscription pattern)",
@@ -156,10 +164,12 @@ impl Right<&str> {
             Self::TransactionalId(Operation::Describe, _) => " (included in `write`)",
             _ => "",
         };
-        format!(
-            "user {user} lacks the `{operation}` right on {resource}{lacks}; remove any rule that denies \
-             it, and grant it with: tidelog acl add {user} {operation} {}",
-            self.argument()
+        Explanation::new(
+            format!("user {user} lacks the `{operation}` right on {resource}{lacks}"),
+            format!(
+                "remove any rule that denies it, and grant it with: tidelog acl add {user} {operation} {}",
+                self.argument()
+            ),
         )
     }
 }
