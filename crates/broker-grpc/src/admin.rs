@@ -60,11 +60,11 @@ impl AdminApi {
         let image = self.cluster.metadata_at(caller, index).await?;
         if request.topics.len() > MAX_TOPICS_PER_REQUEST {
             let text = format!(
-                "the request names {} topics, but at most {MAX_TOPICS_PER_REQUEST} are allowed; request \
-                 all topics, or split the request",
+                "the request names {} topics, but at most {MAX_TOPICS_PER_REQUEST} are allowed",
                 request.topics.len()
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("request all topics, or split the request"));
         }
         let (topics, next_token) = encode::topics_of(caller, &image, request)?;
         let brokers = image.brokers.values().map(|broker| v1::BrokerNode {

@@ -101,8 +101,10 @@ impl<L: StateLog> GroupsApi<L> {
             return Err(refused);
         }
         if request.stable && !offsets.unstable.is_empty() {
-            let text = "an open transaction may still change the group's offsets; retry when it has ended";
-            return Err(Refusal::new(ErrorCode::UnstableOffsetCommit, text));
+            let text = "an open transaction may still change the group's offsets";
+            return Err(
+                Refusal::new(ErrorCode::UnstableOffsetCommit, text).with_advice("retry when it has ended")
+            );
         }
         if is_named {
             offsets = offsets.without_beginnings();

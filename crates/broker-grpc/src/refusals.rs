@@ -94,8 +94,9 @@ pub(super) fn check_count(partitions: usize) -> Result<(), Status> {
 
 /// Builds the refusal for a page token that this method did not issue.
 pub(super) fn invalid_token() -> Refusal {
-    let text = "invalid page token; use the previous page's next_token, or omit it";
+    let text = "invalid page token";
     Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice("use the previous page's next_token, or omit it")
 }
 
 /// Parses a request's optional topic id. Only its length can be invalid.

@@ -218,9 +218,8 @@ fn producer_from(message: Option<v1::TransactionalProducer>) -> Result<ProducerI
     let producer =
         message.and_then(|sent| ProducerIdentity::from_numbers(sent.producer_id, sent.producer_epoch));
     producer.ok_or_else(|| {
-        let text =
-            "the request's producer is missing or out of range; send the one from the last Init or End";
-        Refusal::new(ErrorCode::InvalidRequest, text)
+        let text = "the request's producer is missing or out of range";
+        Refusal::new(ErrorCode::InvalidRequest, text).with_advice("send the one from the last Init or End")
     })
 }
 

@@ -131,9 +131,8 @@ pub(crate) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAcls
     for filter in &request.filters {
         found.push(matching(&security, filter).and_then(|rules| {
             let too_many = || {
-                invalid(format!(
-                    "the filters match more than {MAX_RULES} ACLs; send fewer filters per request"
-                ))
+                invalid(format!("the filters match more than {MAX_RULES} ACLs"))
+                    .with_advice("send fewer filters per request")
             };
             room = room.checked_sub(rules.len()).ok_or_else(too_many)?;
             Ok(rules)
@@ -204,15 +203,14 @@ fn parse_principal(principal: &str) -> Result<Option<UserName>, Refusal> {
 
 fn parse_host(host: &str) -> Result<Option<AclHost>, Refusal> {
     let parsed = (host != WILDCARD).then(|| host.parse::<AclHost>()).transpose();
-    parsed.map_err(|error| invalid(format!("{error}; use * for all hosts")))
+    parsed.map_err(|error| invalid(format!("{error}")).with_advice("use * for all hosts"))
 }
 
 fn rule(creation: &AclCreation) -> Result<Rule, Refusal> {
     fn known<T>(field: &str, code: i8, parse: fn(i32) -> Option<T>) -> Result<T, Refusal> {
         parse(code.into()).ok_or_else(|| {
-            invalid(format!(
-                "invalid {field} {code} in the ACL; use a specific {field} that this broker supports (ANY \
-                 and MATCH are only for filters)"
+            invalid(format!("invalid {field} {code} in the ACL")).with_advice(format!(
+                "use a specific {field} that this broker supports (ANY and MATCH are only for filters)"
             ))
         })
     }

@@ -386,8 +386,9 @@ async fn coordinator_of(call: &Call, key_type: i8, key: &StrBytes) -> Result<Bro
             Err(invalid) => Err(Refusal::from(invalid)),
         },
         _ => {
-            let text = "unsupported coordinator type; only group and transaction coordinators are available";
-            Err(Refusal::new(ErrorCode::InvalidRequest, text))
+            let text = "unsupported coordinator type";
+            Err(Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("only group and transaction coordinators are available"))
         }
     };
     match found {
@@ -412,10 +413,9 @@ fn coordinator(
 ) -> Result<Coordinator, Refusal> {
     let node = nodes.get(&broker).cloned().ok_or_else(|| {
         let text = format!(
-            "the coordinator of {key} is broker {broker}, which is down or has no address for this listener; \
-             retry"
+            "the coordinator of {key} is broker {broker}, which is down or has no address for this listener"
         );
-        Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+        Refusal::new(ErrorCode::CoordinatorNotAvailable, text).with_advice("retry")
     })?;
     Ok(Coordinator::default()
         .with_error_message(None)

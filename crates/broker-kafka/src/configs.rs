@@ -139,11 +139,9 @@ fn with_group_configs(call: &Call, name: &str, operation: Operation) -> Result<(
 fn check_broker(configs: &BrokerConfigs, name: &str) -> Result<(), Refusal> {
     let id = configs.broker.to_string();
     if name != id {
-        let text = format!(
-            "broker {id} can describe only its own configs; send the request to the broker whose configs \
-             you want"
-        );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        let text = format!("broker {id} can describe only its own configs");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+            .with_advice("send the request to the broker whose configs you want"));
     }
     Ok(())
 }
@@ -236,9 +234,9 @@ fn no_configs(kind: i8) -> Refusal {
         GROUP => "consumer groups",
         _ => "this resource type",
     };
-    let text =
-        format!("configs are not supported for {what}; only topics, share groups and brokers have configs");
+    let text = format!("configs are not supported for {what}");
     Refusal::new(ErrorCode::InvalidRequest, text)
+        .with_advice("only topics, share groups and brokers have configs")
 }
 
 /// AlterConfigs: replaces all of a topic's config overrides.
@@ -319,8 +317,9 @@ pub(crate) async fn alter(
             match resource.configs.iter().find(|one| !is_plain(one)) {
                 Some(one) => Err(Refusal::new(
                     ErrorCode::InvalidConfig,
-                    format!("config {} is not a list; use SET or DELETE", one.name),
-                )),
+                    format!("config {} is not a list", one.name),
+                )
+                .with_advice("use SET or DELETE")),
                 None => {
                     call.api
                         .queues
@@ -394,8 +393,8 @@ fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChan
                     SUBTRACT => "SUBTRACT",
                     _ => "this operation",
                 };
-                let text = format!("{what} is not supported for config {name}; use SET or DELETE");
-                return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+                let text = format!("{what} is not supported for config {name}");
+                return Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("use SET or DELETE"));
             }
         }
     }
@@ -431,10 +430,10 @@ async fn alter_one(
         call.api
             .cluster
             .with_configs(&call.caller, Operation::AlterConfigs)?;
-        let text =
-            "broker configs cannot be changed at runtime; edit the broker's configuration and restart it";
+        let text = "broker configs cannot be changed at runtime";
         return Err(match kind {
-            BROKER | LOGGERS => Refusal::new(ErrorCode::InvalidRequest, text),
+            BROKER | LOGGERS => Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("edit the broker's configuration and restart it"),
             _ => no_configs(kind),
         });
     }

@@ -55,9 +55,9 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
         LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(&call, &request).await,
         0.. => stay(&call, &request).await,
         other => {
-            let message =
-                format!("invalid member epoch {other}; use 0 or more, or leave the group with -1 or -2");
-            Err(Refusal::new(ErrorCode::InvalidRequest, message))
+            let message = format!("invalid member epoch {other}");
+            Err(Refusal::new(ErrorCode::InvalidRequest, message)
+                .with_advice("use 0 or more, or leave the group with -1 or -2"))
         }
     };
     answer.unwrap_or_else(|mut error| {
@@ -133,9 +133,9 @@ async fn poll(
         }
         None => {
             // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
-            let message = "the broker does not know this member's subscription on this connection; resend the \
-                 heartbeat with all fields set";
-            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
+            let message = "the broker does not know this member's subscription on this connection";
+            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
+                .with_advice("resend the heartbeat with all fields set"));
         }
     };
     for pause_ms in PAUSES_MS {
@@ -164,10 +164,10 @@ async fn open(
     let (groups, members) = (&call.api.groups, &call.connection.members);
     members.disconnect(groups, key).await;
     if members.0.lock().len() >= MAX_MEMBERS {
-        let message = format!(
-            "this connection has reached its limit of {MAX_MEMBERS} group members; open another connection"
+        let message = format!("this connection has reached its limit of {MAX_MEMBERS} group members");
+        return Err(
+            Refusal::new(ErrorCode::GroupMaxSizeReached, message).with_advice("open another connection")
         );
-        return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
     }
     let owned = by_topic(&owned(request).unwrap_or_default()).into_iter();
     let owned = owned.map(|(id, partitions)| NamedPartitions {

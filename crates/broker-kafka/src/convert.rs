@@ -23,8 +23,8 @@ pub(crate) fn topic_ref(name: &messages::TopicName, id: uuid::Uuid) -> TopicRef 
 /// Parses a partition index, which is signed on the wire.
 pub(crate) fn partition_index(number: i32) -> DecodeResult<PartitionIndex> {
     u32::try_from(number).map(PartitionIndex).map_err(|_| {
-        let text = format!("invalid partition {number}; partitions are numbered from 0");
-        Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
+        let text = format!("invalid partition {number}");
+        Refusal::new(ErrorCode::UnknownTopicOrPartition, text).with_advice("partitions are numbered from 0")
     })
 }
 

@@ -148,9 +148,10 @@ fn edits(security: &SecurityImage, name: &str, changes: &UserChanges) -> Result<
             return Err(Refusal::new(ErrorCode::UnsupportedSaslMechanism, text));
         };
         if is_mixed || !seen.insert(mechanism) {
-            let text =
-                format!("the request alters the credentials of user {name} twice; send separate requests");
-            return Err(Refusal::new(ErrorCode::DuplicateResource, text));
+            let text = format!("the request alters the credentials of user {name} twice");
+            return Err(
+                Refusal::new(ErrorCode::DuplicateResource, text).with_advice("send separate requests")
+            );
         }
         Ok(mechanism)
     };

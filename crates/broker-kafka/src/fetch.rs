@@ -119,8 +119,8 @@ fn decode(message: FetchRequest) -> (Vec<TopicKey>, Fetch<PartitionRef>) {
 
 fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> DecodeResult<PartitionFetch<PartitionRef>> {
     let fetch_offset = u64::try_from(fetch.fetch_offset).map(Offset).map_err(|_| {
-        let text = format!("invalid fetch offset {}; offsets start at 0", fetch.fetch_offset);
-        Refusal::new(ErrorCode::OffsetOutOfRange, text)
+        let text = format!("invalid fetch offset {}", fetch.fetch_offset);
+        Refusal::new(ErrorCode::OffsetOutOfRange, text).with_advice("offsets start at 0")
     })?;
     Ok(PartitionFetch {
         partition: (topic.clone(), partition_index(fetch.partition)?),

@@ -115,9 +115,9 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
         .classic
         .or_else(|| group.members.is_empty().then(Arc::default))
     else {
-        let message =
-            format!("group {id} exists, but is not a classic group; describe it with ConsumerGroupDescribe");
-        return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        let message = format!("group {id} exists, but is not a classic group");
+        return Err(Refusal::new(ErrorCode::GroupIdNotFound, message)
+            .with_advice("describe it with ConsumerGroupDescribe"));
     };
     let members = classic.members.iter().map(|(id, (member, assignment))| {
         let protocols = member.protocols.iter();

@@ -59,10 +59,8 @@ pub(crate) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
 
 pub(crate) fn known_member(id: &str) -> Result<MemberId, Refusal> {
     member_id(id)?.ok_or_else(|| {
-        Refusal::new(
-            ErrorCode::UnknownMemberId,
-            "the request has no member id; join the group first",
-        )
+        Refusal::new(ErrorCode::UnknownMemberId, "the request has no member id")
+            .with_advice("join the group first")
     })
 }
 

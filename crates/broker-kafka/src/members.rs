@@ -55,11 +55,9 @@ fn unexpected_response(answer: &ClassicResponse) -> Refusal {
         ClassicResponse::HeartbeatOk => "Heartbeat",
         ClassicResponse::Left(_) => "LeaveGroup",
     };
-    let message = format!(
-        "internal error: the group coordinator returned the wrong type of response ({api}); retry, and \
-         report this bug"
-    );
-    Refusal::new(ErrorCode::UnknownServerError, message)
+    let message =
+        format!("internal error: the group coordinator returned the wrong type of response ({api})");
+    Refusal::new(ErrorCode::UnknownServerError, message).with_advice("retry, and report this bug")
 }
 
 pub(crate) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {

@@ -187,8 +187,8 @@ impl Throttle {
 
 fn parse_rate(name: &str, value: &str) -> DecodeResult<u64> {
     value.trim().parse().ok().filter(|rate| *rate > 0).ok_or_else(|| {
-        let text = format!("the value of {name} is invalid; give a number of bytes per second above 0");
-        Refusal::new(ErrorCode::InvalidConfig, text)
+        let text = format!("the value of {name} is invalid");
+        Refusal::new(ErrorCode::InvalidConfig, text).with_advice("give a number of bytes per second above 0")
     })
 }
 

@@ -84,11 +84,9 @@ fn at(timestamp: i64) -> DecodeResult<OffsetQuery> {
         NEWEST => Ok(OffsetQuery::Newest),
         0.. => Ok(OffsetQuery::Timestamp(timestamp)),
         _ => {
-            let text = format!(
-                "ListOffsets does not support timestamp {timestamp}; use milliseconds since 1970, -1 \
-                 (latest), -2 (earliest) or -3 (max timestamp)"
-            );
-            Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+            let text = format!("ListOffsets does not support timestamp {timestamp}");
+            Err(Refusal::new(ErrorCode::UnsupportedVersion, text)
+                .with_advice("use milliseconds since 1970, -1 (latest), -2 (earliest) or -3 (max timestamp)"))
         }
     }
 }
@@ -198,8 +196,9 @@ fn before(offset: i64) -> DecodeResult<Option<Offset>> {
         Ok(offset) => Ok(Some(Offset(offset))),
         Err(_) if offset == ALL => Ok(None),
         Err(_) => {
-            let text = format!("invalid offset {offset}; use 0 or more, or -1 to delete all records");
-            Err(Refusal::new(ErrorCode::OffsetOutOfRange, text))
+            let text = format!("invalid offset {offset}");
+            Err(Refusal::new(ErrorCode::OffsetOutOfRange, text)
+                .with_advice("use 0 or more, or -1 to delete all records"))
         }
     }
 }

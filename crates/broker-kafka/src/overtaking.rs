@@ -76,8 +76,9 @@ impl RefusedBatches<ErrorCode> {
             *error = Refusal::new(
                 code,
                 "the producer's previous batch for this partition failed, so this batch was rejected to \
-                 preserve ordering; resend the previous batch, then this one",
-            );
+                 preserve ordering",
+            )
+            .with_advice("resend the previous batch, then this one");
         }
         let code = result.as_ref().err().map(|error| error.code);
         self.record(sent, code.filter(|code| code.is_retriable()));

@@ -92,8 +92,8 @@ fn acks(number: i16) -> Result<Acks, Refusal> {
         0 => Ok(Acks::None),
         1 => Ok(Acks::Leader),
         _ => {
-            let text = format!("invalid acks = {number}; use all (-1), 1 or 0");
-            Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text))
+            let text = format!("invalid acks = {number}");
+            Err(Refusal::new(ErrorCode::InvalidRequiredAcks, text).with_advice("use all (-1), 1 or 0"))
         }
     }
 }
@@ -170,9 +170,9 @@ fn decode_one(
         && header.attributes.compression() == Some(Compression::Zstd)
         && version < ZSTD_FROM
     {
-        let text = "zstd requires a client for Kafka 2.1 or later; use another compression type, or upgrade the \
-             client";
-        return Err(Refusal::new(ErrorCode::UnsupportedCompressionType, text));
+        let text = "zstd requires a client for Kafka 2.1 or later";
+        return Err(Refusal::new(ErrorCode::UnsupportedCompressionType, text)
+            .with_advice("use another compression type, or upgrade the client"));
     }
     Ok(PartitionProduce {
         topic: topic.clone(),

@@ -75,10 +75,8 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
         match (component.match_type, &component._match) {
             (EXACT_NAME, Some(_)) | (DEFAULT_NAME | ANY_NAME, None) => {}
             _ => {
-                return Err(invalid(
-                    "invalid quota filter: match type EXACT requires a name; DEFAULT and ANY must not have \
-                     one",
-                ));
+                return Err(invalid("invalid quota filter: match type EXACT requires a name")
+                    .with_advice("DEFAULT and ANY must not have one"));
             }
         }
     }
@@ -139,9 +137,8 @@ fn edits(entry: &change::EntryData, seen: &mut BTreeSet<Option<UserName>>) -> Re
             only.entity_name.as_deref().map(str::parse::<UserName>)
         }
         _ => {
-            return Err(invalid(
-                "quotas for client ids or IP addresses are not supported; specify only a user",
-            ));
+            return Err(invalid("quotas for client ids or IP addresses are not supported")
+                .with_advice("specify only a user"));
         }
     };
     let user = user.transpose().map_err(|error| invalid(error.to_string()))?;

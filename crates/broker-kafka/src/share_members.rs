@@ -86,10 +86,10 @@ impl ShareMembers {
             .cloned();
         if known.is_none() {
             if table.count >= MAX_MEMBERS {
-                let text = format!(
-                    "this broker already has {MAX_MEMBERS} members of share groups; use fewer consumers"
+                let text = format!("this broker already has {MAX_MEMBERS} members of share groups");
+                return Err(
+                    Refusal::new(ErrorCode::GroupMaxSizeReached, text).with_advice("use fewer consumers")
                 );
-                return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
             }
             table.count += 1;
         }

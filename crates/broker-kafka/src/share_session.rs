@@ -117,8 +117,9 @@ fn outcome(kind: i8) -> Result<Option<Outcome>, Refusal> {
         3 => Outcome::Reject { reason: None },
         4 => Outcome::Renew { lock: None },
         _ => {
-            let text = format!("acknowledge type {kind} is unknown; use accept, release, reject or renew");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            let text = format!("acknowledge type {kind} is unknown");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("use accept, release, reject or renew"));
         }
     }))
 }

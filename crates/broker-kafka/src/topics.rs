@@ -72,8 +72,9 @@ fn placed(topic: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     assignments.sort_by_key(|one| one.partition_index);
     let lists = assignments.into_iter().zip(0..).map(|(one, index)| {
         if one.partition_index != index {
-            let text = "the replica assignment has a gap or a duplicate; number its partitions from 0";
-            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
+            let text = "the replica assignment has a gap or a duplicate";
+            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+                .with_advice("number its partitions from 0"));
         }
         brokers(&one.broker_ids)
     });
@@ -129,11 +130,9 @@ fn or_default(number: i32, code: ErrorCode) -> Result<Option<u32>, Refusal> {
         Err(_) if number == DEFAULT => Ok(None),
         Err(_) => Err(Refusal::new(
             code,
-            format!(
-                "invalid partition count or replication factor {number}; use 1 or more, or -1 for the \
-                 default"
-            ),
-        )),
+            format!("invalid partition count or replication factor {number}"),
+        )
+        .with_advice("use 1 or more, or -1 for the default")),
     }
 }
 
@@ -234,11 +233,9 @@ async fn add_to_one(
         .map(|one| brokers(&one.broker_ids));
     let replicas = replicas.collect::<Result<_, _>>()?;
     let total = u32::try_from(topic.count).map_err(|_| {
-        let text = format!(
-            "invalid partition count {}; use a number above the topic's current partition count",
-            topic.count
-        );
+        let text = format!("invalid partition count {}", topic.count);
         Refusal::new(ErrorCode::InvalidPartitions, text)
+            .with_advice("use a number above the topic's current partition count")
     })?;
     // Force the change. Adding partitions moves keys to other partitions, which Tidelog normally
     // requires the caller to confirm. Kafka clients have no way to confirm it, and Kafka's broker

@@ -180,8 +180,10 @@ async fn abort(
     index: i32,
 ) -> Result<(), Refusal> {
     if marker.transaction_result {
-        let text = "only a transaction's coordinator commits it; a tool can only abort one that hangs";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        let text = "only a transaction's coordinator commits it";
+        return Err(
+            Refusal::new(ErrorCode::InvalidRequest, text).with_advice("a tool can only abort one that hangs")
+        );
     }
     let producer = tidelog_types::ProducerId(marker.producer_id.0.cast_unsigned());
     let partition = (&TopicRef::named(topic.as_str()), partition_index(index)?);

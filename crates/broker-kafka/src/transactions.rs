@@ -25,8 +25,8 @@ use crate::response::Response;
 
 fn producer(id: ProducerId, epoch: i16) -> Result<ProducerIdentity, Refusal> {
     ProducerIdentity::from_wire(id.0, epoch).ok_or_else(|| {
-        let text = "the request has no producer id or epoch; initialize transactions first";
-        Refusal::new(ErrorCode::InvalidProducerIdMapping, text)
+        let text = "the request has no producer id or epoch";
+        Refusal::new(ErrorCode::InvalidProducerIdMapping, text).with_advice("initialize transactions first")
     })
 }
 

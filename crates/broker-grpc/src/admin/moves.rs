@@ -39,8 +39,8 @@ pub(super) async fn start(
 
 fn decode(one: v1::PartitionMove) -> DecodeResult<MoveRequest> {
     if one.cancel && !one.replicas.is_empty() {
-        let text = "a move has both `cancel` and `replicas`; set only one of them";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        let text = "a move has both `cancel` and `replicas`";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("set only one of them"));
     }
     let replicas = broker_ids(one.replicas.into_iter().map(i64::from))?;
     Ok(MoveRequest {

@@ -74,8 +74,8 @@ pub(super) fn partitions(
 ) -> Result<Vec<NamedPartitions>, Refusal> {
     let count: usize = named.iter().map(|topic| topic.partitions.len()).sum();
     if count.max(named.len()) > max {
-        let text = format!("the request has {count} partitions, but at most {max} are allowed; split it");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        let text = format!("the request has {count} partitions, but at most {max} are allowed");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("split it"));
     }
     let of_topic = |topic: v1::TopicPartitions| {
         let id = (!topic.topic_id.is_empty()).then_some(&*topic.topic_id);

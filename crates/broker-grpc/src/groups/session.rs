@@ -126,8 +126,9 @@ impl<L: StateLog> Member<L> {
                     stream.send(command).await
                 }
                 Some(MemberRequest::Join(_)) => {
-                    let message = "this stream has already joined a group; open a new stream to join again";
-                    return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+                    let message = "this stream has already joined a group";
+                    return Err(Refusal::new(ErrorCode::InvalidRequest, message)
+                        .with_advice("open a new stream to join again"));
                 }
                 // The request type is unknown to this broker, so it comes from a newer client.
                 // Ignore it.

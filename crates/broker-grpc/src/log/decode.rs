@@ -75,13 +75,16 @@ fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionPro
         Some(Data::Batch(bytes)) => ProduceData::Batch(bytes),
         Some(Data::Records(records)) => ProduceData::Records(plain_records(records)?),
         Some(Data::Once(records)) if records.producer.is_some() => {
-            let text = "records in `once` cannot have a producer; omit it, or send them in `records`";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            let text = "records in `once` cannot have a producer";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("omit it, or send them in `records`"));
         }
         Some(Data::Once(records)) => ProduceData::Once(plain_records(records)?),
         Some(Data::At(_)) | None => {
-            let text = "the produce request has no data; send a batch or plain records";
-            return Err(Refusal::new(ErrorCode::InvalidRecord, text));
+            let text = "the produce request has no data";
+            return Err(
+                Refusal::new(ErrorCode::InvalidRecord, text).with_advice("send a batch or plain records")
+            );
         }
     };
     Ok(PartitionProduce {
@@ -120,9 +123,9 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
         ProducerStamp::from_wire(id, epoch, base_sequence)
     };
     if stamp.producer_id == UNSET_ID.0 {
-        let text =
-            "producer id 0 is not valid; get an id from InitProducer, or omit the id, epoch and sequence";
-        return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
+        let text = "producer id 0 is not valid";
+        return Err(Refusal::new(ErrorCode::UnknownProducerId, text)
+            .with_advice("get an id from InitProducer, or omit the id, epoch and sequence"));
     }
     fields().ok_or_else(|| {
         let (field, value, max) = if i64::try_from(stamp.producer_id).is_err() {
@@ -133,11 +136,10 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
             ("sequence", u64::from(stamp.base_sequence), i64::from(i32::MAX))
         };
         let text = format!(
-            "{field} {value} of producer {} is out of range (the maximum is {max}); get a new id and epoch \
-             from InitProducer",
+            "{field} {value} of producer {} is out of range (the maximum is {max})",
             stamp.producer_id
         );
-        Refusal::new(ErrorCode::InvalidRecord, text)
+        Refusal::new(ErrorCode::InvalidRecord, text).with_advice("get a new id and epoch from InitProducer")
     })
 }
 
@@ -265,19 +267,16 @@ pub(super) fn producer_identity(
         (Some(id), Some(epoch)) => (id, epoch),
         (id, _) => {
             let only = if id.is_some() { "id" } else { "epoch" };
-            let text = format!(
-                "the InitProducer request has only the producer {only}; send both id and epoch (to bump \
-                 the epoch), or neither (to get a new id)"
-            );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            let text = format!("the InitProducer request has only the producer {only}");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text)
+                .with_advice("send both id and epoch (to bump the epoch), or neither (to get a new id)"));
         }
     };
     let Ok(in_range) = i16::try_from(epoch) else {
-        let text = format!(
-            "producer epoch {epoch} is out of range; the maximum is {}",
-            i16::MAX
+        let text = format!("producer epoch {epoch} is out of range");
+        return Err(
+            Refusal::new(ErrorCode::InvalidRequest, text).with_advice(format!("the maximum is {}", i16::MAX))
         );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     };
     Ok(Some(ProducerIdentity {
         id: ProducerId(id),

@@ -126,7 +126,6 @@ impl Fetcher {
 }
 
 fn no_memory() -> Refusal {
-    let text = "the fetch timed out because slow consumers are holding all of the broker's fetch memory; retry \
-         the fetch";
-    Refusal::new(ErrorCode::RequestTimedOut, text)
+    let text = "the fetch timed out because slow consumers are holding all of the broker's fetch memory";
+    Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("retry the fetch")
 }

@@ -23,11 +23,8 @@ pub(super) fn invalid(text: impl Into<String>) -> Refusal {
 
 pub(super) fn name(text: &str) -> Result<GroupId, Refusal> {
     text.parse().map_err(|_| {
-        let text = format!(
-            "the queue name has {} bytes; use a name of 1 to 255 bytes",
-            text.len()
-        );
-        Refusal::new(ErrorCode::InvalidGroupId, text)
+        let text = format!("the queue name has {} bytes", text.len());
+        Refusal::new(ErrorCode::InvalidGroupId, text).with_advice("use a name of 1 to 255 bytes")
     })
 }
 
@@ -72,10 +69,8 @@ fn acknowledgement(one: &v1::Acknowledgement) -> DecodeResult<(QueueId, Acknowle
     let reason = (!one.reason.is_empty()).then(|| Arc::from(one.reason.as_str()));
     let outcome = match one.outcome() {
         v1::Outcome::Unspecified => {
-            return Err(invalid(
-                "the acknowledgement's outcome is missing or unknown; use accept, release, reject, renew \
-                 or unused",
-            ));
+            return Err(invalid("the acknowledgement's outcome is missing or unknown")
+                .with_advice("use accept, release, reject, renew or unused"));
         }
         v1::Outcome::Release => Outcome::Release {
             delay: duration,
@@ -84,9 +79,9 @@ fn acknowledgement(one: &v1::Acknowledgement) -> DecodeResult<(QueueId, Acknowle
         v1::Outcome::Renew => Outcome::Renew { lock: duration },
         _ if duration.is_some() => {
             return Err(invalid(
-                "the acknowledgement has a duration, which only the outcomes release and renew allow; omit \
-                 the duration",
-            ));
+                "the acknowledgement has a duration, which only the outcomes release and renew allow",
+            )
+            .with_advice("omit the duration"));
         }
         v1::Outcome::Accept => Outcome::Accept,
         v1::Outcome::Reject => Outcome::Reject { reason },
@@ -121,9 +116,10 @@ pub(super) fn position(position: v1::RecordPosition) -> Position {
 
 pub(super) fn redrive(request: v1::RedriveRequest) -> Result<Redrive, Refusal> {
     if request.discard && request.republish {
-        return Err(invalid(
-            "the request to redrive dead letters sets both `discard` and `republish`; set at most one",
-        ));
+        return Err(
+            invalid("the request to redrive dead letters sets both `discard` and `republish`")
+                .with_advice("set at most one"),
+        );
     }
     Ok(Redrive {
         action: if request.discard {

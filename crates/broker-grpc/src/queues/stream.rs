@@ -64,8 +64,9 @@ pub(super) fn serve(
             ended = stream.run(requests) => ended,
             () = stream.events.closed() => Ok(()),
             () = stop.cancelled() => {
-                let text = "the broker is stopping; reconnect the worker to another broker";
-                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text))
+                let text = "the broker is stopping";
+                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
+                    .with_advice("reconnect the worker to another broker"))
             }
         };
         if let Err(error) = ended {
@@ -95,7 +96,8 @@ impl WorkStream {
         let first = timeout(IDLE_TIMEOUT, requests.message()).await;
         let mut first = first.ok().and_then(Result::ok).flatten().unwrap_or_default();
         let start = first.start.take().ok_or_else(|| {
-            invalid("the queue worker's stream did not begin with a WorkStart message; send WorkStart first")
+            invalid("the queue worker's stream did not begin with a WorkStart message")
+                .with_advice("send WorkStart first")
         })?;
         let options = decode::options(&start.queue, start.lock_ms, start.worker)?;
         let old = match start.old_session {
@@ -125,10 +127,10 @@ impl WorkStream {
                     },
                 };
                 if request.start.is_some() {
-                    return Err(invalid(
-                        "the queue worker sent a second WorkStart message on one stream; open a new stream \
-                         for it",
-                    ));
+                    return Err(
+                        invalid("the queue worker sent a second WorkStart message on one stream")
+                            .with_advice("open a new stream for it"),
+                    );
                 }
                 answers.extend(request.acknowledge.map(|part| self.acknowledge(&queue, part)));
                 if request.close.is_some() {

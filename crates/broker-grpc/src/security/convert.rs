@@ -33,10 +33,8 @@ pub(crate) fn requests(changes: Vec<v1::SecurityChange>) -> Result<Vec<ChangeReq
     let mut requests = Vec::new();
     for change in changes {
         let unknown = || {
-            invalid(
-                "a requested security change is empty, or too new for this broker; check the request and \
-                 the broker's version",
-            )
+            invalid("a requested security change is empty, or too new for this broker")
+                .with_advice("check the request and the broker's version")
         };
         let request = match change.change.ok_or_else(unknown)? {
             Change::CreateUser(user) => ChangeRequest::CreateUser(name(&user.user)?, password(user)?),
@@ -91,7 +89,7 @@ fn new_token(new: v1::NewToken) -> Result<NewToken, Refusal> {
 
 fn access_key_id(text: &str) -> Result<AccessKeyId, Refusal> {
     text.parse()
-        .map_err(|error| invalid(format!("{error}; list the access keys to see their ids")))
+        .map_err(|error| invalid(format!("{error}")).with_advice("list the access keys to see their ids"))
 }
 
 fn rates(quota: &v1::UserQuota) -> Result<impl Iterator<Item = ChangeRequest>, Refusal> {

@@ -94,10 +94,8 @@ pub(super) fn page(
             });
         }
         v1::SecurityKind::Unspecified => {
-            return Err(invalid(
-                "the request's `kind` field is missing or unknown; set it to a SecurityKind value, such as \
-                 SECURITY_KIND_USERS",
-            ));
+            return Err(invalid("the request's `kind` field is missing or unknown")
+                .with_advice("set it to a SecurityKind value, such as SECURITY_KIND_USERS"));
         }
     }
     Ok(page)

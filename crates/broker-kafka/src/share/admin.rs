@@ -72,8 +72,8 @@ fn check_empty(call: &Call, group: &GroupId) -> Result<(), Refusal> {
     if call.api.share_members.is_empty(group) {
         return Ok(());
     }
-    let text = format!("share group {group} has members; stop its consumers first");
-    Err(Refusal::new(ErrorCode::NonEmptyGroup, text))
+    let text = format!("share group {group} has members");
+    Err(Refusal::new(ErrorCode::NonEmptyGroup, text).with_advice("stop its consumers first"))
 }
 
 pub(crate) async fn delete(call: &Call, group: &GroupId) -> Result<(), Refusal> {

@@ -143,8 +143,9 @@ async fn serve_fetch(
     if session.partitions.len() > MAX_PARTITIONS_PER_REQUEST {
         sessions.remove(&key);
         return Err(invalid(&format!(
-            "a share session cannot have more than {MAX_PARTITIONS_PER_REQUEST} partitions; use more consumers"
-        )));
+            "a share session cannot have more than {MAX_PARTITIONS_PER_REQUEST} partitions"
+        ))
+        .with_advice("use more consumers"));
     }
     let mut parts = Parts::new(call);
     for (partition, result) in acknowledge_all(call, &queue, &mut session.held, named).await {
@@ -266,8 +267,8 @@ async fn serve_acknowledge(
         .queues
         .find_queue(&call.caller, Operation::Read, &key.0)?;
     if epoch == OPEN_EPOCH {
-        let text = "an acknowledgement cannot open a share session; fetch first";
-        return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, text));
+        let text = "an acknowledgement cannot open a share session";
+        return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, text).with_advice("fetch first"));
     }
     let mut sessions = call.connection.share_sessions.lock().await;
     let session = next_request(&mut sessions, (&key, &queue), epoch)?;
@@ -360,11 +361,10 @@ fn key(group: Option<&KafkaId>, member: Option<&StrBytes>) -> Result<MemberKey, 
 
 async fn open(call: &Call, sessions: &mut Sessions, key: &MemberKey) -> Result<(), Refusal> {
     close(sessions, key).await;
-    let full = |text| Refusal::new(ErrorCode::ShareSessionLimitReached, text);
+    let full = ErrorCode::ShareSessionLimitReached;
     if sessions.len() >= MAX_SESSIONS {
-        return Err(full(format!(
-            "a connection cannot have more than {MAX_SESSIONS} share sessions; open another"
-        )));
+        let text = format!("a connection cannot have more than {MAX_SESSIONS} share sessions");
+        return Err(Refusal::new(full, text).with_advice("open another"));
     }
     let options = WorkerOptions {
         queue: key.0.clone(),
@@ -375,7 +375,7 @@ async fn open(call: &Call, sessions: &mut Sessions, key: &MemberKey) -> Result<(
     let session = ShareSession {
         worker: worker.map_err(|error| {
             if error.code.is_retriable() {
-                full(error.message)
+                error.with_code(full)
             } else {
                 error
             }
@@ -404,15 +404,12 @@ fn next_request<'a>(
         .get_mut(key)
         .filter(|session| session.worker.queue() == queue.id);
     let session = session.ok_or_else(|| {
-        let text = "the share session ended with its connection or its queue; open a new one";
-        Refusal::new(ErrorCode::ShareSessionNotFound, text)
+        let text = "the share session ended with its connection or its queue";
+        Refusal::new(ErrorCode::ShareSessionNotFound, text).with_advice("open a new one")
     })?;
     if epoch != CLOSE_EPOCH && epoch != session.epoch {
-        let text = format!(
-            "the share session is in epoch {}, not {epoch}; open a new one",
-            session.epoch
-        );
-        return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, text));
+        let text = format!("the share session is in epoch {}, not {epoch}", session.epoch);
+        return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, text).with_advice("open a new one"));
     }
     session.epoch = session.epoch.checked_add(1).unwrap_or(1);
     Ok(session)

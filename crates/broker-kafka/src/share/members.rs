@@ -53,8 +53,8 @@ async fn respond(
         (Some(names), _) => subscription(names)?,
         (None, Some(known)) => Arc::clone(&known.topics),
         (None, None) => {
-            let text = "the broker does not know this member's subscription; join again";
-            return Err(Refusal::new(ErrorCode::UnknownMemberId, text));
+            let text = "the broker does not know this member's subscription";
+            return Err(Refusal::new(ErrorCode::UnknownMemberId, text).with_advice("join again"));
         }
     };
     let found = queues
@@ -84,15 +84,16 @@ pub(super) fn check_coordinator(call: &Call, group: &GroupId) -> Result<(), Refu
     if call.api.groups.coordinator(&call.caller, group)?.0 == call.api.cluster.local() {
         return Ok(());
     }
-    let text = format!("this broker is not the coordinator of group {group}; find the coordinator again");
-    Err(Refusal::new(ErrorCode::NotCoordinator, text))
+    let text = format!("this broker is not the coordinator of group {group}");
+    Err(Refusal::new(ErrorCode::NotCoordinator, text).with_advice("find the coordinator again"))
 }
 
 fn subscription(names: &[tidelog_kafka::messages::TopicName]) -> Result<Arc<[TopicName]>, Refusal> {
     if names.len() > MAX_QUEUE_TOPICS {
         return Err(invalid(&format!(
-            "a share group cannot have more than {MAX_QUEUE_TOPICS} topics; use several groups"
-        )));
+            "a share group cannot have more than {MAX_QUEUE_TOPICS} topics"
+        ))
+        .with_advice("use several groups"));
     }
     // No topic can have an invalid name, so such a name is like that of a missing topic.
     let names: BTreeSet<_> = names

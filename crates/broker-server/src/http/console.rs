@@ -92,13 +92,13 @@ async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<
     };
     if logins.depends_on_address(&login.user) {
         let text = format!(
-            "this console cannot enforce the host restriction in an ACL rule of user {}; run `tidelog \
-             console` on your own host",
+            "this console cannot enforce the host restriction in an ACL rule of user {}",
             login.user
         );
         return Err(ApiRefusal(
             StatusCode::FORBIDDEN,
-            Refusal::new(ErrorCode::ClusterAuthorizationFailed, text),
+            Refusal::new(ErrorCode::ClusterAuthorizationFailed, text)
+                .with_advice("run `tidelog console` on your own host"),
         ));
     }
     // A foreign page cannot send JSON without the browser asking first, which is never granted.
