@@ -1,6 +1,11 @@
 //! Steps that the tests of one feature share, in `smoke`, `cluster` and `interop`.
 
+pub mod backup;
+pub mod compaction;
 pub mod health;
+pub mod kafka;
+pub mod moves;
 pub mod queues;
 pub mod schemas;
+pub mod shape;
 pub mod transactions;

@@ -221,7 +221,10 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "ports",
         ],
     ),
-    ("tidelog-tests", &["types", "client", "history", "tls", "ports"]),
+    (
+        "tidelog-tests",
+        &["types", "record", "client", "history", "tls", "ports"],
+    ),
     (
         "tidelog-proving",
         &["types", "proto", "client", "history", "tls", "tests"],

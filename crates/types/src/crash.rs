@@ -37,7 +37,7 @@ mod armed {
     /// Marks a place where a test may kill the process.
     pub fn point(name: &'static str) {
         if let Some(hook) = HOOK.get() {
-            // `tests/tests/cluster/shipped.rs` searches binaries for the `expect` message below, to
+            // `tests/tests/smoke/shipped.rs` searches binaries for the `expect` message below, to
             // detect the `failpoints` feature. It cannot search for point names, because those can
             // appear in any unoptimised build.
             hook.lock().expect("failpoint hooks do not panic")(name);

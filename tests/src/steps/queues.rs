@@ -1,5 +1,7 @@
 //! Steps of the tests of queues.
 
+mod dead_letters;
+
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -14,7 +16,6 @@ use crate::wait;
 
 /// Timeout for anything that must eventually happen.
 pub const TIMEOUT: Duration = Duration::from_mins(1);
-
 pub const HOUR: Duration = Duration::from_hours(1);
 
 pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T> {

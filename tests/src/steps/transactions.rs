@@ -11,7 +11,6 @@ use crate::program::Program;
 use crate::wait;
 
 pub const TIMEOUT: Duration = Duration::from_mins(2);
-
 /// A transaction timeout that no test reaches.
 pub const LONG: Duration = Duration::from_mins(30);
 

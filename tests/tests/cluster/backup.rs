@@ -9,149 +9,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{Client, NewQueue, OffsetReset, Record};
+use tidelog_client::{Client, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, READY, binary};
-use tidelog_tests::program::{Program, refused};
-use tidelog_tests::secure::{self, ADMIN};
+use tidelog_tests::program::refused;
+use tidelog_tests::secure::{self};
+use tidelog_tests::steps::backup::{
+    TIMEOUT, attempt, connect, count, create, dir, number, record, run, run_json, send, start_recovered,
+    take_both,
+};
 use tidelog_tests::wait;
 
 mod ids;
 mod moments;
 
-const TIMEOUT: Duration = Duration::from_mins(2);
 const UNUSABLE: i32 = 7;
-
-fn is_secure(cluster: &Cluster) -> bool {
-    secure::certs(cluster).exists()
-}
-
-fn program(cluster: &Cluster) -> Program {
-    if is_secure(cluster) {
-        secure::admin(cluster)
-    } else {
-        Program::of(cluster)
-    }
-}
-
-fn attempt(cluster: &Cluster, line: &str) -> Result<std::process::Output> {
-    let words: Vec<_> = line.split(' ').collect();
-    tokio::task::block_in_place(|| program(cluster).run(&words))
-}
-
-fn run(cluster: &Cluster, line: &str) -> Result<String> {
-    let words: Vec<_> = line.split(' ').collect();
-    tokio::task::block_in_place(|| program(cluster).ok(&words))
-}
-
-fn run_json(cluster: &Cluster, line: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&run(cluster, &format!("{line} -o json"))?)?)
-}
-
-fn dir(cluster: &Cluster, id: usize) -> String {
-    cluster.brokers()[id - 1].data_dir().display().to_string()
-}
-
-async fn connect(cluster: &Cluster) -> Result<Client> {
-    let builder = if is_secure(cluster) {
-        secure::client(cluster, ADMIN)
-    } else {
-        Client::builder(cluster.bootstrap())
-    };
-    Ok(builder.connect().await?)
-}
-
-/// The values are large enough to be stored in log files.
-fn record(topic: &str, number: u64) -> Record {
-    Record::to(topic).key(number.to_string()).value(vec![7; 10_000])
-}
-
-fn number(key: Option<&[u8]>) -> Result<u64> {
-    Ok(str::from_utf8(key.context("a key")?)?.parse()?)
-}
-
-async fn send(client: &Client, topic: &str, numbers: std::ops::Range<u64>) -> Result<()> {
-    let producer = client.producer().build().await?;
-    for number in numbers {
-        producer.send(record(topic, number)).await?;
-    }
-    Ok(())
-}
-
-/// Creates a topic of one partition on these brokers, and a queue of the same name.
-async fn create(cluster: &Cluster, client: &Client, topic: &str, brokers: &str) -> Result<()> {
-    run(cluster, &format!("topic create {topic} --partitions 1"))?;
-    run(
-        cluster,
-        &format!("topic move {topic} --partition 0 --to {brokers}"),
-    )?;
-    run(cluster, "cluster moves --wait")?;
-    client.admin().create_queue(NewQueue::new(topic, [topic])).await?;
-    Ok(())
-}
-
-/// Requires that the topic's group gets exactly `numbers` next, and commits them.
-async fn consume(client: &Client, topic: &str, numbers: impl IntoIterator<Item = u64>) -> Result<()> {
-    let member = client.group(format!("{topic}-group")).topics([topic]);
-    let mut member = member.auto_offset_reset(OffsetReset::Earliest).build().await?;
-    for wanted in numbers {
-        let record = tokio::time::timeout(TIMEOUT, member.recv()).await??;
-        let got = number(record.key.as_deref())?;
-        ensure!(
-            got == wanted,
-            "the group of {topic} got {got} in place of {wanted}"
-        );
-        member.mark(&record);
-    }
-    member.commit().await?;
-    Ok(member.close(TIMEOUT).await?)
-}
-
-/// Requires that the topic's queue hands out exactly `numbers` next, and accepts them.
-async fn work(client: &Client, topic: &str, numbers: impl IntoIterator<Item = u64>) -> Result<()> {
-    let (worker, mut open) = (
-        client.queue(topic).build().await?,
-        numbers.into_iter().collect::<BTreeSet<_>>(),
-    );
-    while !open.is_empty() {
-        let delivery = tokio::time::timeout(TIMEOUT, worker.recv()).await??;
-        let got = number(delivery.key.as_deref())?;
-        ensure!(
-            open.remove(&got),
-            "the queue {topic} handed out {got} in place of {open:?}"
-        );
-        delivery.accept().await?;
-    }
-    Ok(())
-}
-
-async fn take_both(
-    client: &Client,
-    topic: &str,
-    numbers: impl IntoIterator<Item = u64> + Clone,
-) -> Result<()> {
-    consume(client, topic, numbers.clone()).await?;
-    work(client, topic, numbers).await
-}
-
-fn count(cluster: &Cluster, topic: &str) -> Result<u64> {
-    let keys = run(
-        cluster,
-        &format!("consume {topic} --from beginning --until-end -o json"),
-    )?;
-    Ok(keys.lines().count() as u64)
-}
-
-async fn start_recovered(cluster: &mut Cluster) -> Result<Client> {
-    cluster.start_all()?;
-    cluster.wait_ready(READY).await?;
-    run(cluster, "cluster health --wait 2m")?;
-    wait::until("the old voters", TIMEOUT, async || {
-        ensure!(run(cluster, "cluster voters")?.trim() == "1,2,3");
-        Ok(())
-    })
-    .await?;
-    connect(cluster).await
-}
 
 fn copy(from: &Path, to: &str) -> Result<()> {
     ensure!(
@@ -288,39 +159,6 @@ async fn later_backup_copies_only_what_differs_and_refuses_damage() -> Result<()
     let dump = format!("log dump {}/latest --topic orders --records", place.display());
     assert_eq!(run(&cluster, &dump)?.lines().count(), 20);
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn last_directory_gives_all_it_had_and_readers_miss_nothing_new() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    let client = connect(&cluster).await?;
-    for (topic, brokers) in [("orders", "1,2,3"), ("audit", "1,2")] {
-        create(&cluster, &client, topic, brokers).await?;
-        send(&client, topic, 0..10).await?;
-        take_both(&client, topic, 0..10).await?;
-    }
-    send(&client, "orders", 10..15).await?;
-    let recover = format!("recover {}", dir(&cluster, 3));
-    refused(&attempt(&cluster, &recover)?, 1, &["stop its broker"])?;
-    cluster.kill_all()?;
-    for id in [1, 2] {
-        std::fs::remove_dir_all(dir(&cluster, id))?;
-    }
-
-    let preview = run_json(&cluster, &format!("{recover} --dry-run"))?;
-    assert_eq!(
-        (&preview["lost"], &preview["gaps"]),
-        (&json!(["audit-0"]), &json!(["audit-0"]))
-    );
-    refused(&attempt(&cluster, &recover)?, 1, &["--accept-loss"])?;
-    run(&cluster, &format!("{recover} --accept-loss"))?;
-    let client = start_recovered(&mut cluster).await?;
-    assert_eq!((count(&cluster, "orders")?, count(&cluster, "audit")?), (15, 0));
-    for topic in ["orders", "audit"] {
-        send(&client, topic, 100..120).await?;
-    }
-    take_both(&client, "orders", (10..15).chain(100..120)).await?;
-    take_both(&client, "audit", 100..120).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,68 +3,12 @@
 
 mod erasure;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
-use futures::future::try_join_all;
-use tidelog_client::{Client, ErrorCode, NewPartitions, NewTopic, OffsetAt, PartitionDescription, Record};
+use tidelog_client::{ErrorCode, NewPartitions, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::compaction::{TIMEOUT, TOPIC, described, start, write};
 use tidelog_tests::wait;
-
-const TOPIC: &str = "prices";
-const KEYS: usize = 500;
-const ROUNDS: usize = 20;
-const VALUE_BYTES: usize = 200;
-/// Timeout for anything that must eventually happen.
-const TIMEOUT: Duration = Duration::from_mins(1);
-/// Maximum disk usage on one broker with one value per key, in bytes.
-const MAX_BYTES: u64 = (KEYS * VALUE_BYTES * 3 / 2) as u64;
-
-async fn start(configs: &[(&str, &str)]) -> Result<(Cluster, Client)> {
-    let cluster = Cluster::start(3).await?;
-    let client = Client::builder(cluster.bootstrap()).connect().await?;
-    let topic = NewTopic::new(TOPIC).partitions(1).replication_factor(3);
-    let topic = topic.config("cleanup.policy", "compact");
-    let with = |topic: NewTopic, (name, value): &(&str, &str)| topic.config(*name, *value);
-    client
-        .admin()
-        .create_topic(configs.iter().fold(topic, with))
-        .await?;
-    Ok((cluster, client))
-}
-
-/// Writes one value for every key, all concurrently.
-async fn write(client: &Client, round: usize) -> Result<()> {
-    let producer = client.producer().build().await?;
-    let value = format!("{round:VALUE_BYTES$}");
-    let record = |key: usize| Record::to(TOPIC).key(key.to_string()).value(value.clone());
-    try_join_all((0..KEYS).map(|key| producer.send(record(key)))).await?;
-    Ok(())
-}
-
-async fn described(client: &Client) -> Result<PartitionDescription> {
-    let topic = client.admin().describe_topic(TOPIC).await?;
-    topic.partitions.into_iter().next().context("a partition")
-}
-
-/// Reads the topic from the start. Returns each key's last value, and the number of records.
-async fn read(client: &Client) -> Result<(BTreeMap<String, usize>, usize)> {
-    let end = described(client).await?.high_watermark.context("an end")?;
-    let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
-    let (mut values, mut count) = (BTreeMap::new(), 0);
-    loop {
-        let record = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
-        let key = String::from_utf8(record.key.context("a key")?.to_vec())?;
-        let value = String::from_utf8(record.value.context("a value")?.to_vec())?;
-        values.insert(key, value.trim().parse()?);
-        count += 1;
-        if record.offset + 1 == end {
-            return Ok((values, count));
-        }
-    }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn line_without_key_fails_alone() -> Result<()> {
@@ -80,45 +24,6 @@ async fn line_without_key_fails_alone() -> Result<()> {
     ensure!(errors.contains("has no key"), "{errors}");
     let end = described(&client).await?.high_watermark;
     ensure!(end == Some(4_999), "{end:?}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn last_value_per_key_remains_on_every_broker() -> Result<()> {
-    let (mut cluster, client) = start(&[("min.cleanable.dirty.ratio", "0.1")]).await?;
-    for round in 0..ROUNDS {
-        write(&client, round).await?;
-    }
-    for broker in cluster.brokers() {
-        wait::until("a compacted log", TIMEOUT, async || {
-            let (_, printed) = http_get(&broker.http_address(), "/metrics")?;
-            let series = format!("tidelog_log_size_bytes{{topic=\"{TOPIC}\"}} ");
-            let size = printed.lines().find_map(|line| line.strip_prefix(&series));
-            let size: u64 = size.context("no size")?.parse()?;
-            ensure!(size <= MAX_BYTES, "broker {} has {size} bytes", broker.id);
-            Ok(())
-        })
-        .await?;
-    }
-    let is_last = |values: &BTreeMap<_, _>| values.len() == KEYS && values.values().all(|v| *v == ROUNDS - 1);
-    let (values, count) = read(&client).await?;
-    ensure!(is_last(&values), "{values:?}");
-    ensure!(count < 2 * KEYS, "{count} records are left");
-
-    let leader = described(&client).await?.leader.context("a leader")?;
-    cluster.broker(leader).kill()?;
-    wait::until("another leader", TIMEOUT, async || {
-        ensure!(
-            described(&client)
-                .await?
-                .leader
-                .is_some_and(|next| next != leader)
-        );
-        Ok(())
-    })
-    .await?;
-    let (values, _) = read(&client).await?;
-    ensure!(is_last(&values), "{values:?}");
     Ok(())
 }
 

@@ -4,6 +4,5 @@ mod calls;
 mod crowds;
 mod cursors;
 mod logins;
-mod names;
 mod operator;
 mod queues;

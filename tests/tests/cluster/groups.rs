@@ -2,7 +2,6 @@
 //! no committed record is redelivered, and a removed member can no longer commit.
 
 mod cut_off;
-mod lag;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Tests against real brokers, one module per subject. They form one test binary, because each
-//! binary takes seconds to compile and link.
+//! The tests against real brokers that need only Rust and are not in `smoke`, one module per
+//! subject. They form one test binary, because each binary takes seconds to compile and link.
 
 mod administration;
 mod backup;
@@ -16,21 +16,14 @@ mod groups;
 mod hanging_disk;
 mod log_volume;
 mod logging;
-mod lost_disk;
-mod message_ids;
-mod metrics;
 mod moves;
 mod one_way;
 mod produce_consume;
 mod queues;
-mod releases;
-mod retention;
 mod revoked;
-mod rights;
 mod schemas;
 mod securing;
 mod shape;
-mod shipped;
 mod signals;
 mod starting;
 mod survival;

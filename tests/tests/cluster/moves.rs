@@ -1,45 +1,16 @@
 //! Partitions that move to other brokers while clients work and brokers die.
 
-use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic, OffsetAt, PartitionMove, Record};
-use tidelog_tests::cluster::{Cluster, Layout, READY};
+use tidelog_client::{Client, ErrorCode, OffsetAt, PartitionMove, Record};
+use tidelog_tests::cluster::READY;
 use tidelog_tests::program::Program;
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::steps::moves::{MARK, TIMEOUT, TOPIC, fill, move_to, start};
 use tidelog_tests::wait;
 use tokio_util::sync::CancellationToken;
-
-const TOPIC: &str = "orders";
-/// Begins every value, so that the records can be found in a broker's files.
-const MARK: &str = "a-record-that-moves-";
-const TIMEOUT: Duration = Duration::from_mins(1);
-
-/// Starts four brokers, with one partition on the first three.
-async fn start() -> Result<(Cluster, Client, Program)> {
-    let mut cluster = Cluster::lay_out(&Layout {
-        voters: 3,
-        ..Layout::of(4)
-    })?;
-    cluster.start_all()?;
-    cluster.wait_ready(READY).await?;
-    let client = Client::builder(cluster.bootstrap()).connect().await?;
-    client
-        .admin()
-        .create_topic(NewTopic::new(TOPIC).partitions(1))
-        .await?;
-    let tidelog = Program::of(&cluster);
-    move_to(&tidelog, "1,2,3")?;
-    tidelog.ok(&["cluster", "moves", "--wait"])?;
-    Ok((cluster, client, tidelog))
-}
-
-fn move_to(tidelog: &Program, brokers: &str) -> Result<String> {
-    tidelog.ok(&["topic", "move", TOPIC, "--partition", "0", "--to", brokers])
-}
 
 fn transfers(tidelog: &Program) -> Result<Value> {
     Ok(tidelog.json(&["cluster", "moves", "-o", "json"])?["transfers"].take())
@@ -53,16 +24,6 @@ async fn replicas(client: &Client) -> Result<Vec<u32>> {
         .partitions
         .remove(0)
         .replicas)
-}
-
-/// Stores 4 MiB, which is more than a copy gets before the rate holds it back.
-async fn fill(client: &Client) -> Result<()> {
-    let producer = client.producer().build().await?;
-    for _ in 0..16 {
-        let value: Vec<u8> = MARK.bytes().chain(rand::random_iter().take(256 * 1024)).collect();
-        producer.send(Record::to(TOPIC).value(value)).await?;
-    }
-    Ok(())
 }
 
 fn has_records(folder: &Path) -> bool {
@@ -179,49 +140,5 @@ async fn move_is_cancelled_repeated_or_refused() -> Result<()> {
         .remove(0)
         .unwrap_err();
     assert!(error.to_string().contains("has no partition 1"), "{error}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_and_queues_follow_their_topics_to_one_broker() -> Result<()> {
-    let (cluster, client, tidelog) = start().await?;
-    let admin = client.admin();
-    admin.create_queue(NewQueue::new("payment", [TOPIC])).await?;
-    fill(&client).await?;
-    let worker = client.queue("payment").build().await?;
-    worker.recv().await?.accept().await?;
-    let held = worker.recv().await?;
-    tidelog.ok(&[
-        "group",
-        "reset-offsets",
-        "billing",
-        "--topic",
-        TOPIC,
-        "--to-offset",
-        "7",
-        "--execute",
-    ])?;
-
-    let address = cluster.brokers()[0].client_address();
-    let all = wait::until("the state topic", TIMEOUT, async || {
-        let all = admin.list_placements(&address, false).await?.placements;
-        ensure!(all.iter().map(|one| &one.topic).collect::<BTreeSet<_>>().len() == 3);
-        Ok(all)
-    });
-    let moves: Vec<_> = all
-        .await?
-        .into_iter()
-        .map(|one| PartitionMove::to(one.topic, one.partition, [4]))
-        .collect();
-    admin
-        .move_partitions(&moves)
-        .await?
-        .into_iter()
-        .collect::<Result<(), _>>()?;
-    tidelog.ok(&["cluster", "moves", "--wait"])?;
-
-    held.accept().await?;
-    assert_eq!(worker.recv().await?.offset, 2);
-    assert_eq!(admin.group_offsets("billing").await?[0].offset, 7);
     Ok(())
 }

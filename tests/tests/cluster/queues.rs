@@ -2,10 +2,8 @@
 //! each with a topic and a queue of its own.
 
 mod command_line;
-mod dead_letters;
 mod faults;
 mod following;
-mod library;
 mod orders;
 mod routing;
 

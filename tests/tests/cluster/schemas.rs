@@ -4,4 +4,3 @@ mod checks;
 mod command_line;
 mod failures;
 mod guards;
-mod http;

@@ -9,69 +9,12 @@ mod operating;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidelog_client::{Client, ErrorCode, NewQueue, NewTopic};
+use tidelog_client::{Client, ErrorCode, NewTopic};
 use tidelog_tests::secure;
 use tidelog_tests::steps::transactions::{
-    TIMEOUT, becomes, code, create, instance, read, read_with, record, start, text,
+    TIMEOUT, becomes, code, create, instance, read_with, record, start,
 };
 use tidelog_tests::wait;
-use tokio::time::timeout;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_get_all_of_a_transaction_or_nothing() -> Result<()> {
-    let (_cluster, client) = start(3, &["left", "right"]).await?;
-    client
-        .admin()
-        .create_queue(NewQueue::new("jobs", ["left"]))
-        .await?;
-    let (mut writer, plain) = (
-        instance(&client, "writer").await?,
-        client.producer().build().await?,
-    );
-    writer
-        .send_all([record("left", "a"), record("right", "a")])
-        .await?;
-    // A commit can be read as soon as it is confirmed, unless its markers took five seconds.
-    becomes(&client, "left", &["a"]).await?;
-
-    let mut open = writer.begin().await?;
-    open.send(record("left", "aborted")).await?;
-    open.send(record("right", "aborted")).await?;
-    plain.send(record("left", "plain")).await?;
-    assert_eq!(read(&client, "left").await?, ["a"]);
-    assert_eq!(read_with(&client, "left", true).await?, ["a", "aborted", "plain"]);
-    open.abort().await?;
-    becomes(&client, "left", &["a", "plain"]).await?;
-
-    let mut dropped = writer.begin().await?;
-    dropped.send(record("left", "dropped")).await?;
-    drop(dropped);
-    plain.send(record("left", "later")).await?;
-    becomes(&client, "left", &["a", "plain", "later"]).await?;
-    writer.send_all([]).await?;
-    writer
-        .send_all([record("left", "b"), record("right", "b")])
-        .await?;
-    becomes(&client, "right", &["a", "b"]).await?;
-
-    let (worker, mut worked) = (client.queue("jobs").build().await?, Vec::new());
-    for _ in 0..4 {
-        let message = timeout(TIMEOUT, worker.recv()).await??;
-        worked.push(text(message.value.as_deref()));
-        message.accept().await?;
-    }
-    worked.sort();
-    assert_eq!(worked, ["a", "b", "later", "plain"]);
-    wait::until("an empty queue", TIMEOUT, async || {
-        let partitions = client.admin().describe_queue("jobs").await?.partitions;
-        ensure!(
-            partitions[0].start_offset == partitions[0].high_watermark,
-            "{partitions:?}"
-        );
-        Ok(())
-    })
-    .await
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_mistake_gets_its_error_and_holds_up_no_reader() -> Result<()> {

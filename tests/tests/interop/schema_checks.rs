@@ -14,7 +14,6 @@ use tidelog_tests::steps::schemas::{consume, register, start, words};
 use tidelog_tests::{kafka, python};
 
 const GOOD: &str = "\0\0\0\0\x01\x02\x06ada";
-
 const CUT: &str = "\0\0\0\0\x01\x02\x06ad";
 
 /// Sends a good and a cut record in one batch, and then a good one alone.

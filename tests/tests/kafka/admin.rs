@@ -17,8 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::ports;
-
-use super::{serve, topic};
+use tidelog_tests::steps::kafka::{TIMEOUT, serve, topic};
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -226,7 +225,7 @@ async fn kafka_w15_w35_topic_is_auto_created_if_enabled() -> Result<()> {
         .broker(1)
         .set_env("TIDELOG__KAFKA__AUTO_CREATE_TOPICS", "true");
     cluster.start_all()?;
-    cluster.wait_ready(super::TIMEOUT).await?;
+    cluster.wait_ready(TIMEOUT).await?;
     let mut client = KafkaClient::connect(&kafka::address(cluster.broker(1))?).await?;
     let unwished = named("new").with_allow_auto_topic_creation(false);
     ensure!(client.call(12, &unwished).await?.topics[0].error_code == 3);

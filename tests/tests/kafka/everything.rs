@@ -25,8 +25,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tidelog_record::Compression;
 use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::steps::kafka::{batch, produce_to, serve, topic};
 
-use super::{batch, members, offsets, polled, produce_to, serve, share, tools, topic, transactions};
+use super::{members, offsets, polled, share, tools, transactions};
 
 /// A topic that exists, and one that does not.
 const TOPICS: [&str; 2] = ["t", "missing"];

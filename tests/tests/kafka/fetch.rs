@@ -11,10 +11,9 @@ use kafka_protocol::messages::{FetchRequest, FindCoordinatorRequest, ListOffsets
 use tidelog_record::{Compression, split};
 use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::kafka::{TIMEOUT, batch, serve, store, topic};
 use tidelog_tests::wait;
 use uuid::Uuid;
-
-use super::{TIMEOUT, batch, serve, store, topic};
 
 /// Builds a fetch for partitions of `t`, each given as (partition, offset, maximum bytes).
 fn fetch(partitions: &[(i32, i64, i32)]) -> FetchRequest {

@@ -10,11 +10,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::steps::kafka::{TIMEOUT, serve};
 use tidelog_tests::wait;
 
 use super::offsets::group_id;
 use super::order::long_poll;
-use super::{TIMEOUT, serve};
 
 const UNKNOWN_MEMBER: i16 = 25;
 const MEMBER_ID_REQUIRED: i16 = 79;

@@ -16,9 +16,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::kafka::{serve, topic};
 use tidelog_tests::wait;
-
-use super::{serve, topic};
 
 pub(crate) fn group_id(group: &str) -> GroupId {
     GroupId(StrBytes::from_string(group.to_owned()))

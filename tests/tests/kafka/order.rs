@@ -9,10 +9,10 @@ use kafka_protocol::messages::{
 };
 use tidelog_record::Compression;
 use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::steps::kafka::{TIMEOUT, batch, produce, produce_to, serve, store, topic};
 use tidelog_tests::wait;
 
 use super::offsets::{commit, committed};
-use super::{TIMEOUT, batch, produce, produce_to, serve, store, topic};
 
 /// Builds a fetch of `t` from offset `from` that waits up to half a second for records.
 pub(crate) fn long_poll(from: i64) -> FetchRequest {

@@ -12,11 +12,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tidelog_record::Compression;
 use tidelog_tests::kafka::KafkaClient;
+use tidelog_tests::steps::kafka::{batch, serve, store, topic};
 use tidelog_tests::wait;
 
 use super::offsets::{commit, committed, group_id};
 use super::order::long_poll;
-use super::{batch, serve, store, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;

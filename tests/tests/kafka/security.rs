@@ -13,8 +13,7 @@ use kafka_protocol::messages::{
 };
 use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::program::Program;
-
-use crate::serve;
+use tidelog_tests::steps::kafka::serve;
 
 const PRODUCE: &str = "producer_byte_rate";
 const FETCH: &str = "consumer_byte_rate";

@@ -13,9 +13,8 @@ use tidelog_record::Compression;
 use tidelog_tests::cluster::READY;
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::kafka::{TIMEOUT, batch, serve, store};
 use tidelog_tests::{stored, wait};
-
-use super::{TIMEOUT, batch, serve, store};
 
 const INVALID_REQUEST: i16 = 42;
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -99,7 +98,7 @@ async fn acquire(client: &mut KafkaClient, member: &'static str, epoch: i32) -> 
     let topic = metadata
         .topics
         .iter()
-        .find(|one| one.name == Some(super::topic("t")));
+        .find(|one| one.name == Some(tidelog_tests::steps::kafka::topic("t")));
     let topic = FetchTopic::default()
         .with_topic_id(topic.context("the topic")?.topic_id)
         .with_partitions(vec![FetchPartition::default()]);

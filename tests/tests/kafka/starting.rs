@@ -5,9 +5,8 @@ use kafka_protocol::messages::MetadataRequest;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::{Program, stderr};
+use tidelog_tests::steps::kafka::TIMEOUT;
 use tidelog_tests::wait;
-
-use super::TIMEOUT;
 
 /// A broker that has not caught up would report a topic created during its downtime as unknown, and
 /// clients would treat that as final.

@@ -23,10 +23,11 @@ use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::kafka::{TIMEOUT, batch, serve, store, topic};
 use tidelog_tests::wait;
 use tidelog_types::{ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 
-use super::{TIMEOUT, absent, batch, offsets, serve, store, topic};
+use super::{absent, offsets};
 
 const UNKNOWN_TOPIC: i16 = 3;
 const ILLEGAL_SASL_STATE: i16 = 34;

@@ -15,10 +15,11 @@ use kafka_protocol::messages::{
 use tidelog_record::{Batch, Compression};
 use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::program::Program;
+use tidelog_tests::steps::kafka::{TIMEOUT, batch, produce_to, serve, topic};
 use tidelog_tests::wait;
 use tidelog_types::ProducerStamp;
 
-use super::{TIMEOUT, batch, offsets, produce_to, serve, topic};
+use super::offsets;
 
 /// The versions of Produce and of EndTxn in a dialect.
 const OLD: (i16, i16) = (11, 4);

@@ -1,4 +1,4 @@
-//! The registry while brokers die, and after a recovery (S1 to S3).
+//! The registry while brokers die, and after a recovery (S1, S2, S3).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

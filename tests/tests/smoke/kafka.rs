@@ -11,10 +11,9 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::steps::kafka::{TIMEOUT, batch, produce, produce_to, serve, store, topic};
 use tidelog_tests::wait;
 use tidelog_types::{ProducerEpoch, ProducerId, ProducerStamp, Sequence};
-
-use super::{TIMEOUT, batch, produce, produce_to, serve, store, topic};
 
 const CORRUPT: i16 = 2;
 const OUT_OF_ORDER: i16 = 45;

@@ -1,57 +1,15 @@
 //! A dead letter concerns only its queue, and gives no way round a right.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::FutureExt;
-use serde_json::{Value, json};
-use tidelog_client::{
-    Client, Compression, ConfigChange, NewQueue, NewTopic, Outcome, QueueChange, Record, Redrive,
-};
+use serde_json::json;
+use tidelog_client::{Client, Compression, ConfigChange, NewQueue, NewTopic, Outcome, QueueChange, Redrive};
 use tidelog_tests::cluster::{Cluster, http_get};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, arn};
 use tidelog_tests::steps::queues::{HOUR, Queue, TIMEOUT, connect, run_all};
 use tidelog_tests::{sqs, wait};
-
-impl Queue {
-    /// Creates a queue whose dead letters go to `NAME-dead`.
-    async fn with_letters(client: &Client, name: &'static str, configs: &[(&str, &str)]) -> Result<Self> {
-        let queue = Self::create(client, name, configs).await?;
-        let change = QueueChange::default().dead_letters(format!("{name}-dead"));
-        queue.admin.alter_queue(name, change).await?;
-        Ok(queue)
-    }
-
-    fn record(&self, value: &'static str) -> Record {
-        Record::to(self.name).key(value).value(value)
-    }
-
-    /// Sends a record, and makes a dead letter of it.
-    async fn kill(&self, record: Record) -> Result<()> {
-        self.producer.send(record).await?;
-        let (message, reason) = (self.next(HOUR).await?, String::new());
-        self.acknowledge(&message.receipt, Outcome::Reject { reason })
-            .await?;
-        self.until_counts([0; 4]).await
-    }
-
-    async fn end_of(&self, topic: &str) -> Result<u64> {
-        let end = self.admin.describe_topic(topic).await?.partitions[0].high_watermark;
-        end.context("the leader did not answer")
-    }
-
-    /// Runs SQS's move task, and returns it once it has ended.
-    async fn move_back(&self, sqs: &SqsClient) -> Result<Value> {
-        let source = json!({"SourceArn": arn(&format!("{}-dead", self.name))});
-        sqs.call("StartMessageMoveTask", &source).await?;
-        wait::until("the move task's end", TIMEOUT, async || {
-            let task = sqs.call("ListMessageMoveTasks", &source).await?["Results"][0].take();
-            ensure!(task["Status"] != "RUNNING", "{task}");
-            Ok(task)
-        })
-        .await
-    }
-}
 
 async fn trim(client: &Client, topic: &str, to: u64) -> Result<()> {
     let partition = client.partitions(topic).await?.remove(0);

@@ -1,0 +1,22 @@
+//! A few tests of each feature against real brokers, and the clusters that releases stored. A plain
+//! `cargo xtask test` runs them, so they need only Rust, and little CPU time.
+
+mod backup;
+mod command_line;
+mod compaction;
+mod dead_letters;
+mod groups;
+mod http;
+mod kafka;
+mod lost_disk;
+mod message_ids;
+mod metrics;
+mod moves;
+mod queues;
+mod releases;
+mod retention;
+mod rights;
+mod schemas;
+mod shape;
+mod shipped;
+mod transactions;
