@@ -110,10 +110,12 @@ export const audit = async (page, name) => {
     await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
     if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${name}-${width}-${colorScheme}.png` });
-    const found = await page.evaluate(async () => [
-      ...(await axe.run({ preload: false, resultTypes: ['violations'] })).violations.map(({ id, nodes }) => `${id}: ${nodes[0].html.slice(0, 200)} ${nodes[0].failureSummary}`),
+    // The dark scheme changes only colours.
+    const rules = colorScheme === 'dark' ? { runOnly: ['color-contrast', 'link-in-text-block'] } : {};
+    const found = await page.evaluate(async (rules) => [
+      ...(await axe.run({ ...rules, preload: false, resultTypes: ['violations'] })).violations.map(({ id, nodes }) => `${id}: ${nodes[0].html.slice(0, 200)} ${nodes[0].failureSummary}`),
       ...(document.documentElement.scrollWidth > innerWidth ? ['the page is wider than the window'] : []),
-    ]);
+    ], rules);
     problems.push(...found.map((text) => `${name} at ${width} pixels, ${colorScheme}: ${text}`));
   }
 };

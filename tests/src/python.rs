@@ -57,7 +57,7 @@ pub fn environment(scratch: &Path, requirements: &Path) -> Result<PathBuf> {
         .args(["-m", "venv", "--clear"])
         .arg(&folder))?;
     run(Command::new(folder.join("bin/python"))
-        .args(["-m", "pip", "install", "--quiet", "-r"])
+        .args(["-m", "pip", "install", "--quiet", "--no-compile", "-r"])
         .arg(requirements))?;
     std::fs::write(installed, wanted)?;
     Ok(folder)

@@ -41,7 +41,7 @@ pub fn python_program(scratch: &Path) -> Result<impl Fn() -> Command + use<>> {
     let environment = python::environment(scratch, &programs().join("requirements.txt"))?;
     Ok(move || {
         let mut command = Command::new(environment.join("bin/python"));
-        command.arg("-B").arg(programs().join("serializers.py"));
+        command.arg(programs().join("serializers.py"));
         command
     })
 }

@@ -36,7 +36,9 @@ pub fn address(broker: &Broker) -> Result<String> {
 pub fn program(scratch: &Path, requirements: &str, name: &str) -> Result<Command> {
     let environment = python::environment(scratch, &programs().join(requirements))?;
     let mut command = Command::new(environment.join("bin/python"));
-    command.arg("-B").arg(programs().join(name));
+    command
+        .env("PYTHONPYCACHEPREFIX", scratch.join("pycache"))
+        .arg(programs().join(name));
     isolate(&mut command);
     Ok(command)
 }

@@ -1,12 +1,16 @@
 //! Inspects the bytes of the shipped binary.
 
+use std::path::Path;
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 use tidelog_tests::cluster::binary;
 
-fn holds(program: &[u8], text: &str) -> bool {
-    program
-        .windows(text.len())
-        .any(|window| window == text.as_bytes())
+/// Searches with grep, because unoptimised code takes most of a minute for so many bytes.
+fn holds(program: &Path, text: &str) -> Result<bool> {
+    let status = Command::new("grep").args(["-qF", text]).arg(program).status()?;
+    ensure!(matches!(status.code(), Some(0 | 1)), "grep ended with {status}");
+    Ok(status.success())
 }
 
 /// Mutants (rules that tests break on purpose) and crash points are compiled only if their features
@@ -14,17 +18,17 @@ fn holds(program: &[u8], text: &str) -> bool {
 /// manifests.
 #[test]
 fn shipped_binary_has_no_mutants_or_crash_points() -> Result<()> {
-    let program = std::fs::read(binary()?)?;
+    let program = binary()?;
     ensure!(
-        holds(&program, "NOT_ENOUGH_REPLICAS_AFTER_APPEND"),
+        holds(&program, "NOT_ENOUGH_REPLICAS_AFTER_APPEND")?,
         "a name that must be there is not found: this test looks wrongly"
     );
     ensure!(
-        !holds(&program, "mutant:"),
+        !holds(&program, "mutant:")?,
         "the program was built with the feature `mutants`"
     );
     ensure!(
-        !holds(&program, "failpoint hooks do not panic"),
+        !holds(&program, "failpoint hooks do not panic")?,
         "the program was built with the feature `failpoints`"
     );
     Ok(())

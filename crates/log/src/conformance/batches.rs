@@ -68,11 +68,16 @@ impl BatchSpec {
         checked.put_i32(self.producer.map_or(-1, |stamp| stamp.base_sequence.to_wire()));
         checked.put_u32(self.count);
         let mut noise = self.seed;
-        for _ in 0..self.payload_bytes {
+        let begin = checked.len();
+        checked.resize(begin + self.payload_bytes, 0);
+        // Without optimisation, an iterator would cost several calls for each byte.
+        let mut rest = &mut checked[begin..];
+        while let [byte, after @ ..] = rest {
             noise = noise
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);
-            checked.put_u8((noise >> 56) as u8);
+            *byte = (noise >> 56) as u8;
+            rest = after;
         }
         let mut batch = BytesMut::with_capacity(21 + checked.len());
         batch.put_u64(self.base.0);
