@@ -80,21 +80,17 @@ fn held_up(queue: &QueueSummary) -> Option<HealthFinding> {
         .as_ref()
         .filter(|it| it.kind != HindranceKind::OpenTransaction.name())?;
     let (name, message) = (&queue.name, &hindrance.message);
-    let text = explanation(hindrance);
-    let action = match text.advice() {
-        "" => String::new(),
-        advice => sentence(advice),
-    };
+    let text = explanation(hindrance).or_advice("look at the queue's partitions");
     let (code, state) = crate::queue::condition(hindrance);
     let title = format!("Queue \"{name}\" {state}");
     Some(HealthFinding {
         brief: format!("queue \"{name}\" {state}: {message}"),
         queue: Some(name.clone()),
-        ..HealthFinding::warning(code, title, sentence(&text.fact()), action)
+        ..HealthFinding::warning(code, title, sentence(&text.fact()), sentence(text.advice()))
     })
 }
 
-/// Sets the usual advice apart. Other messages stay whole, and end with advice of their own.
+/// Sets the usual advice apart. Other messages stay whole.
 fn explanation(hindrance: &Hindrance) -> Explanation {
     let advice = HindranceKind::from_name(&hindrance.kind).map_or("", HindranceKind::usual_advice);
     Explanation::from_whole(hindrance.message.clone(), advice)
