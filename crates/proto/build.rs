@@ -36,7 +36,38 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".")
         .skip_debug(WITH_SECRETS)
         .compile_fds(descriptors)?;
+    for file in std::fs::read_dir(out)? {
+        let path = file?.path();
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            std::fs::write(&path, with_plain_async_traits(&std::fs::read_to_string(&path)?)?)?;
+        }
+    }
     Ok(())
+}
+
+/// Lets services implement their traits with a plain `async fn`.
+///
+/// tonic uses `#[async_trait]`, which gives each method lifetime bounds. The compiler then proves
+/// for each method again that the whole broker is `Send` and `Sync` (rust-lang/rust#87012).
+fn with_plain_async_traits(code: &str) -> Result<String, &'static str> {
+    const CHANGED: &str = "tonic's generated traits have another form: adapt crates/proto/build.rs";
+    let code = code.replace("#[async_trait]", "");
+    // Only the methods of traits lack `pub`.
+    let mut methods = code.split("  async fn ");
+    let mut parts = Vec::from_iter(methods.next());
+    for method in methods {
+        let (head, rest) = method.split_once(" -> ").ok_or(CHANGED)?;
+        let (output, rest) = rest.split_once(';').ok_or(CHANGED)?;
+        parts.extend([
+            "  fn ",
+            head,
+            " -> impl Future<Output = ",
+            output,
+            "> + std::marker::Send;",
+            rest,
+        ]);
+    }
+    Ok(parts.concat())
 }
 
 fn collect(dir: &Path, files: &mut Vec<PathBuf>) -> std::io::Result<()> {

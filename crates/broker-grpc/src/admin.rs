@@ -237,7 +237,6 @@ impl AdminApi {
     }
 }
 
-#[tonic::async_trait]
 impl Admin for AdminApi {
     async fn metadata(
         &self,

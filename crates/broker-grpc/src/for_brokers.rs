@@ -15,7 +15,6 @@ fn not_for_brokers() -> Status {
     Status::unimplemented("the peer listener does not serve this request; send it to a client listener")
 }
 
-#[tonic::async_trait]
 impl Log for OffsetsForBrokers {
     async fn list_offsets(
         &self,

@@ -146,7 +146,6 @@ impl<L: StateLog> GroupsApi<L> {
     }
 }
 
-#[tonic::async_trait]
 impl<L: StateLog> Groups for GroupsApi<L> {
     type SessionStream = Events;
 

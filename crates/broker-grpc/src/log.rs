@@ -85,7 +85,6 @@ impl LogApi {
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
 impl Log for LogApi {
     async fn produce(
         &self,

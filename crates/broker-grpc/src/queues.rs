@@ -75,7 +75,6 @@ impl QueuesApi {
     }
 }
 
-#[tonic::async_trait]
 impl Queues for QueuesApi {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answer<v1::ReceiveResponse> {
         let (caller, request) = self.split(request);

@@ -48,7 +48,6 @@ impl SchemasApi {
     }
 }
 
-#[tonic::async_trait]
 impl Schemas for SchemasApi {
     async fn list(
         &self,

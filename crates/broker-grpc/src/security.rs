@@ -63,7 +63,6 @@ impl SecurityApi {
     }
 }
 
-#[tonic::async_trait]
 impl Security for SecurityApi {
     async fn alter(
         &self,

@@ -57,7 +57,6 @@ impl TransactionsApi {
     }
 }
 
-#[tonic::async_trait]
 impl Transactions for TransactionsApi {
     async fn init(
         &self,

@@ -239,7 +239,6 @@ impl RaftCalls {
     }
 }
 
-#[tonic::async_trait]
 impl raft_server::Raft for RaftCalls {
     async fn hello(&self, request: Request<pb::HelloRequest>) -> Result<Response<pb::HelloResponse>, Status> {
         let from = PeerRequest::of(&request)?.from;
@@ -395,7 +394,6 @@ impl raft_server::Raft for RaftCalls {
     }
 }
 
-#[tonic::async_trait]
 impl metadata_server::Metadata for ProposeCalls {
     async fn propose(
         &self,

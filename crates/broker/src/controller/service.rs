@@ -83,7 +83,6 @@ pub(super) fn service(
 
 type ResponseStream = Pin<Box<dyn Stream<Item = Result<pb::SessionResponse, Status>> + Send>>;
 
-#[tonic::async_trait]
 impl Controller for Sessions {
     type SessionStream = ResponseStream;
 

@@ -95,7 +95,6 @@ impl ReplicationService {
     }
 }
 
-#[tonic::async_trait]
 impl Replication for ReplicationService {
     type FetchStream = ReceiverStream<Result<proto::ReplicaFetchResponse, Status>>;
 

@@ -142,7 +142,6 @@ fn refuse(code: ErrorCode, what: &str, advice: &str) -> BoxFuture<'static, Resul
     std::future::ready(Err(Refusal::new(code, text).with_advice(advice))).boxed()
 }
 
-#[tonic::async_trait]
 impl Shares for ShareService {
     type LinkStream = ReceiverStream<Result<ShareAnswer, Status>>;
 

@@ -25,7 +25,6 @@ impl TransactionPeerService {
     }
 }
 
-#[tonic::async_trait]
 impl Transactions for TransactionPeerService {
     async fn join(
         &self,

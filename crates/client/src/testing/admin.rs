@@ -11,7 +11,6 @@ use super::model::{Model, refusal};
 use super::partition::Partition;
 use super::records::topic_id;
 
-#[tonic::async_trait]
 impl Admin for Broker {
     async fn metadata(
         &self,

@@ -14,7 +14,6 @@ use super::model::{Model, refusal};
 use super::partition::Leadership;
 use super::session::{FakeSession, keys};
 
-#[tonic::async_trait]
 impl Groups for Broker {
     type SessionStream = ResponseStream<v1::SessionEvent>;
 

@@ -18,7 +18,6 @@ use super::model::{Model, ReceivedBatch, Reply, refusal};
 /// Maximum number of concurrent fetches on one stream.
 const MAX_FETCHES: usize = 100;
 
-#[tonic::async_trait]
 impl Log for Broker {
     type ProduceStreamStream = ResponseStream<v1::ProduceResponse>;
     type FetchStreamStream = ResponseStream<v1::FetchResponse>;

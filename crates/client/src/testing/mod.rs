@@ -16,18 +16,13 @@
 //! | `records` | batches and partition names |
 
 /// Implements unused RPCs, each given as `name(Request) -> Response;`, by returning UNIMPLEMENTED.
-/// The expansion matches what `async_trait` generates for an `async fn`.
 macro_rules! unserved {
     ($($call:ident($request:ident) -> $response:ident;)+) => {$(
-        fn $call<'a, 'async_trait>(
-            &'a self,
+        async fn $call(
+            &self,
             _: tonic::Request<v1::$request>,
-        ) -> futures::future::BoxFuture<'async_trait, Result<tonic::Response<v1::$response>, tonic::Status>>
-        where
-            'a: 'async_trait,
-            Self: 'async_trait,
-        {
-            Box::pin(async { Err(tonic::Status::unimplemented("no test asks for this")) })
+        ) -> Result<tonic::Response<v1::$response>, tonic::Status> {
+            Err(tonic::Status::unimplemented("no test asks for this"))
         }
     )+};
 }

@@ -81,7 +81,6 @@ impl FakeWork {
     }
 }
 
-#[tonic::async_trait]
 impl Queues for FakeQueues {
     type WorkStream = futures::stream::BoxStream<'static, Result<v1::WorkEvent, Status>>;
 
