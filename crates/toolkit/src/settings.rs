@@ -15,7 +15,9 @@ pub fn help(setting: &Setting) -> String {
         Kind::Limit(min, max) => format!("From {min} to {max}, or `unlimited`"),
         Kind::Time(max) | Kind::TimeOrNone(max) => format!("Up to {}", exact_duration(max.as_millis())),
         Kind::OneOf(words) => format!("One of {}", words.join(", ")),
-        Kind::DeadLetterTopic => "The topic is created, with a queue of its name".to_owned(),
+        Kind::DeadLetterTopic => {
+            "Use `none`, or a topic, which is created with a queue of its name".to_owned()
+        }
         Kind::Start => "Use `beginning`, `latest`, or an age such as -1h".to_owned(),
         Kind::List => return format!("{meaning} Repeatable; '' empties the list"),
         Kind::Ratio | Kind::Flag | Kind::Text => return format!("{meaning} By default {default}"),
@@ -29,7 +31,7 @@ pub(crate) fn stored_value(kind: Kind, text: &str) -> Result<String, String> {
         Kind::TimeOrNone(_) | Kind::DeadLetterTopic | Kind::Text if text == NONE => Ok(String::new()),
         Kind::Time(_) | Kind::TimeOrNone(_) => Ok(duration(text)?.as_millis().to_string()),
         Kind::Limit(..) if matches!(text, "unlimited" | "-1") => Ok("-1".to_owned()),
-        Kind::Limit(min, max) if text.parse::<u64>().is_err() => Err(format!(
+        Kind::Limit(min, max) if text.parse::<u32>().is_err() => Err(format!(
             "{text:?} is not a valid number; use {min} to {max}, or unlimited"
         )),
         Kind::Number(min, max) => match text.parse::<u64>() {

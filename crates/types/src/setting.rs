@@ -72,8 +72,8 @@ pub struct ShortOption {
 pub enum FlagForm {
     /// The value follows the flag. Help texts show this placeholder for it.
     Value(&'static str),
-    /// The flag alone means true, and this opposite flag means false.
-    Switch(&'static str),
+    /// The flag alone means true, and this opposite flag, with this help, means false.
+    Switch(&'static str, &'static str),
 }
 
 /// All settings of queues, or all settings of topics.

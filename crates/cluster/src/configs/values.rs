@@ -72,8 +72,13 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
         (MESSAGE_TIMESTAMP_TYPE, _) => default_only(key, value, "timestamping at log append time"),
         (COMPRESSION_TYPE, _) if !all => default_only(key, value, "broker-side compression"),
         (_, Some(setting)) => setting.kind.check(value).map_err(|allowed| {
+            let unit = match key.rsplit('.').next() {
+                Some("ms") => " (milliseconds)",
+                Some("bytes") => " (bytes)",
+                _ => "",
+            };
             invalid(format!("{key} = {:?} is not allowed", quoted(value)))
-                .with_advice(format!("use {allowed}"))
+                .with_advice(format!("use {allowed}{unit}"))
         }),
         (_, None) => match without_effect {
             Some((_, default)) if all => check_type(key, value, default),

@@ -68,7 +68,7 @@ fn page_of_queues_lists_every_setting_and_flag() {
         let option = queue::SETTINGS.get(&row[0]).and_then(|setting| setting.option);
         let flags = option.map(|option| match option.form {
             FlagForm::Value(_) => format!("--{}", option.flag),
-            FlagForm::Switch(opposite) => format!("--{}, --{opposite}", option.flag),
+            FlagForm::Switch(opposite, _) => format!("--{}, --{opposite}", option.flag),
         });
         assert_eq!(listed, flags.unwrap_or_default(), "{}", row[0]);
     }

@@ -60,7 +60,7 @@ settings! {
     RETENTION_HOLD = "share.retention.hold" {
         level: 4, kind: Kind::Flag, default: "false",
         initial: "true",
-        option: option("hold", "hold", Switch("no-hold")),
+        option: option("hold", "hold", Switch("no-hold", "Lets retention.ms delete unfinished records")),
         meaning: "Makes the topics' retention.ms wait for unfinished records.",
     }
     SUBJECTS = "share.filter.subjects" {

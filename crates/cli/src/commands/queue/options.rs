@@ -68,12 +68,12 @@ fn flags(setting: &Setting, option: ShortOption) -> Vec<Arg> {
             let flag = flag.value_name(placeholder).action(action);
             vec![flag.allow_hyphen_values(setting.kind == Kind::Start)]
         }
-        FlagForm::Switch(opposite) => vec![
+        FlagForm::Switch(opposite, meaning) => vec![
             flag.action(ArgAction::SetTrue).conflicts_with(opposite),
             Arg::new(opposite)
                 .long(opposite)
                 .action(ArgAction::SetTrue)
-                .help(format!("The opposite of --{}", option.flag)),
+                .help(meaning),
         ],
     }
 }
@@ -85,7 +85,7 @@ fn text(matches: &ArgMatches, option: ShortOption) -> Option<String> {
             let values = matches.get_many::<String>(option.flag)?;
             Some(values.map(String::as_str).collect::<Vec<_>>().join(","))
         }
-        FlagForm::Switch(opposite) => {
+        FlagForm::Switch(opposite, _) => {
             let is_on = matches.get_flag(option.flag);
             (is_on || matches.get_flag(opposite)).then(|| is_on.to_string())
         }
@@ -127,6 +127,7 @@ mod tests {
             "--hold --no-hold",
             "--order key --order key",
             "--max-priority 256",
+            "--attempts 5000000000",
         ] {
             assert_eq!(values::<false>(bad), None, "{bad}");
         }

@@ -1,8 +1,10 @@
 //! The body that creates or changes a queue. Its short options come from the table of settings.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use serde::Deserialize;
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, from_value};
 use tidelog_toolkit::queue::QueueOptions;
 use tidelog_types::setting::Kind;
@@ -17,8 +19,31 @@ pub(in crate::api) struct QueueSettings {
     #[serde(default)]
     configs: BTreeMap<String, Value>,
     /// All other fields.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "each_once")]
     short: BTreeMap<String, Value>,
+}
+
+/// Refuses a repeated field, of which a plain map would keep the last.
+fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, Value>, D::Error> {
+    struct Fields;
+    impl<'de> Visitor<'de> for Fields {
+        type Value = BTreeMap<String, Value>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            let mut fields = BTreeMap::new();
+            while let Some((name, value)) = map.next_entry::<String, Value>()? {
+                if fields.insert(name.clone(), value).is_some() {
+                    return Err(A::Error::custom(format!("duplicate field `{name}`")));
+                }
+            }
+            Ok(fields)
+        }
+    }
+    deserializer.deserialize_map(Fields)
 }
 
 impl QueueSettings {
@@ -110,6 +135,12 @@ mod tests {
             let error = values(json!({ field: 5 })).unwrap_err();
             assert!(error.contains(&format!("field `{field}`")), "{error}");
         }
+    }
+
+    #[test]
+    fn repeated_field_is_refused() {
+        let body = serde_json::from_str::<QueueSettings>(r#"{"lock":"1s","lock":"2s"}"#);
+        assert!(body.is_err_and(|error| error.to_string().contains("duplicate field `lock`")));
     }
 
     #[test]
