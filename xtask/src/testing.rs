@@ -26,6 +26,9 @@ use programs::Test;
 use selection::Selection;
 use tiers::Tier;
 
+/// The crate that defines mutants and crash points. It has no tests that use them.
+const SWITCHES: &str = "tidelog-types";
+
 #[derive(Args)]
 pub(crate) struct TestArgs {
     #[command(flatten)]
@@ -34,7 +37,7 @@ pub(crate) struct TestArgs {
     #[arg(long)]
     list: bool,
     /// Also print the output of the tests that pass
-    #[arg(long)]
+    #[arg(long, alias = "nocapture")]
     show_output: bool,
     /// Run this many tests at once; by default one for each core, and more while cores are idle
     #[arg(short, long, value_name = "N")]
@@ -62,7 +65,10 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         return Ok(());
     }
     let lacks_docker = tests.iter().any(|test| test.tier == Tier::Docker) && !image::has_engine();
-    tests.retain(|test| !lacks_docker || test.tier != Tier::Docker);
+    if lacks_docker {
+        eprintln!("test: no Docker engine answers, so the tests in containers are left out");
+        tests.retain(|test| test.tier != Tier::Docker);
+    }
     let built = needs::programs(&tests)?;
     // Tools and images mostly wait for downloads, so the compiler works meanwhile.
     let (environment, more) = std::thread::scope(|scope| {
@@ -75,8 +81,8 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         (environment.join().expect("the preparation does not panic"), more)
     });
     tests.extend(more?);
+    selection.check_found(&tests, &members)?;
     let left_out = left_out(selection, lacks_docker);
-    ensure!(!tests.is_empty(), "no test matches. {left_out}");
 
     // The longest tiers come first, so that no long test runs alone at the end.
     tests.sort_by_key(|test| {
@@ -96,7 +102,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
     {
         println!("{}\n", outcome.output);
     }
-    report::times(&mut outcomes)?;
+    report::times(&mut outcomes, selection.is_whole())?;
     report::verdict(&outcomes)?;
     if selection.names.is_empty() && selection.builds("--doc", Tier::Long) {
         timed("the doc tests", || doc_tests(&members))?;
@@ -158,7 +164,7 @@ fn tests_with_feature(members: &Members, feature: &str, word: &str) -> Result<Ve
     let mut words = BTreeSet::new();
     for (name, member) in members
         .iter()
-        .filter(|(_, member)| member.features.contains(feature))
+        .filter(|(name, member)| *name != SWITCHES && member.features.contains(feature))
     {
         let features = ["mutants", "failpoints"]
             .into_iter()
@@ -166,8 +172,13 @@ fn tests_with_feature(members: &Members, feature: &str, word: &str) -> Result<Ve
         words.extend(features.map(|one| format!("--features={name}/{one}")));
         words.extend([format!("--package={name}"), "--lib".to_owned()]);
     }
+    let has_crates = !words.is_empty();
     let mut tests = build_together(words)?;
     tests.retain(|test| test.name.contains(word));
+    ensure!(
+        !has_crates || !tests.is_empty(),
+        "the crates with {feature} have no test named {word}"
+    );
     Ok(tests)
 }
 
@@ -211,7 +222,7 @@ fn left_out(selection: &Selection, lacks_docker: bool) -> String {
             !selection.is_whole(),
             "the tests that the arguments do not select",
         ),
-        (!selection.has_rest(), &rest),
+        (selection.is_whole() && !selection.has_rest(), &rest),
         (selection.rest, "the tests of a plain `cargo xtask test`"),
         (
             lacks_docker,

@@ -11,15 +11,15 @@ use crate::run::output_of;
 /// Returns the crates that differ from `commit`, including uncommitted changes, and all crates that
 /// depend on them. A change outside every crate affects all crates, unless it is a Markdown page.
 pub(super) fn reached_since(crates: &Members, commit: &str) -> Result<BTreeSet<String>> {
-    let changed = output_of("git", &["diff", "--name-only", commit])?;
+    let changed = output_of("git", &["diff", "--name-only", "--no-renames", commit, "--"])?;
     let new = output_of("git", &["ls-files", "--others", "--exclude-standard"])?;
     let mut files: Vec<&Path> = changed.lines().chain(new.lines()).map(Path::new).collect();
-    // Some crates compare a page with their code. git fails if it finds no such file.
-    let readers =
-        output_of("git", &["grep", "-lE", r"include_str!.*\.md", "--", "crates"]).unwrap_or_default();
-    if files.iter().any(|file| file.starts_with("docs")) {
-        files.extend(readers.lines().map(Path::new));
-    }
+    // Some crates include a page or a file of the harness. git fails if it finds none.
+    let pattern = r"(include_str!|#\[path).*\.\./(docs|tests)/";
+    let includes = output_of("git", &["grep", "-E", pattern, "--", "crates"]).unwrap_or_default();
+    let readers = includes.lines().filter_map(|line| line.split_once(':'));
+    let readers = readers.filter(|(_, line)| changed.lines().any(|file| line.contains(file)));
+    files.extend(readers.map(|(reader, _)| Path::new(reader)));
     Ok(reached(crates, &files))
 }
 

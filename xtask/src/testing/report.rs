@@ -14,14 +14,18 @@ const SLOWEST: usize = 20;
 const SLOW: Duration = Duration::from_secs(2);
 
 /// Prints the times of the slowest tests, and writes those of all to a file.
-pub(super) fn times(outcomes: &mut [Outcome<'_>]) -> Result<()> {
+pub(super) fn times(outcomes: &mut [Outcome<'_>], is_whole: bool) -> Result<()> {
     outcomes.sort_by_key(|outcome| Reverse(outcome.time));
     let line = |outcome: &Outcome<'_>| {
         let (time, cpu) = (outcome.time.as_secs_f64(), outcome.cpu.as_secs_f64());
         format!("{time:7.1} s {cpu:7.1} s of CPU  {}\n", outcome.test)
     };
     let lines: Vec<String> = outcomes.iter().map(line).collect();
-    let file = build_folder().join("test-times.txt");
+    let file = build_folder().join(if is_whole {
+        "test-times.txt"
+    } else {
+        "test-times-selected.txt"
+    });
     std::fs::create_dir_all(build_folder())
         .and_then(|()| std::fs::write(&file, lines.concat()))
         .with_context(|| format!("writing {}", file.display()))?;

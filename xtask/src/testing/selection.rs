@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 
 use super::changes;
@@ -13,12 +13,12 @@ use super::tiers::Tier;
 #[derive(Args, Default)]
 pub(super) struct Selection {
     /// Only the tests whose names contain one of these
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = name)]
     pub(super) names: Vec<String>,
     /// Only this crate, such as broker; repeatable
     #[arg(short, long = "package", value_name = "CRATE", conflicts_with = "changed")]
     packages: Vec<String>,
-    /// Only the crates that differ from a commit, and those that depend on them
+    /// Only the crates that differ from a commit, by default HEAD, and those that depend on them
     #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "HEAD")]
     changed: Option<String>,
     /// Only this test program, such as smoke, cluster, interop, scenarios or seeds
@@ -32,7 +32,36 @@ pub(super) struct Selection {
     pub(super) rest: bool,
 }
 
+fn name(text: &str) -> Result<String, &'static str> {
+    if text.starts_with('-') {
+        return Err("flags are not passed on to the tests; use --show-output for --nocapture");
+    }
+    Ok(text.to_owned())
+}
+
 impl Selection {
+    /// Fails if no test was found, or none for one of the names.
+    pub(super) fn check_found(&self, tests: &[Test], members: &Members) -> Result<()> {
+        let hint = if self.has_rest() {
+            ""
+        } else {
+            "; --all searches the long tests too"
+        };
+        for name in &self.names {
+            let is_found = tests.iter().any(|test| test.name.contains(name));
+            ensure!(is_found, "no selected test has {name:?} in its name{hint}");
+        }
+        if let (Some(program), []) = (&self.program, tests) {
+            let targets = members.values().flat_map(|member| &member.targets);
+            let known: Vec<_> = targets
+                .filter_map(|target| target.strip_prefix("--test="))
+                .collect();
+            bail!("the selected crates have no tests in a program {program:?}; their programs are {known:?}");
+        }
+        ensure!(!tests.is_empty(), "the arguments select no test{hint}");
+        Ok(())
+    }
+
     pub(super) fn crates(&self, members: &Members) -> Result<BTreeSet<String>> {
         match &self.changed {
             Some(commit) => changes::reached_since(members, commit),
@@ -76,6 +105,17 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn flag_or_unknown_name_is_refused() {
+        assert!(name("--skip").is_err());
+        let selection = Selection {
+            names: vec![name("epohc").unwrap()],
+            ..Selection::default()
+        };
+        let error = selection.check_found(&[], &Members::new()).unwrap_err();
+        assert!(error.to_string().contains("\"epohc\""), "{error}");
+    }
 
     #[test]
     fn plain_run_and_rest_have_each_test_of_all_once() {
