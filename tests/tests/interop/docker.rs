@@ -1,5 +1,5 @@
-//! Tests in containers. `cargo xtask test` leaves them out if no Docker engine answers. Otherwise
-//! it makes the images and packages of the program under test, and names them in variables.
+//! Tests in containers. If a Docker engine answers, `cargo xtask test --all` makes the images and
+//! packages of the program under test, and names them in variables.
 
 mod compose;
 mod packages;

@@ -41,7 +41,7 @@ const DOCUMENTS: &[&str] = &[
 /// Commands that are not run here, each with the place that tests it.
 const ELSEWHERE: &[(&str, &str)] = &[
     ("cargo xtask demo", ".ci/run"),
-    ("cargo xtask test", ".ci/run, which runs this test by it"),
+    ("cargo xtask test", ".ci/run"),
     (
         "cargo xtask image",
         "compose.rs, of which the image is made in the same way",
