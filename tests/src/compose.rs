@@ -21,6 +21,19 @@ pub const KAFKA_BOOTSTRAP: &str = "localhost:19092,localhost:19192,localhost:192
 /// Timeout for a script, in seconds.
 const SCRIPT_TIMEOUT_S: &str = "300";
 
+/// Keeps other tests from starting containers until the file is dropped. Containers add network
+/// interfaces, and Chromium breaks off its requests when those change.
+pub fn keep_network_still() -> Result<File> {
+    let file = lock_file()?;
+    file.lock_shared()
+        .context("waiting for another test's containers")?;
+    Ok(file)
+}
+
+fn lock_file() -> Result<File> {
+    Ok(File::create(std::env::temp_dir().join("tidelog-compose.lock"))?)
+}
+
 /// A Compose project. Dropping it removes its containers and their volumes.
 pub struct Compose {
     /// The program and its first arguments, before the verb.
@@ -43,7 +56,7 @@ impl Compose {
 
     /// Prepares a project for the compose file at this path in the repository, and starts nothing.
     pub fn of(file: &str, image: &OsStr) -> Result<Self> {
-        let ports = File::create(std::env::temp_dir().join("tidelog-compose.lock"))?;
+        let ports = lock_file()?;
         ports.lock().context("waiting for another test's containers")?;
         Ok(Self {
             _ports: ports,

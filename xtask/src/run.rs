@@ -12,6 +12,8 @@ use crate::{prerequisites, progress};
 
 /// Notice about the duration of a first build. The README states it too.
 const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 30 CPU minutes";
+/// A variable that tests must not inherit: Python would compile its packages at every start.
+pub(crate) const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 /// Cargo arguments that select the demo. With the program beside it, nearly all of its dependencies
 /// have the features of `cargo build --release`, and are not compiled again.
 pub(crate) const FOR_DEMO: [&str; 3] = ["--package=tidelog", "--package=tidelog-tests", "--bin=demo"];
@@ -203,6 +205,7 @@ impl Binaries {
         let mut command = Command::new(self.binary(name)?);
         command.env("TIDELOG_BIN", self.binary("tidelog")?);
         command.env("TIDELOG_SCRATCH", build_folder().join("tmp"));
+        command.env_remove(NO_BYTECODE);
         Ok(command)
     }
 }

@@ -87,6 +87,8 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
     // The longest tiers come first, so that no long test runs alone at the end.
     tests.sort_by_key(|test| {
         (
+            // Containers and browsers take turns, so they should not start together.
+            test.tier != Tier::Interop,
             test.tier,
             !test.starts_brokers(),
             test.folder.clone(),

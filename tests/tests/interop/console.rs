@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 use tidelog_tests::cluster::{Broker, Cluster, Layout, READY, binary};
 use tidelog_tests::kafka::node;
-use tidelog_tests::secure;
+use tidelog_tests::{compose, secure};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
@@ -20,6 +20,7 @@ const TIMEOUT: Duration = Duration::from_mins(8);
 
 async fn run(script: &str, mut cluster: Cluster) -> Result<()> {
     let folder = node::install("browser", Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser")).await?;
+    let _still = compose::keep_network_still()?;
     let site = json!({
         "program": binary()?,
         "bootstrap": cluster.bootstrap().join(","),

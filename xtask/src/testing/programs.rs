@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::members::argument;
 use super::tiers::Tier;
-use crate::run::{built_programs, output_of, workspace_root};
+use crate::run::{NO_BYTECODE, built_programs, output_of, workspace_root};
 
 #[derive(Clone)]
 pub(super) struct Test {
@@ -29,6 +29,7 @@ impl Test {
         let mut command = Command::new(&self.program);
         command.args([&self.name, "--exact", "--include-ignored", "--nocapture"]);
         command.env("CARGO_MANIFEST_DIR", &folder).current_dir(folder);
+        command.env_remove(NO_BYTECODE);
         command
     }
 
