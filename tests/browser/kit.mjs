@@ -17,7 +17,7 @@ const answers = createInterface({ input: process.stdin });
 const children = [], problems = [];
 
 const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim(),
+  executablePath: process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium-headless-shell || command -v chromium'], { encoding: 'utf8' }).trim(),
   args: ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'],
 });
 process.on('exit', () => children.forEach((child) => child.kill('SIGKILL')));

@@ -77,8 +77,8 @@ const JQ: Need = Need {
 const TESTS: &[Need] = &[
     Need {
         what: "Chromium",
-        packages: &["chromium", "fonts-dejavu-core"],
-        present: || runs("chromium"),
+        packages: &["chromium-headless-shell", "fonts-dejavu-core"],
+        present: || runs("chromium-headless-shell") || runs("chromium"),
     },
     NODE,
     Need {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use tidelog_client::{Client, NewTopic, OffsetAt, OffsetReset, Producer, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::program::{Program, stderr};
@@ -25,15 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Returns an incompressible value that depends only on the record's number.
 fn value(number: u64) -> Bytes {
-    let mut noise = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut bytes = Vec::with_capacity(VALUE_BYTES);
-    bytes.extend_from_slice(&number.to_be_bytes());
-    while bytes.len() < VALUE_BYTES {
-        noise ^= noise << 13;
-        noise ^= noise >> 7;
-        noise ^= noise << 17;
-        bytes.extend_from_slice(&noise.to_be_bytes());
-    }
+    let mut bytes = vec![0; VALUE_BYTES];
+    StdRng::seed_from_u64(number).fill_bytes(&mut bytes);
     bytes.into()
 }
 

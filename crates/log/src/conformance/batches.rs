@@ -69,16 +69,17 @@ impl BatchSpec {
         checked.put_u32(self.count);
         let mut noise = self.seed;
         let begin = checked.len();
-        checked.resize(begin + self.payload_bytes, 0);
-        // Without optimisation, an iterator would cost several calls for each byte.
-        let mut rest = &mut checked[begin..];
-        while let [byte, after @ ..] = rest {
+        checked.resize(begin + self.payload_bytes.next_multiple_of(8), 0);
+        // Without optimisation, an iterator would cost several calls for each word.
+        let (mut rest, _) = checked[begin..].as_chunks_mut();
+        while let [word, after @ ..] = rest {
             noise = noise
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);
-            *byte = (noise >> 56) as u8;
+            *word = (noise ^ (noise >> 32)).to_le_bytes();
             rest = after;
         }
+        checked.truncate(begin + self.payload_bytes);
         let mut batch = BytesMut::with_capacity(21 + checked.len());
         batch.put_u64(self.base.0);
         batch.put_u32((checked.len() + 9) as u32);
