@@ -1,6 +1,7 @@
 //! `cargo xtask test`: builds the selected tests, provides what they need, and runs them.
 
 mod changes;
+mod doc_tests;
 mod load;
 mod members;
 mod needs;
@@ -19,7 +20,6 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::progress::{minutes, timed};
-use crate::run::cargo;
 use crate::{features, image, prerequisites};
 use members::{Members, SIMULATION};
 use programs::Test;
@@ -107,7 +107,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
     report::times(&mut outcomes, selection.is_whole())?;
     report::verdict(&outcomes)?;
     if selection.names.is_empty() && selection.builds("--doc", Tier::Long) {
-        timed("the doc tests", || doc_tests(&members))?;
+        timed("the doc tests", || doc_tests::run(&members))?;
     }
     eprintln!(
         "test: {} passed in {}. {left_out}",
@@ -197,32 +197,13 @@ fn build_together(words: BTreeSet<String>) -> Result<Vec<Test>> {
     programs::build(&words)
 }
 
-/// Runs the examples in the docs of these crates.
-fn doc_tests(members: &Members) -> Result<()> {
-    let libraries = members
-        .iter()
-        .filter(|(_, member)| member.targets.iter().any(|target| target == "--lib"));
-    let packages: Vec<&str> = libraries.flat_map(|(name, _)| ["--package", name]).collect();
-    if packages.is_empty() {
-        return Ok(());
-    }
-    cargo(
-        &[
-            &["test", "--locked", "--doc", "--quiet", features::OF_TESTS],
-            &packages[..],
-        ]
-        .concat(),
-        &[],
-    )
-}
-
 /// Returns the sentence that names the tests that a run leaves out.
 fn left_out(selection: &Selection, lacks_docker: bool) -> String {
     let rest = format!("{} (--all runs them)", tiers::REST);
     let parts = [
         (
             !selection.is_whole(),
-            "the tests that the arguments do not select",
+            "the tests that the arguments do not select (--all alone runs every test)",
         ),
         (selection.is_whole() && !selection.has_rest(), &rest),
         (selection.rest, "the tests of a plain `cargo xtask test`"),
