@@ -13,7 +13,7 @@ pub(crate) struct CheckArgs {
     /// Leave out the slow checks: dependencies, clippy and docs
     #[arg(long)]
     quick: bool,
-    /// Leave out the build of the crates' docs
+    /// Leave out the builds of the crates' docs, and of the client and the demo on their own
     #[arg(long)]
     without_docs: bool,
 }
@@ -40,7 +40,11 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
         let others = scope.spawn(|| languages().and_then(|()| step("dependencies", deny::check)));
         lints().and(others.join().expect("a check does not panic"))
     })?;
-    if args.without_docs { Ok(()) } else { docs() }
+    if args.without_docs {
+        Ok(())
+    } else {
+        separate_builds()
+    }
 }
 
 fn lints() -> Result<()> {
@@ -56,7 +60,12 @@ fn lints() -> Result<()> {
             ],
             &[],
         )
-    })?;
+    })
+}
+
+/// Runs the checks that cannot reuse the build of the lints.
+pub(crate) fn separate_builds() -> Result<()> {
+    docs()?;
     // Lints and tests have the features of all crates, which hide those that a manifest lacks.
     step("the client's own features", || {
         cargo(&["check", "--locked", "--package=tidelog-client"], &[])
@@ -67,7 +76,7 @@ fn lints() -> Result<()> {
 }
 
 /// Builds the crates' docs, and refuses warnings such as broken links.
-pub(crate) fn docs() -> Result<()> {
+fn docs() -> Result<()> {
     step("docs", || {
         cargo(
             &[

@@ -90,7 +90,7 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
 /// build, and runs every judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
-    check::docs()?;
+    check::separate_builds()?;
     testing::mutants_within_crates()?;
     let mut stories = cargo_command();
     stories.args([
