@@ -73,8 +73,12 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-record", &["types"]),
     ("tidelog-kafka", &["types"]),
     ("tidelog-sqs", &[]),
+    ("tidelog-fair", &["types"]),
     ("tidelog-schema", &["types", "record"]),
-    ("tidelog-registry", &["types", "record", "cluster", "schema"]),
+    (
+        "tidelog-registry",
+        &["types", "fair", "record", "cluster", "schema"],
+    ),
     ("tidelog-cluster", &["types"]),
     ("tidelog-coordinator", &["types"]),
     ("tidelog-group", &["types", "coordinator"]),
@@ -117,6 +121,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-broker",
         &[
             "types",
+            "fair",
             "record",
             "cluster",
             "coordinator",
@@ -134,13 +139,14 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-broker-net",
-        &["types", "cluster", "proto", "metadata", "tls", "broker"],
+        &["types", "fair", "cluster", "proto", "metadata", "tls", "broker"],
     ),
     // No front end depends on another.
     (
         "tidelog-broker-grpc",
         &[
             "types",
+            "fair",
             "record",
             "cluster",
             "group",
@@ -157,6 +163,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-broker-kafka",
         &[
             "types",
+            "fair",
             "record",
             "cluster",
             "group",
@@ -169,7 +176,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-broker-sqs",
-        &["types", "cluster", "share", "sqs", "broker", "broker-net"],
+        &["types", "fair", "cluster", "share", "sqs", "broker", "broker-net"],
     ),
     (
         "tidelog-broker-registry",
@@ -179,6 +186,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-broker-server",
         &[
             "types",
+            "fair",
             "cluster",
             "group",
             "share",

@@ -40,6 +40,7 @@ pub mod advice;
 pub mod batch;
 pub mod crash;
 pub mod error_code;
+pub mod fair;
 mod hindrance_kind;
 pub mod host_port;
 pub mod ids;

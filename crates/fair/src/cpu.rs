@@ -1,0 +1,105 @@
+//! Runs work that a caller can make long, away from the async workers.
+//!
+//! Work is a future. Each of its polls is a *step*, and runs on a thread of tokio's blocking pool.
+//! A free thread takes a step of the party that has had the least time. No party gets all threads,
+//! so even steps that never end leave some for the others.
+//!
+//! A step cannot be interrupted. A long loop therefore calls `tokio::task::yield_now` every few
+//! milliseconds. That is also where it ends when its caller has left.
+
+mod lanes;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_task::{Builder, Runnable, ScheduleInfo, WithInfo};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::party::Party;
+use lanes::{Lanes, Urgency};
+
+/// The threads beyond those that one party may use.
+const SPARE_THREADS: usize = 2;
+
+/// The result of work that has been started. Dropping it ends the work after its current step.
+pub type Work<T> = async_task::Task<T>;
+
+/// The threads for long work. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Cpu(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    lanes: Lanes<Runnable>,
+    unused_threads: usize,
+}
+
+impl Cpu {
+    /// One party may use `threads` at once.
+    pub(crate) fn new(threads: usize) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            lanes: Lanes::new(threads),
+            unused_threads: threads + SPARE_THREADS,
+        })))
+    }
+
+    /// Starts work in a party's time. It may await anything, and holds no thread meanwhile.
+    pub fn run<T: Send + 'static>(
+        &self,
+        party: &Party,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Work<T> {
+        self.run_boxed(party, Box::pin(work))
+    }
+
+    fn run_boxed<T: Send + 'static>(&self, party: &Party, work: BoxFuture<'static, T>) -> Work<T> {
+        let (cpu, owner, runtime) = (self.clone(), party.clone(), Handle::current());
+        let wake = move |step, info: ScheduleInfo| {
+            let urgency = if info.woken_while_running {
+                Urgency::Yielded
+            } else {
+                Urgency::Resumed
+            };
+            cpu.push(&runtime, &owner, step, urgency);
+        };
+        let (first, result) = Builder::new()
+            .propagate_panic(true)
+            .spawn(|()| work, WithInfo(wake));
+        self.push(&Handle::current(), party, first, Urgency::New);
+        result
+    }
+
+    fn push(&self, runtime: &Handle, party: &Party, step: Runnable, urgency: Urgency) {
+        let mut state = self.0.lock();
+        let may_run = state.lanes.push(party, step, urgency);
+        // The thread on which a step has yielded is about to be free.
+        if may_run && urgency != Urgency::Yielded && state.unused_threads > 0 {
+            state.unused_threads -= 1;
+            drop(state);
+            let cpu = self.clone();
+            runtime.spawn_blocking(move || cpu.run_steps());
+        }
+    }
+
+    fn run_steps(&self) {
+        let mut state = self.0.lock();
+        while let Some((party, step)) = state.lanes.begin() {
+            drop(state);
+            let begun = Instant::now();
+            step.run();
+            let time = begun.elapsed();
+            state = self.0.lock();
+            state.lanes.end(&party, time);
+        }
+        state.unused_threads += 1;
+    }
+
+    /// Returns the time that each user's or queue's steps have taken. `None` stands for all others.
+    pub fn times(&self) -> Vec<(Option<Party>, Duration)> {
+        self.0.lock().lanes.times()
+    }
+}
