@@ -41,6 +41,7 @@ impl Callers {
             sees_internal_topics: true,
             client_id: client_id(named.unwrap_or_default()),
             address: request.remote_addr().map(|address| address.ip()),
+            port: request.remote_addr().map_or(0, |address| address.port()),
         }
     }
 }

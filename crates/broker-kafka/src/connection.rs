@@ -216,7 +216,7 @@ impl KafkaProtocol {
             message_timeout,
             shutdown,
         } = context;
-        let address = origin.address.ip();
+        let address = origin.address;
         let (reads, writes) = tokio::io::split(io);
         let (queue, waiting) = mpsc::channel(MAX_IN_FLIGHT);
         let sasl = Sasl::new(
@@ -232,7 +232,8 @@ impl KafkaProtocol {
             cluster_right: None,
             sees_internal_topics: false,
             client_id: "".into(),
-            address: Some(address),
+            address: Some(address.ip()),
+            port: address.port(),
         });
         let invalidated = sasl.invalidated();
         let frames = Frames::new(reads, usage, message_timeout);

@@ -169,6 +169,7 @@ impl FrontEnd {
             sees_internal_topics: false,
             client_id: client_id(text_of(head, &header::USER_AGENT)),
             address: Some(connection.origin.address.ip()),
+            port: connection.origin.address.port(),
         })
     }
 }

@@ -162,6 +162,7 @@ impl FrontEnd {
             sees_internal_topics: false,
             client_id: client_id(library.unwrap_or_default()),
             address: Some(connection.origin.address.ip()),
+            port: connection.origin.address.port(),
         }
     }
 

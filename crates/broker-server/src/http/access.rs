@@ -84,6 +84,7 @@ impl Access {
             sees_internal_topics: true,
             client_id: client_id(agent.unwrap_or_default()),
             address: Some(connection.origin.address.ip()),
+            port: connection.origin.address.port(),
         };
         Ok((caller, login))
     }

@@ -51,6 +51,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_broker::coordinator::Coordinators;
+use tidelog_fair::Resources;
 use tidelog_log::StoreError;
 use tidelog_metadata::peer::{PeerPool, PeerTls};
 use tidelog_metadata::{Metadata, MetadataConfig, RaftConfig};
@@ -218,7 +219,8 @@ impl Server {
         let stop = CancellationToken::new();
         let stop_if_it_fails = stop.clone().drop_guard();
         let stop_clients = stop.child_token();
-        let metrics = Arc::new(Metrics::new());
+        let (metrics, resources) = (Arc::new(Metrics::new()), Resources::default());
+        metrics.register_resources(&resources);
         let listener_factory = ListenerFactory::new(
             &config,
             &files,
@@ -294,6 +296,7 @@ impl Server {
             replicas: &replicas,
             coordinators: &coordinators,
             metrics: &metrics,
+            resources: &resources,
             health: &health,
             registration: &registration,
             disk: disk.handle(),

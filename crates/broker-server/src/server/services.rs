@@ -27,6 +27,7 @@ use tidelog_broker::service::transactions::TransactionService;
 use tidelog_broker::share::{self, ShareService};
 use tidelog_broker::transaction::{self, TransactionPeerService};
 use tidelog_broker_grpc::Peers;
+use tidelog_fair::Resources;
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
 use tidelog_tls::BrokerCerts;
@@ -45,6 +46,7 @@ pub(super) struct Components<'a> {
     pub(super) replicas: &'a Arc<ReplicaManager>,
     pub(super) coordinators: &'a Coordinators,
     pub(super) metrics: &'a Arc<Metrics>,
+    pub(super) resources: &'a Resources,
     pub(super) health: &'a Arc<dyn Health>,
     pub(super) registration: &'a Arc<OnceLock<Registration>>,
     pub(super) disk: DiskHandle,
@@ -156,6 +158,7 @@ impl Components<'_> {
                 Arc::clone(self.health),
                 self.certs,
             ),
+            resources: self.resources.clone(),
             metrics: Arc::clone(metrics),
             is_caught_up,
             tasks: self.tasks.clone(),

@@ -8,6 +8,7 @@ pub mod history;
 mod logins;
 mod logs;
 mod queues;
+mod shared;
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
+use tidelog_fair::Resources;
 
 pub use connections::ConnectionCounts;
 use connections::Connections;
@@ -208,6 +210,12 @@ impl Metrics {
         let info = Family::<[(&str, String); 1], Gauge>::default();
         info.get_or_create(&[("version", version.to_owned())]).set(1);
         self.register("build_info", "The version of this broker, as a label", info);
+    }
+
+    /// Adds the metrics of all that callers share.
+    pub fn register_resources(&self, resources: &Resources) {
+        let collector = Box::new(shared::SharedLimits(resources.clone()));
+        self.registry.lock().register_collector(collector);
     }
 
     /// Adds the histograms of a produce's stages.

@@ -39,6 +39,7 @@ pub mod transactions;
 
 use std::sync::Arc;
 
+use tidelog_fair::Resources;
 use tidelog_types::Refusal;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -64,6 +65,7 @@ pub struct Services {
     pub security: security::SecurityService,
     pub load: Arc<load::LoadService>,
     pub logins: Arc<login::Logins>,
+    pub resources: Resources,
     pub metrics: Arc<Metrics>,
     /// True once the broker has caught up with the metadata after its start.
     pub is_caught_up: watch::Receiver<bool>,

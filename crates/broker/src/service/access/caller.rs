@@ -1,10 +1,11 @@
 //! The identity of a request's caller.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::Party;
 use tidelog_types::{AclOperation, BrokerId, ErrorCode, Refusal, UserName};
 
 use super::authorizer::Authorizer;
@@ -33,6 +34,8 @@ pub struct Caller {
     pub client_id: Arc<str>,
     /// The caller's IP address, or `None` if the transport does not provide it.
     pub address: Option<IpAddr>,
+    /// The caller's port, which tells its connection from others. 0 without an address.
+    pub port: u16,
 }
 
 /// Truncates a client id to its first [`MAX_CLIENT_ID_BYTES`] for storage.
@@ -52,6 +55,17 @@ pub enum Principal {
     ConsoleUser(UserName),
     /// A broker of this cluster.
     Broker,
+}
+
+impl Principal {
+    /// Returns the party of this principal on a connection from `remote`.
+    pub fn party(&self, remote: Option<SocketAddr>) -> Party {
+        match (self, remote) {
+            (Self::User(user) | Self::ConsoleUser(user), _) => Party::User(user.clone()),
+            (Self::Anonymous, Some(remote)) => Party::Connection(remote),
+            (Self::Anonymous, None) | (Self::Broker, _) => Party::Brokers,
+        }
+    }
 }
 
 /// Checks whether a login is valid by this broker's current metadata.
@@ -88,6 +102,12 @@ impl Caller {
         let text =
             "nothing was changed, because the user or credential of this login was removed or has expired";
         Err(Refusal::new(ErrorCode::SaslAuthenticationFailed, text).with_advice("log in again"))
+    }
+
+    /// Returns the party whose shares of memory and CPU time the call uses.
+    pub fn party(&self) -> Party {
+        self.principal
+            .party(self.address.map(|address| (address, self.port).into()))
     }
 
     /// Returns the caller's host, or an empty string if it is unknown.
@@ -155,6 +175,7 @@ impl Caller {
             sees_internal_topics: true,
             client_id: "test".into(),
             address: None,
+            port: 0,
         }
     }
 }

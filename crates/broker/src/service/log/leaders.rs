@@ -207,6 +207,7 @@ impl Leaders {
             sees_internal_topics: true,
             client_id: "".into(),
             address: None,
+            port: 0,
         };
         let queries = queries.into_iter().map(Ok).collect();
         Some(self.log.list_offsets(&this_broker, queries, max_wait).await)
