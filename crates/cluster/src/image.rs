@@ -1,5 +1,10 @@
 //! The state of the cluster's metadata after one log index, immutable and shared.
 
+mod delta;
+mod indexes;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -9,18 +14,21 @@ use tidelog_types::{
     TopicId, TopicIdPartition, TopicName,
 };
 
+pub use self::delta::ImageDelta;
+use self::indexes::Indexes;
 use crate::broker::{BrokerImage, DiskPace};
 use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
 use crate::lineage::Lineage;
+use crate::maps::{OrdMap, OrdSet};
 use crate::queue::QueueImage;
 use crate::schemas::SchemaImage;
 use crate::security::SecurityImage;
 
-/// The cluster metadata that all brokers agree on. Readers share it by `Arc`. Its topics and
-/// brokers are shared too, so a new image costs only as much as what changed.
+/// The cluster metadata that all brokers agree on. Readers share it by `Arc`. Images share their
+/// unchanged parts, so a new image and its comparison with an earlier one cost only what changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterImage {
     /// The cluster's id, once it has formed.
@@ -44,14 +52,15 @@ pub struct ClusterImage {
     pub schemas: Arc<SchemaImage>,
     /// Bytes per second that each broker may copy for moves, unless it is the default.
     pub move_rate: Option<u64>,
-    pub queues: Arc<BTreeMap<QueueId, Arc<QueueImage>>>,
-    queue_ids: Arc<BTreeMap<GroupId, QueueId>>,
-    topics: BTreeMap<TopicId, Arc<TopicImage>>,
-    topic_ids: BTreeMap<TopicName, TopicId>,
+    pub queues: OrdMap<QueueId, Arc<QueueImage>>,
+    queue_ids: OrdMap<GroupId, QueueId>,
+    topics: OrdMap<TopicId, Arc<TopicImage>>,
+    topic_ids: OrdMap<TopicName, TopicId>,
     /// Topics that are deleted but not purged yet.
-    deleted: BTreeMap<TopicId, Arc<TopicImage>>,
+    deleted: OrdMap<TopicId, Arc<TopicImage>>,
     /// Purged topics that some broker may still hold, ordered by the log index of the purge.
-    purged: Arc<BTreeSet<(MetadataIndex, TopicId)>>,
+    purged: OrdSet<(MetadataIndex, TopicId)>,
+    indexes: Indexes,
     partition_count: u32,
 }
 
@@ -134,13 +143,8 @@ impl ClusterImage {
 
     /// Returns the purged topics whose records brokers must remove, oldest first. An entry is
     /// dropped once every broker has removed the records.
-    pub fn purged(&self) -> &BTreeSet<(MetadataIndex, TopicId)> {
+    pub fn purged(&self) -> &OrdSet<(MetadataIndex, TopicId)> {
         &self.purged
-    }
-
-    /// True if the topic is in the purged list.
-    pub fn is_purged(&self, id: TopicId) -> bool {
-        self.purged.iter().any(|(_, purged)| *purged == id)
     }
 
     /// Returns the topic with this name.
@@ -331,6 +335,7 @@ impl ClusterImage {
                     is_internal: deletion.is_none() && self.is_internal(name),
                     ..topic
                 });
+                self.indexes.file_topic(&topic, true);
                 if deletion.is_some() {
                     self.deleted.insert(*topic_id, topic);
                 } else {
@@ -341,10 +346,16 @@ impl ClusterImage {
             Change::TopicGone(topic_id) => self.remove_topic(*topic_id),
             Change::TopicPurged { topic_id, at } => {
                 self.remove_topic(*topic_id);
-                Arc::make_mut(&mut self.purged).insert((*at, *topic_id));
+                self.purged.insert((*at, *topic_id));
+                self.indexes.file_purge(*topic_id, true);
             }
             Change::PurgedForgotten { through } => {
-                Arc::make_mut(&mut self.purged).retain(|(at, _)| at > through);
+                while let Some((at, id)) = self.purged.get_min().copied()
+                    && at <= *through
+                {
+                    self.purged.remove(&(at, id));
+                    self.indexes.file_purge(id, false);
+                }
             }
             Change::Partition {
                 partition,
@@ -355,12 +366,12 @@ impl ClusterImage {
             Change::SecuritySet(entry) => Arc::make_mut(&mut self.security).set(entry),
             Change::SecurityRemoved(key) => Arc::make_mut(&mut self.security).remove(key),
             Change::Queue(queue) => {
-                if Arc::make_mut(&mut self.queues)
-                    .insert(queue.id, Arc::clone(queue))
-                    .is_none()
-                {
-                    Arc::make_mut(&mut self.queue_ids).insert(queue.name.clone(), queue.id);
+                if let Some(old) = self.queues.insert(queue.id, Arc::clone(queue)) {
+                    self.indexes.file_queue(&old, false);
+                } else {
+                    self.queue_ids.insert(queue.name.clone(), queue.id);
                 }
+                self.indexes.file_queue(queue, true);
             }
             Change::Schemas(change) => Arc::make_mut(&mut self.schemas).replay(change),
             Change::MoveRate(rate) => self.move_rate = *rate,
@@ -371,8 +382,9 @@ impl ClusterImage {
             Change::Lineage(lineage) => self.lineage = lineage.clone(),
             Change::Voters(voters) => self.voters = Some(voters.clone()),
             Change::QueueDeleted(id) => {
-                if let Some(queue) = Arc::make_mut(&mut self.queues).remove(id) {
-                    Arc::make_mut(&mut self.queue_ids).remove(&queue.name);
+                if let Some(queue) = self.queues.remove(id) {
+                    self.queue_ids.remove(&queue.name);
+                    self.indexes.file_queue(&queue, false);
                 }
             }
         }
@@ -381,19 +393,24 @@ impl ClusterImage {
     fn remove_topic(&mut self, id: TopicId) {
         if let Some(topic) = self.take_topic(id) {
             self.partition_count -= topic.partitions.len() as u32;
+            for (partition, _) in topic.iter() {
+                self.indexes.file_partition(partition, None);
+            }
         }
     }
 
     /// Removes a live or deleted topic and releases its name.
     fn take_topic(&mut self, id: TopicId) -> Option<TopicImage> {
-        if let Some(topic) = self.topics.remove(&id) {
+        let topic = self.topics.remove(&id).or_else(|| self.deleted.remove(&id))?;
+        if topic.deletion.is_none() {
             self.topic_ids.remove(&topic.name);
-            return Some(Arc::unwrap_or_clone(topic));
         }
-        self.deleted.remove(&id).map(Arc::unwrap_or_clone)
+        self.indexes.file_topic(&topic, false);
+        Some(Arc::unwrap_or_clone(topic))
     }
 
     fn replay_partition(&mut self, partition: TopicIdPartition, registration: &PartitionRegistration) {
+        self.indexes.file_partition(partition, Some(registration));
         let id = partition.topic_id;
         let topic = match self.topics.get_mut(&id) {
             Some(topic) => topic,
@@ -440,7 +457,7 @@ impl ClusterImage {
         changes.extend((!self.lineage.0.is_empty()).then(|| Change::Lineage(self.lineage.clone())));
         changes.extend(self.brokers.values().cloned().map(Change::Broker));
         changes.push(Change::NextProducerId(self.next_producer_id.0));
-        for (at, topic_id) in self.purged.iter() {
+        for (at, topic_id) in &self.purged {
             changes.push(Change::TopicPurged {
                 topic_id: *topic_id,
                 at: *at,
@@ -459,95 +476,5 @@ impl ClusterImage {
         changes.extend(self.move_rate.map(|rate| Change::MoveRate(Some(rate))));
         changes.extend(self.schemas.to_changes().map(Change::Schemas));
         changes
-    }
-
-    /// Returns the topics whose retention configs differ from those in `earlier`.
-    pub fn topics_with_changed_retention<'a>(
-        &'a self,
-        earlier: &'a Self,
-    ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
-        let retention = |topic: &TopicImage| (topic.configs.kept_ms(), topic.configs.retention_bytes());
-        self.topics.values().filter(move |topic| {
-            let known = earlier.topics.get(&topic.id);
-            known.is_some_and(|known| !Arc::ptr_eq(known, topic) && retention(known) != retention(topic))
-        })
-    }
-
-    /// Returns the differences from an earlier image. Each unchanged topic or broker costs one
-    /// pointer comparison.
-    pub fn delta_since(&self, earlier: &Self) -> ImageDelta {
-        ImageDelta {
-            brokers: self
-                .brokers
-                .iter()
-                .filter(|(id, broker)| earlier.brokers.get(id).is_none_or(|old| old != *broker))
-                .chain(
-                    earlier
-                        .brokers
-                        .iter()
-                        .filter(|(id, _)| !self.brokers.contains_key(id)),
-                )
-                .map(|(id, _)| *id)
-                .collect(),
-            topics: changed(&self.topics, &earlier.topics),
-            deleted_topics: changed(&self.deleted, &earlier.deleted),
-            purged_topics: self.purged_since(earlier),
-        }
-    }
-
-    /// Returns the topics that were purged since the image `earlier`. Feature level 1 has no purged
-    /// list, so if `earlier` is at that level, the result also includes topics that exist in
-    /// `earlier` but not in this image.
-    pub(crate) fn purged_since(&self, earlier: &Self) -> BTreeSet<TopicId> {
-        let listed = self
-            .purged
-            .iter()
-            .filter(|purged| !earlier.purged.contains(*purged));
-        let listed = listed.map(|(_, id)| *id);
-        if earlier.feature_level > FeatureLevel::FIRST {
-            return listed.collect();
-        }
-        let is_gone = |id: &&TopicId| !self.topics.contains_key(*id) && !self.deleted.contains_key(*id);
-        listed
-            .chain(earlier.topics.keys().filter(is_gone).copied())
-            .collect()
-    }
-}
-
-/// Ids of the items that differ between two images. Look up the details in the newer image.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ImageDelta {
-    /// Brokers that were registered, changed or removed.
-    pub brokers: Vec<BrokerId>,
-    /// Topics that were created, restored or changed, including changes to any of their partitions.
-    pub topics: Vec<TopicId>,
-    /// Topics that were deleted and can be restored.
-    pub deleted_topics: Vec<TopicId>,
-    /// Topics that were purged.
-    pub purged_topics: BTreeSet<TopicId>,
-}
-
-/// Returns the ids of new or changed topics.
-fn changed(
-    now: &BTreeMap<TopicId, Arc<TopicImage>>,
-    before: &BTreeMap<TopicId, Arc<TopicImage>>,
-) -> Vec<TopicId> {
-    let differs = |(id, new): &(&TopicId, &Arc<TopicImage>)| {
-        let old = before.get(id);
-        old.is_none_or(|old| !Arc::ptr_eq(old, new) && old != *new)
-    };
-    now.iter().filter(differs).map(|(id, _)| *id).collect()
-}
-
-impl ImageDelta {
-    /// True if the two images do not differ.
-    pub fn is_empty(&self) -> bool {
-        let Self {
-            brokers,
-            topics,
-            deleted_topics,
-            purged_topics,
-        } = self;
-        brokers.is_empty() && topics.is_empty() && deleted_topics.is_empty() && purged_topics.is_empty()
     }
 }

@@ -16,6 +16,7 @@
 //! - [`proposal`]: a command with its response type; [`proposer`]: which broker may propose which
 //!   command
 //! - [`image`]: the state, shared by `Arc`; [`ImageDelta`] lists the differences between two images
+//! - [`maps`]: the collections by which images share their unchanged parts
 //! - [`broker`], [`ids`]: a broker's entry in the image, and identifiers
 //! - [`mod@decide`]: one file for each family of commands
 //! - [`election`]: leader, ISR and ELR of one partition (R8, KIP-966)
@@ -59,6 +60,7 @@ pub mod image;
 pub mod inbound_monitor;
 pub mod level;
 pub mod lineage;
+pub mod maps;
 pub mod moves;
 pub mod outcome;
 pub mod placement;

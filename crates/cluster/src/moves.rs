@@ -33,21 +33,30 @@ pub fn rate(image: &ClusterImage) -> u64 {
 /// Returns a broker's copies that have a leader to copy from: first those of partitions that lack a
 /// replica, then by name.
 pub fn copies(image: &ClusterImage, broker: BrokerId) -> Vec<TopicIdPartition> {
-    let holds_members = mutant::is_on(Mutant::HoldMembers);
-    let is_copy = |known: &PartitionRegistration| {
-        known.is_copying(broker) || (holds_members && known.replicas.contains(&broker))
+    let mut copies: Vec<_> = if mutant::is_on(Mutant::HoldMembers) {
+        image
+            .kept_partitions()
+            .filter(|(_, known)| known.replicas.contains(&broker))
+            .collect()
+    } else {
+        image
+            .moving_partitions()
+            .filter(|(_, known)| known.is_copying(broker))
+            .collect()
     };
-    let partitions = image.topics_by_name(None).flat_map(|topic| topic.iter());
-    let mut copies: Vec<_> = partitions
-        .filter(|(_, known)| is_copy(known) && known.leader.is_some())
-        .collect();
-    copies.sort_by_key(|(_, known)| !known.is_under_replicated());
+    copies.retain(|(id, known)| known.leader.is_some() && image.topic(id.topic_id).is_some());
+    copies.sort_by_cached_key(|(id, known)| {
+        let name = image.topic(id.topic_id).map(|topic| &topic.name);
+        (!known.is_under_replicated(), name)
+    });
     copies.into_iter().map(|(id, _)| id).collect()
 }
 
 /// Returns the replicas that moves are about to take from a broker.
 pub fn leaving(image: &ClusterImage, broker: BrokerId) -> impl Iterator<Item = TopicIdPartition> {
-    let partitions = image.topics().flat_map(|topic| topic.iter());
+    let partitions = image
+        .moving_partitions()
+        .filter(|(id, _)| image.topic(id.topic_id).is_some());
     partitions.filter_map(move |(id, known)| known.removing().any(|other| other == broker).then_some(id))
 }
 

@@ -14,13 +14,17 @@
 //! deleted them, and [`crate::upkeep`] then drops the entries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{BrokerEpoch, BrokerId, TopicId, TopicIdPartition};
+use tidelog_types::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, TopicIdPartition};
 
 use crate::image::{ClusterImage, ImageDelta};
 use crate::moves;
+
+/// A range of partitions, which are ordered by topic first.
+pub type PartitionRange = (Bound<TopicIdPartition>, Bound<TopicIdPartition>);
 
 /// The newest image that was applied to a broker's replicas.
 #[derive(Debug, Clone, Default)]
@@ -136,19 +140,30 @@ impl AppliedImage {
 }
 
 impl Plan {
-    /// Returns the replicas to delete. The closure `replicas` lists all of the broker's replicas,
-    /// and is called only if some topic was purged.
-    pub fn gone<R>(&self, image: &ClusterImage, replicas: impl FnOnce() -> R) -> Vec<TopicIdPartition>
+    /// Returns the replicas to delete. The closure `replicas` lists the broker's replicas in a
+    /// range.
+    pub fn gone<R>(
+        &self,
+        image: &ClusterImage,
+        replicas: impl Fn(PartitionRange) -> R,
+    ) -> Vec<TopicIdPartition>
     where
         R: IntoIterator<Item = TopicIdPartition>,
     {
-        let by_absence = mutant::is_on(Mutant::DeleteByAbsence);
-        if self.purged.is_empty() && !by_absence {
-            return Vec::new();
+        if mutant::is_on(Mutant::DeleteByAbsence) {
+            let all = replicas((Bound::Unbounded, Bound::Unbounded)).into_iter();
+            return all.filter(|id| image.partition(*id).is_none()).collect();
         }
-        let is_absent = |id: &TopicIdPartition| by_absence && image.partition(*id).is_none();
-        let is_gone = |id: &TopicIdPartition| self.purged.contains(&id.topic_id) || is_absent(id);
-        replicas().into_iter().filter(is_gone).collect()
+        let of_topic = |&topic_id: &TopicId| {
+            let bound = |index| {
+                Bound::Included(TopicIdPartition {
+                    topic_id,
+                    partition: PartitionIndex(index),
+                })
+            };
+            replicas((bound(0), bound(u32::MAX)))
+        };
+        self.purged.iter().flat_map(of_topic).collect()
     }
 }
 

@@ -114,7 +114,7 @@ pub fn obstacle(image: &ClusterImage, broker: &BrokerImage, voters: &[BrokerId])
         Some(Obstacle::LastCopy(topic.name.clone()))
     } else if let Some(topic) = image.deleted_topics().find(|topic| falls_short(topic)) {
         Some(Obstacle::MinimumCopy(topic.name.clone()))
-    } else if !broker.fenced && image.kept_partitions().any(|(_, known)| known.has_removed(id)) {
+    } else if !broker.fenced && image.moving_partitions().any(|(_, known)| known.has_removed(id)) {
         Some(Obstacle::Deletions)
     } else {
         voters.contains(&id).then_some(Obstacle::VoterChange)

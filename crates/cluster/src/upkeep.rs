@@ -218,27 +218,25 @@ impl Upkeep {
             self.purge_at = Some(now + PURGE_CHECK_INTERVAL);
             return None;
         };
-        let deletions = || {
-            let topics = image.deleted_topics();
-            topics.filter_map(|topic| Some((topic.id, topic.deletion?.purge_ms)))
-        };
-        let over = deletions().filter(|(_, purge_ms)| *purge_ms <= wall_ms);
-        let topics: Vec<_> = over.map(|(id, _)| id).take(MAX_PURGED_AT_ONCE).collect();
+        let over = image
+            .restore_deadlines()
+            .take_while(|(purge_ms, _)| *purge_ms <= wall_ms);
+        let topics: Vec<_> = over.map(|(_, id)| id).take(MAX_PURGED_AT_ONCE).collect();
         if !topics.is_empty() {
             let now_ms = wall_ms;
             return Some(Command::PurgeTopics(PurgeTopics { topics, now_ms }));
         }
-        let until = |(_, purge_ms): (TopicId, i64)| {
+        let until = |(purge_ms, _): (i64, TopicId)| {
             now + Duration::from_millis(purge_ms.saturating_sub(wall_ms).max(0) as u64)
         };
         let check = (!image.purged().is_empty()).then_some(now + PURGE_CHECK_INTERVAL);
-        self.purge_at = deletions().map(until).chain(check).min();
+        self.purge_at = image.restore_deadlines().take(1).map(until).chain(check).min();
         None
     }
 
     /// Returns a command for a broker that has deleted some of its removed replicas.
     fn forget_removed(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
-        let partitions = input.image.kept_partitions();
+        let partitions = input.image.moving_partitions();
         let mut listed = partitions.flat_map(|(_, known)| &known.removed).peekable();
         self.forget_at = listed.peek().map(|_| input.now + PURGE_CHECK_INTERVAL);
         listed.find_map(|&RemovedReplica { broker, held_until }| {
@@ -282,7 +280,7 @@ impl Upkeep {
 /// Returns the log index up to which every registered broker has removed purged topics. Returns
 /// `None` if the purged list has no entry at or below that index.
 fn removed_everywhere(image: &ClusterImage, purge_progress: &PurgeProgress) -> Option<MetadataIndex> {
-    let (first, _) = image.purged().first()?;
+    let (first, _) = image.purged().get_min()?;
     let reported = |broker: &BrokerId| purge_progress.get(broker).copied();
     let through = if mutant::is_on(Mutant::ForgetPurgedEarly) {
         purge_progress.values().copied().max()?

@@ -107,7 +107,7 @@ impl Calls {
         else {
             return self.validation(subject);
         };
-        let deleted = image.deleted_topics().filter(|topic| topic.name == name);
+        let deleted = image.deleted_topics_named(name);
         let mut checks = deleted.map(|topic| topic.configs.schema_validation(part));
         checks
             .find(|check| *check != SchemaValidation::None)

@@ -13,9 +13,8 @@ use tidelog_types::{LeaderEpoch, Offset, QueueId, TopicId, TopicIdPartition};
 /// Returns the queues for which a topic's `retention.ms` waits.
 pub fn holders(metadata: &ClusterImage, topic: TopicId) -> Vec<QueueId> {
     let holding = metadata
-        .queues
-        .values()
-        .filter(|queue| queue.settings.holds_retention && queue.has_topic(topic));
+        .queues_of(topic)
+        .filter(|queue| queue.settings.holds_retention);
     holding.map(|queue| queue.id).collect()
 }
 

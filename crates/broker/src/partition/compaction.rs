@@ -197,8 +197,8 @@ impl ReplicaManager {
         let Some(image) = image else {
             return Vec::new();
         };
-        let topics = image.topics().filter(|topic| topic.is_compacted());
-        topics
+        image
+            .compacted_topics()
             .flat_map(|topic| topic.iter().map(|(id, _)| (id, policy(topic))))
             .filter_map(|(id, policy)| Some((self.partition(id)?, policy)))
             .collect()

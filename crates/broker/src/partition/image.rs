@@ -32,7 +32,7 @@ impl ReplicaManager {
             self.context.serving.send_replace(());
             return Ok(());
         };
-        let held = || self.partitions().into_iter().map(|partition| partition.id());
+        let held = |range| self.ids_in(range);
         let mut gone = self.retire(&plan.gone(image, held), Removal::TopicPurged);
         let context = &self.context;
         context

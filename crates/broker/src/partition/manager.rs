@@ -1,12 +1,12 @@
 //! The set of replicas on this broker.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
-use tidelog_cluster::plan::{AppliedImage, ServingState};
+use tidelog_cluster::plan::{AppliedImage, PartitionRange, ServingState};
 use tidelog_log::{LogStore, PendingErasure, StoreError};
 use tidelog_replica::{Replica, Settings};
 use tidelog_types::advice::Explanation;
@@ -35,6 +35,8 @@ pub struct ReplicaManager {
     pub(crate) context: Arc<Context>,
     events: Arc<StoreEvents>,
     by_id: RwLock<HashMap<TopicIdPartition, Arc<Partition>>>,
+    /// The keys of `by_id` in order, to find a topic's replicas.
+    ids: Mutex<BTreeSet<TopicIdPartition>>,
     pub(crate) applied: Mutex<AppliedImage>,
     pub(super) purged: PurgedIndex,
     registered: watch::Sender<Option<BrokerEpoch>>,
@@ -92,6 +94,7 @@ impl ReplicaManager {
             context,
             events,
             by_id: RwLock::default(),
+            ids: Mutex::default(),
             applied: Mutex::default(),
             purged: PurgedIndex::default(),
             registered,
@@ -296,13 +299,19 @@ impl ReplicaManager {
         }
     }
 
+    pub(super) fn ids_in(&self, range: PartitionRange) -> Vec<TopicIdPartition> {
+        self.ids.lock().range(range).copied().collect()
+    }
+
     pub(crate) fn insert(&self, partition: Arc<Partition>) {
         self.events.add(&partition);
+        self.ids.lock().insert(partition.id());
         self.by_id.write().insert(partition.id(), partition);
     }
 
     pub(crate) fn remove(&self, partition: &Partition) {
         self.by_id.write().remove(&partition.id());
+        self.ids.lock().remove(&partition.id());
         self.events.remove(partition);
     }
 

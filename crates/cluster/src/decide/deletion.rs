@@ -176,7 +176,7 @@ fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec
 /// Trims the purged list up to log index `through`. Every broker has already removed the records of
 /// the trimmed topics.
 pub(super) fn forget(image: &ClusterImage, through: MetadataIndex) -> (Vec<Change>, CommandOutput) {
-    let is_listed = image.purged().first().is_some_and(|(at, _)| *at <= through);
+    let is_listed = image.purged().get_min().is_some_and(|(at, _)| *at <= through);
     let changes = is_listed.then_some(Change::PurgedForgotten { through });
     (changes.into_iter().collect(), CommandOutput::PurgedForgotten)
 }

@@ -22,7 +22,7 @@ pub(super) fn start(image: &ClusterImage, targets: &PartitionMoves) -> Decision 
         return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("send several"));
     }
     let listed: usize = image
-        .kept_partitions()
+        .moving_partitions()
         .map(|(_, known)| known.removed.len())
         .sum();
     if listed >= MAX_REMOVED && targets.values().any(Option::is_some) {
@@ -146,7 +146,7 @@ pub(super) fn forget(
     broker: BrokerId,
     through: MetadataIndex,
 ) -> (Vec<Change>, CommandOutput) {
-    let changes = image.kept_partitions().filter_map(|(partition, old)| {
+    let changes = image.moving_partitions().filter_map(|(partition, old)| {
         let mut entries = old.removed.iter();
         let at = entries.position(|removed| removed.broker == broker && removed.held_until < through.0)?;
         let mut registration = old.clone();

@@ -24,7 +24,7 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
         security: (*image.security).clone(),
         changes: Vec::new(),
     };
-    draft.expire(alter.now_ms);
+    draft.remove_all(image.security.expired(alter.now_ms));
     for edit in &alter.edits {
         edit.validate()?;
         draft.apply(edit)?;
@@ -39,20 +39,6 @@ struct Draft {
 }
 
 impl Draft {
-    fn expire(&mut self, now_ms: i64) {
-        let tokens = self.security.tokens(None);
-        let tokens = tokens.map(|(digest, token)| (Key::Token(*digest), token.expires_ms));
-        let access_keys = self.security.access_keys(None);
-        let access_keys = access_keys.map(|(id, terms)| (Key::AccessKey(id), terms.expires_ms));
-        let revocations = self.security.revocations(None);
-        let revocations = revocations.map(|(digest, end_ms)| (Key::Revocation(*digest), end_ms));
-        let expired = tokens
-            .chain(access_keys)
-            .chain(revocations)
-            .filter(|(_, end_ms)| *end_ms < now_ms);
-        self.remove_all(expired.map(|(key, _)| key).collect());
-    }
-
     fn apply(&mut self, edit: &Edit) -> Result<(), Refusal> {
         match edit {
             Edit::CreateUser(name, user) => {
@@ -78,11 +64,7 @@ impl Draft {
             Edit::DeleteUser(name) => {
                 let mut keys = vec![Key::User(name.clone()), Key::Quota(Some(name.clone()))];
                 keys.extend(self.security.tokens_of(name).copied().map(Key::Token));
-                let own = self
-                    .security
-                    .access_keys(None)
-                    .filter(|(_, terms)| terms.user == *name);
-                keys.extend(own.map(|(id, _)| Key::AccessKey(id)));
+                keys.extend(self.security.access_keys_of(name).copied().map(Key::AccessKey));
                 keys.extend(self.security.rules_of(name).cloned().map(Key::Rule));
                 self.remove_all(keys);
             }

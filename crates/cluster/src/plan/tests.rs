@@ -101,7 +101,8 @@ fn deleted(mut image: ClusterImage, number: u8) -> ClusterImage {
 /// Returns the partitions that `plan` deletes, on a broker that has replicas of the topics numbered
 /// in `replicas`.
 fn gone(plan: &Plan, image: &ClusterImage, replicas: &[u8]) -> Vec<TopicIdPartition> {
-    plan.gone(image, || replicas.iter().map(|number| partition(*number)))
+    let held: BTreeSet<_> = replicas.iter().map(|number| partition(*number)).collect();
+    plan.gone(image, |range| held.range(range).copied())
 }
 
 /// Returns the state after applying `images` in order.

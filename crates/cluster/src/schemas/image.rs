@@ -14,6 +14,7 @@ use super::content::SchemaContent;
 use super::refusals::invalid;
 use super::switches::Switches;
 use crate::ids::MetadataIndex;
+use crate::maps::{OrdMap, OrdSet, Relation};
 
 /// A reference, and the schema that it means.
 type Referent<'a> = (&'a SchemaReference, SchemaId, &'a Arc<SchemaContent>);
@@ -22,12 +23,14 @@ type Referent<'a> = (&'a SchemaReference, SchemaId, &'a Arc<SchemaContent>);
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SchemaImage {
     pub state: RegistryState,
-    schemas: BTreeMap<SchemaId, Arc<SchemaContent>>,
-    subjects: BTreeMap<Subject, Arc<SubjectImage>>,
-    by_guid: BTreeSet<(SchemaGuid, SchemaId)>,
-    by_digest: BTreeSet<([u8; 32], SchemaId)>,
+    schemas: OrdMap<SchemaId, Arc<SchemaContent>>,
+    subjects: OrdMap<Subject, Arc<SubjectImage>>,
+    by_guid: OrdSet<(SchemaGuid, SchemaId)>,
+    by_digest: OrdSet<([u8; 32], SchemaId)>,
     /// The versions that have each schema.
-    uses: BTreeMap<SchemaId, Arc<BTreeSet<(Subject, SchemaVersion)>>>,
+    uses: OrdMap<SchemaId, OrdSet<(Subject, SchemaVersion)>>,
+    /// The schemas that refer to each subject.
+    referrers: Relation<Subject, SchemaId>,
     version_count: usize,
     size_bytes: usize,
 }
@@ -125,7 +128,7 @@ impl SchemaImage {
     ) -> impl Iterator<Item = (&Subject, &SubjectImage)> + use<'_> {
         let found = self
             .subjects
-            .range::<Subject, _>((first.map_or(Unbounded, Included), Unbounded));
+            .range::<_, Subject>((first.map_or(Unbounded, Included), Unbounded));
         found.map(|(name, subject)| (name, &**subject))
     }
 
@@ -139,7 +142,7 @@ impl SchemaImage {
 
     /// Returns the versions that have a schema, and whether each is soft-deleted.
     pub fn uses(&self, id: SchemaId) -> impl Iterator<Item = (&Subject, SchemaVersion, bool)> {
-        let uses = self.uses.get(&id).into_iter().flat_map(|uses| uses.iter());
+        let uses = self.uses.get(&id).into_iter().flatten();
         uses.filter_map(|(subject, version)| {
             Some((subject, *version, self.entry(subject, *version)?.is_deleted))
         })
@@ -179,11 +182,11 @@ impl SchemaImage {
         is_meant: impl Fn(SchemaVersion) -> bool + 'a,
     ) -> impl Iterator<Item = SchemaId> {
         let refers = move |one: &SchemaReference| one.subject == *subject && is_meant(one.version);
-        let found = self
-            .schemas
-            .iter()
-            .filter(move |(_, schema)| schema.references.iter().any(&refers));
-        found.map(|(id, _)| *id)
+        let ids = self.referrers.of(subject.clone()).copied();
+        ids.filter(move |id| {
+            self.schema(*id)
+                .is_some_and(|schema| schema.references.iter().any(&refers))
+        })
     }
 
     /// Returns the settings that hold for a subject, or for the whole registry.
@@ -279,11 +282,17 @@ impl SchemaImage {
                 if let Some(old) = self.schemas.remove(id) {
                     self.by_guid.remove(&(old.guid, *id));
                     self.by_digest.remove(&(old.digest, *id));
+                    for reference in &old.references {
+                        self.referrers.set(reference.subject.clone(), *id, false);
+                    }
                     self.size_bytes -= old.size_bytes();
                 }
                 if let Some(content) = content {
                     self.by_guid.insert((content.guid, *id));
                     self.by_digest.insert((content.digest, *id));
+                    for reference in &content.references {
+                        self.referrers.set(reference.subject.clone(), *id, true);
+                    }
                     self.size_bytes += content.size_bytes();
                     self.schemas.insert(*id, Arc::clone(content));
                 }
@@ -301,7 +310,7 @@ impl SchemaImage {
         let versions = &mut Arc::make_mut(self.subjects.entry(name.clone()).or_default()).versions;
         if let Some(old) = versions.remove(&version) {
             self.version_count -= 1;
-            let uses = Arc::make_mut(self.uses.entry(old.id).or_default());
+            let uses = self.uses.entry(old.id).or_default();
             uses.remove(&(name.clone(), version));
             if uses.is_empty() {
                 self.uses.remove(&old.id);
@@ -310,7 +319,10 @@ impl SchemaImage {
         if let Some(entry) = entry {
             self.version_count += 1;
             versions.insert(version, entry);
-            Arc::make_mut(self.uses.entry(entry.id).or_default()).insert((name.clone(), version));
+            self.uses
+                .entry(entry.id)
+                .or_default()
+                .insert((name.clone(), version));
         }
     }
 

@@ -65,7 +65,7 @@ pub enum Entry {
 }
 
 /// The key of an [`Entry`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     User(UserName),
     Token(Digest),

@@ -1,6 +1,5 @@
 //! The security metadata after one log index.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -12,18 +11,21 @@ use super::credentials::{AccessKey, Digest, Token, User};
 use super::entry::{Entry, Key, Quota};
 use super::rule::{Operation, Resource, Rule};
 use super::rules::Rules;
+use crate::maps::{OrdMap, OrdSet, Relation, differing_keys, set_member};
 
-/// Users, credentials, rules, quotas and revoked certificates. Each kind is shared between images,
-/// so a command copies only the kinds that it changes, and each of them once.
+/// Users, credentials, rules, quotas and revoked certificates. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SecurityImage {
-    users: Arc<BTreeMap<UserName, Arc<User>>>,
-    tokens: Arc<BTreeMap<Digest, Arc<Token>>>,
-    tokens_by_user: Arc<BTreeSet<(UserName, Digest)>>,
-    access_keys: Arc<BTreeMap<AccessKeyId, Arc<AccessKey>>>,
+    users: OrdMap<UserName, Arc<User>>,
+    tokens: OrdMap<Digest, Arc<Token>>,
+    tokens_by_user: Relation<UserName, Digest>,
+    access_keys: OrdMap<AccessKeyId, Arc<AccessKey>>,
+    access_keys_by_user: Relation<UserName, AccessKeyId>,
     rules: Arc<Rules>,
-    quotas: Arc<BTreeMap<Option<UserName>, Quota>>,
-    revocations: Arc<BTreeMap<Digest, i64>>,
+    quotas: OrdMap<Option<UserName>, Quota>,
+    revocations: OrdMap<Digest, i64>,
+    /// The entries that expire, by their ends in milliseconds since 1970.
+    expiries: OrdSet<(i64, Key)>,
 }
 
 impl SecurityImage {
@@ -132,8 +134,22 @@ impl SecurityImage {
 
     /// Iterates over the digests of one user's tokens.
     pub fn tokens_of(&self, user: &UserName) -> impl Iterator<Item = &Digest> {
-        let all = (user.clone(), Digest([0; 32]))..=(user.clone(), Digest([0xff; 32]));
-        self.tokens_by_user.range(all).map(|(_, digest)| digest)
+        self.tokens_by_user.of(user.clone())
+    }
+
+    pub(crate) fn access_keys_of(&self, user: &UserName) -> impl Iterator<Item = &AccessKeyId> {
+        self.access_keys_by_user.of(user.clone())
+    }
+
+    /// Returns the tokens, access keys and revocations that have ended before `now_ms`.
+    pub(crate) fn expired(&self, now_ms: i64) -> Vec<Key> {
+        let over = self.expiries.iter().take_while(|(end_ms, _)| *end_ms < now_ms);
+        over.map(|(_, key)| key.clone()).collect()
+    }
+
+    /// Returns the users that were created, changed or deleted since `earlier`.
+    pub fn changed_users<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a UserName> {
+        differing_keys(&earlier.users, &self.users)
     }
 
     /// Iterates over the access keys by id, starting after `after`, without their secrets. Some may
@@ -218,56 +234,77 @@ impl SecurityImage {
 
     /// Adds an entry, or replaces the entry with its key.
     pub(crate) fn set(&mut self, entry: &Entry) {
+        if let Some(old) = self.get(&entry.key()) {
+            self.file(&old, false);
+        }
+        self.file(entry, true);
         match entry {
             Entry::User(name, user) => {
-                Arc::make_mut(&mut self.users).insert(name.clone(), Arc::clone(user));
+                self.users.insert(name.clone(), Arc::clone(user));
             }
             Entry::Token(digest, token) => {
-                self.remove(&Key::Token(*digest));
-                Arc::make_mut(&mut self.tokens).insert(*digest, Arc::clone(token));
-                Arc::make_mut(&mut self.tokens_by_user).insert((token.user.clone(), *digest));
+                self.tokens.insert(*digest, Arc::clone(token));
             }
             Entry::AccessKey(id, key) => {
-                Arc::make_mut(&mut self.access_keys).insert(*id, Arc::clone(key));
+                self.access_keys.insert(*id, Arc::clone(key));
             }
             Entry::Rule(rule) => Arc::make_mut(&mut self.rules).set(rule, true),
             Entry::Quota(user, quota) => {
-                Arc::make_mut(&mut self.quotas).insert(user.clone(), *quota);
+                self.quotas.insert(user.clone(), *quota);
             }
             Entry::Revocation(digest, expires_ms) => {
-                Arc::make_mut(&mut self.revocations).insert(*digest, *expires_ms);
+                self.revocations.insert(*digest, *expires_ms);
             }
         }
     }
 
+    /// Adds an entry to the indexes, or removes it from them.
+    fn file(&mut self, entry: &Entry, is_present: bool) {
+        let end_ms = match entry {
+            Entry::Token(digest, token) => {
+                self.tokens_by_user.set(token.user.clone(), *digest, is_present);
+                token.expires_ms
+            }
+            Entry::AccessKey(id, key) => {
+                self.access_keys_by_user
+                    .set(key.terms.user.clone(), *id, is_present);
+                key.terms.expires_ms
+            }
+            Entry::Revocation(_, end_ms) => *end_ms,
+            Entry::User(..) | Entry::Rule(_) | Entry::Quota(..) => return,
+        };
+        set_member(&mut self.expiries, (end_ms, entry.key()), is_present);
+    }
+
     /// Removes the entry with this key, if there is one.
     pub(crate) fn remove(&mut self, key: &Key) {
+        if let Some(old) = self.get(key) {
+            self.file(&old, false);
+        }
         match key {
             Key::User(name) => {
-                Arc::make_mut(&mut self.users).remove(name);
+                self.users.remove(name);
             }
             Key::Token(digest) => {
-                if let Some(token) = Arc::make_mut(&mut self.tokens).remove(digest) {
-                    Arc::make_mut(&mut self.tokens_by_user).remove(&(token.user.clone(), *digest));
-                }
+                self.tokens.remove(digest);
             }
             Key::AccessKey(id) => {
-                Arc::make_mut(&mut self.access_keys).remove(id);
+                self.access_keys.remove(id);
             }
             Key::Rule(rule) => Arc::make_mut(&mut self.rules).set(rule, false),
             Key::Quota(user) => {
-                Arc::make_mut(&mut self.quotas).remove(user);
+                self.quotas.remove(user);
             }
             Key::Revocation(digest) => {
-                Arc::make_mut(&mut self.revocations).remove(digest);
+                self.revocations.remove(digest);
             }
         }
     }
 }
 
 fn entries_after<'a, K: Ord, V>(
-    map: &'a BTreeMap<K, V>,
+    map: &'a OrdMap<K, V>,
     after: Option<&K>,
-) -> std::collections::btree_map::Range<'a, K, V> {
-    map.range((after.map_or(Unbounded, Excluded), Unbounded))
+) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
+    map.range::<_, K>((after.map_or(Unbounded, Excluded), Unbounded))
 }

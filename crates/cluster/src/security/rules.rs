@@ -3,7 +3,7 @@
 //! The index leads from the user to the resource type, the name and the address. There it holds the
 //! allowed and the denied operations as two bit sets.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::net::IpAddr;
 use std::ops::BitOr;
@@ -14,12 +14,13 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{AclHost, UserName};
 
 use super::rule::{Operation, PatternType, Permission, Resource, ResourceType, Rule};
+use crate::maps::{OrdMap, OrdSet};
 
 /// The set of rules. A clone shares the index of every user until that user's rules change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Rules {
-    all: BTreeSet<Arc<Rule>>,
-    by_user: Table<UserName, Arc<ByType>>,
+    all: OrdSet<Arc<Rule>>,
+    by_user: OrdMap<UserName, Arc<ByType>>,
     for_every_user: Arc<ByType>,
 }
 
@@ -223,7 +224,7 @@ impl Rules {
     /// Iterates over the rules in order, starting after `after`.
     pub(super) fn after<'a>(&'a self, after: Option<&Rule>) -> impl Iterator<Item = &'a Rule> + use<'a> {
         let from = after.map_or(Unbounded, Excluded);
-        self.all.range::<Rule, _>((from, Unbounded)).map(|rule| &**rule)
+        self.all.range::<_, Rule>((from, Unbounded)).map(|rule| &**rule)
     }
 
     /// Adds or removes a rule.
@@ -237,7 +238,13 @@ impl Rules {
             Arc::make_mut(types)[position(rule.resource_type)].set(rule, present);
         };
         match &rule.user {
-            Some(user) => update(&mut self.by_user, user.clone(), change),
+            Some(user) => {
+                let mut types = self.by_user.remove(user).unwrap_or_default();
+                change(&mut types);
+                if *types != ByType::default() {
+                    self.by_user.insert(user.clone(), types);
+                }
+            }
             None => change(&mut self.for_every_user),
         }
     }

@@ -199,7 +199,7 @@ fn deleted_topic_is_purged_after_deadline() {
 fn purged_topic_is_listed_until_removed_everywhere() {
     let (mut image, mut upkeep) = (with_topic("0"), upkeep());
     delete(&mut image);
-    let (purged_at, _) = *image.purged().first().unwrap();
+    let (purged_at, _) = *image.purged().get_min().unwrap();
     let mut purge_progress = PurgeProgress::new();
     for broker in [1, 2, 3] {
         let reported = UpkeepInput {

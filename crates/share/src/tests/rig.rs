@@ -80,7 +80,8 @@ pub(super) fn metadata(index: u64, settings: Option<QueueSettings>) -> Arc<Clust
         settings,
         extras: tidelog_cluster::queue::QueueExtras::default(),
     });
-    image.queues = Arc::new(queues.into_iter().map(|own| (queue, Arc::new(own))).collect());
+    let creation = queues.map(|own| Change::Queue(Arc::new(own)));
+    image.replay(MetadataIndex(index), creation.as_slice());
     Arc::new(image)
 }
 

@@ -166,7 +166,7 @@ impl Process {
         else {
             return;
         };
-        let gone = plan.gone(image, || self.replicas.keys().copied());
+        let gone = plan.gone(image, |range| self.replicas.range(range).map(|(id, _)| *id));
         self.delete(&gone, context);
         self.copier.set(&plan.copies, moves::rate(image), context.now);
         for id in &plan.create {

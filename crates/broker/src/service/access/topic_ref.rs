@@ -125,9 +125,8 @@ impl TopicRef {
         let found = match self {
             Self::Id(id) | Self::Named { id: Some(id), .. } => image.deleted_topic(*id),
             Self::Named { name, id: None } => {
-                let mut named = image
-                    .deleted_topics()
-                    .filter(|topic| topic.name.as_str() == &**name);
+                let parsed = name.parse::<TopicName>().into_iter();
+                let mut named = parsed.flat_map(|parsed| image.deleted_topics_named(parsed));
                 let found = named.next();
                 let others: Vec<_> = found.into_iter().chain(named.take(MAX_NAMED)).collect();
                 if others.len() > 1 {

@@ -332,8 +332,9 @@ impl LogService {
         stamp.base_sequence != Sequence::ZERO && !self.shared.replicas.remembers(target.id, stamp.id) && {
             let image = self.shared.metadata.image();
             image
-                .deleted_topics()
-                .any(|deleted| deleted.name == target.topic.name)
+                .deleted_topics_named(target.topic.name.clone())
+                .next()
+                .is_some()
         }
     }
 }

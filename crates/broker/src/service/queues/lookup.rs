@@ -53,11 +53,7 @@ impl QueueService {
         queue: QueueId,
         topic: TopicId,
     ) -> Result<bool, Refusal> {
-        if image
-            .queues
-            .values()
-            .any(|other| other.id != queue && other.has_topic(topic))
-        {
+        if image.queues_of(topic).any(|other| other.id != queue) {
             return Ok(true);
         }
         self.shared.dispatcher.brokers().has_reader(topic).await

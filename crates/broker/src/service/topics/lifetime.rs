@@ -178,8 +178,9 @@ impl TopicService {
     /// Refuses more partitions if order or deduplication relies on each key's partition.
     fn check_keys_may_move(&self, caller: &Caller, topic: &TopicImage) -> Result<(), Refusal> {
         let image = self.metadata.image();
-        let mut queues = image.queues.values();
-        let ordered = queues.find(|queue| queue.settings.ranking.orders_by_key && queue.has_topic(topic.id));
+        let ordered = image
+            .queues_of(topic.id)
+            .find(|queue| queue.settings.ranking.orders_by_key);
         let (mut harms, mut waits) = (Vec::new(), Vec::new());
         if let Some(queue) = ordered {
             harms.push(if caller.may_on_group(Operation::Describe, &queue.name) {

@@ -145,7 +145,7 @@ fn topic_is_purged_only_after_deadline() {
     let late = log.code(Command::CreateTopic(topic("t", 1, 3, &[])));
     assert_eq!(late, ErrorCode::UnknownTopicId, "its creation, sent again");
 
-    let (at, purged) = *log.image.purged().first().unwrap();
+    let (at, purged) = *log.image.purged().get_min().unwrap();
     assert_eq!(purged, topic_id(1));
     let early = MetadataIndex(at.0 - 1);
     log.apply(Command::ForgetPurged { through: early }).unwrap();

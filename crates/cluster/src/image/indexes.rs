@@ -1,0 +1,96 @@
+//! Lookups that would otherwise visit every topic or queue. Replay keeps their indexes, which are
+//! never stored.
+
+use std::sync::Arc;
+
+use tidelog_types::{PartitionRegistration, QueueId, TopicId, TopicIdPartition, TopicName};
+
+use super::{ClusterImage, TopicImage};
+use crate::maps::{OrdSet, Relation, set_member};
+use crate::queue::QueueImage;
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Indexes {
+    compacted: OrdSet<TopicId>,
+    deleted_by_name: Relation<TopicName, TopicId>,
+    restore_deadlines: OrdSet<(i64, TopicId)>,
+    purged: OrdSet<TopicId>,
+    moving: OrdSet<TopicIdPartition>,
+    queues_by_topic: Relation<TopicId, QueueId>,
+}
+
+impl Indexes {
+    /// Adds or removes a topic, without its partitions.
+    pub(super) fn file_topic(&mut self, topic: &TopicImage, is_present: bool) {
+        if let Some(deletion) = topic.deletion {
+            self.deleted_by_name.set(topic.name.clone(), topic.id, is_present);
+            set_member(
+                &mut self.restore_deadlines,
+                (deletion.purge_ms, topic.id),
+                is_present,
+            );
+        } else if topic.is_compacted() {
+            set_member(&mut self.compacted, topic.id, is_present);
+        }
+    }
+
+    /// Notes a partition's new state. `None` removes the partition.
+    pub(super) fn file_partition(&mut self, id: TopicIdPartition, state: Option<&PartitionRegistration>) {
+        let is_moving = state.is_some_and(|state| state.reassignment.is_some() || !state.removed.is_empty());
+        set_member(&mut self.moving, id, is_moving);
+    }
+
+    pub(super) fn file_purge(&mut self, topic: TopicId, is_present: bool) {
+        set_member(&mut self.purged, topic, is_present);
+    }
+
+    pub(super) fn file_queue(&mut self, queue: &QueueImage, is_present: bool) {
+        for topic in &queue.topics {
+            self.queues_by_topic.set(topic.id, queue.id, is_present);
+        }
+    }
+}
+
+impl ClusterImage {
+    /// Returns the topics that replicas compact, ordered by id.
+    pub fn compacted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.indexes.compacted.iter().filter_map(|id| self.topic(*id))
+    }
+
+    /// Returns the deleted but restorable topics that last had this name, ordered by id.
+    pub fn deleted_topics_named(&self, name: TopicName) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.indexes
+            .deleted_by_name
+            .of(name)
+            .filter_map(|id| self.deleted_topic(*id))
+    }
+
+    /// Returns the time of each deleted topic's purge, in milliseconds since 1970, earliest first.
+    pub(crate) fn restore_deadlines(&self) -> impl Iterator<Item = (i64, TopicId)> {
+        self.indexes.restore_deadlines.iter().copied()
+    }
+
+    /// True if the topic is in the purged list.
+    pub fn is_purged(&self, id: TopicId) -> bool {
+        self.indexes.purged.contains(&id)
+    }
+
+    /// Returns the partitions that are moving or still list a removed replica, including those of
+    /// deleted but restorable topics.
+    pub(crate) fn moving_partitions(
+        &self,
+    ) -> impl Iterator<Item = (TopicIdPartition, &PartitionRegistration)> {
+        self.indexes
+            .moving
+            .iter()
+            .filter_map(|id| Some((*id, self.kept_partition(*id)?)))
+    }
+
+    /// Returns the queues that read a topic, ordered by id.
+    pub fn queues_of(&self, topic: TopicId) -> impl Iterator<Item = &Arc<QueueImage>> {
+        self.indexes
+            .queues_by_topic
+            .of(topic)
+            .filter_map(|id| self.queues.get(id))
+    }
+}
