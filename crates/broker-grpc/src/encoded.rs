@@ -18,6 +18,7 @@ use futures::stream::{BoxStream, Stream, StreamExt as _};
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use prost::Message;
+pub(super) use tidelog_broker_net::guarded;
 use tonic::Status;
 
 /// Size of a message's compression flag and length.
@@ -28,18 +29,6 @@ type Messages = BoxStream<'static, Result<Bytes, Status>>;
 /// The messages of a response, on their way from the handler to the layer.
 #[derive(Clone)]
 struct Substitute(Arc<Mutex<Option<Messages>>>);
-
-/// A message and whatever accounts for its memory.
-struct Reservation<G> {
-    bytes: Bytes,
-    _guard: G,
-}
-
-impl<G> AsRef<[u8]> for Reservation<G> {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
 
 /// Encodes a message of `length` bytes with its prefix. `guard` is dropped with the bytes.
 pub(super) fn message(message: &impl Message, length: usize, guard: impl Send + 'static) -> Bytes {
@@ -53,11 +42,6 @@ pub(super) fn message(message: &impl Message, length: usize, guard: impl Send + 
 pub(super) fn put_prefix(bytes: &mut BytesMut, length: usize) {
     bytes.put_u8(0);
     bytes.put_u32(length as u32);
-}
-
-/// Returns bytes with which `guard` is dropped.
-pub(super) fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
-    Bytes::from_owner(Reservation { bytes, _guard: guard })
 }
 
 /// Returns a response that consists of `messages`, or pieces of them. `placeholder` is never sent.

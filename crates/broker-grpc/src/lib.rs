@@ -38,6 +38,7 @@ mod routes;
 mod schemas;
 mod security;
 mod serve;
+mod threads;
 mod transactions;
 
 pub use other_brokers::Peers;

@@ -37,7 +37,7 @@ use super::queues::QueuesApi;
 use super::reflection::with_reflection;
 use super::security::SecurityApi;
 use super::transactions::TransactionsApi;
-use super::{deadline, encoded, login};
+use super::{deadline, encoded, login, threads};
 use crate::schemas::SchemasApi;
 
 /// Maximum size of a health request, which needs no login, in bytes.
@@ -75,8 +75,12 @@ pub fn client_routes(
         .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
     let check = ClusterIdCheck::new(peers, services.cluster.local(), address);
     let mut routes = with_fallback(with_reflection(routes), hint, Status::unimplemented)
-        .layer(from_fn_with_state(Arc::clone(&services.metrics), timed))
         .layer(map_response(encoded::substitute))
+        .layer(from_fn_with_state(
+            services.resources.cpu.clone(),
+            threads::choose,
+        ))
+        .layer(from_fn_with_state(Arc::clone(&services.metrics), timed))
         .layer(InterceptorLayer::new(check));
     if services.logins.mode() != SecurityMode::Open {
         routes = routes.layer(from_fn_with_state(Arc::clone(&services.logins), login::require));

@@ -4,6 +4,7 @@
 
 use tidelog_broker::service::DecodeResult;
 use tidelog_broker::service::groups::{MAX_REPLICATION_WAIT, PendingCommit};
+use tidelog_broker_net::Charge;
 use tidelog_group::limits::MAX_OFFSETS_PER_COMMIT;
 use tidelog_group::{CommitFailure, OffsetToCommit};
 use tidelog_kafka::messages::offset_commit_request::OffsetCommitRequestPartition;
@@ -17,13 +18,12 @@ use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal};
 
 use crate::call::Call;
 use crate::convert::partition_index;
-use crate::frames::MemoryGuard;
 use crate::groups::{codes, group_id, instance_id, member};
 use crate::offsets::EARLIEST;
 use crate::response::{PendingResponse, immediate};
 
 /// Queues a commit at its coordinator. The returned future waits for the response.
-pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
     // Account for twice the memory, because both the request and the coordinator hold a copy of the
     // offsets.
     held.set(2 * HELD_PER_BYTE * request.size_bytes());

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use tidelog_broker::service::{Caller, Principal, client_id};
-use tidelog_broker_net::{ConnectionContext, InFlightGuard, Protocol};
+use tidelog_broker_net::{Charge, ConnectionContext, InFlightGuard, Protocol};
 use tidelog_kafka::messages::ApiKey;
 use tidelog_kafka::{ProtocolError, Request, versions};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::call::{Call, Connection, KafkaApi};
 use crate::dispatch::begin;
-use crate::frames::{Frame, Frames, MemoryGuard, ReadError};
+use crate::frames::{Frame, Frames, ReadError};
 use crate::response::{PendingResponse, Response, immediate};
 use crate::rope::Rope;
 use crate::sasl::{Reply, Sasl};
@@ -51,8 +51,8 @@ static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(0);
 /// A request in the response queue.
 struct QueuedRequest {
     pending: PendingResponse,
-    held: MemoryGuard,
-    _in_flight: InFlightGuard,
+    held: Charge,
+    in_flight: InFlightGuard,
 }
 
 /// The Kafka protocol on one listener.
@@ -119,7 +119,7 @@ impl KafkaProtocol {
             slot.send(QueuedRequest {
                 pending,
                 held,
-                _in_flight: in_flight,
+                in_flight,
             });
             if is_last {
                 shutdown.run_until_cancelled(sleep(CLOSE_DELAY)).await;
@@ -132,7 +132,7 @@ impl KafkaProtocol {
     async fn take(
         &self,
         frame: Bytes,
-        held: &mut MemoryGuard,
+        held: &mut Charge,
         client: &mut Client,
         shutdown: &CancellationToken,
     ) -> (PendingResponse, bool) {
@@ -283,15 +283,15 @@ impl KafkaProtocol {
 async fn write(mut queue: mpsc::Receiver<QueuedRequest>, mut io: impl AsyncWrite + Unpin) -> io::Result<()> {
     while let Some(QueuedRequest {
         pending,
-        mut held,
-        _in_flight,
+        held,
+        in_flight,
     }) = queue.recv().await
     {
         match pending.await {
             Response::Frame { pieces, permit } => {
                 let mut answer = Rope::new(pieces);
-                // The response counts against the memory limit until the client has read it.
-                held.set(answer.remaining());
+                drop(held);
+                let _unsent = in_flight.response(answer.remaining());
                 io.write_all_buf(&mut answer).await?;
                 io.flush().await?;
                 drop(permit);

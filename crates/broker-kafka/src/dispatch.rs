@@ -5,13 +5,13 @@ use std::time::Instant;
 
 use std::sync::atomic::Ordering;
 
+use tidelog_broker_net::Charge;
 use tidelog_kafka::apis::ServedRequest;
 use tidelog_kafka::messages::ApiKey;
 use tidelog_kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use tidelog_kafka::{HELD_PER_BYTE, ProtocolError, Request, versions};
 
 use crate::call::Call;
-use crate::frames::MemoryGuard;
 use crate::response::{PendingResponse, immediate, run_to_completion};
 use crate::{
     acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups, members,
@@ -22,20 +22,52 @@ use crate::{
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
 /// Sarama retries 50 times.
 const SARAMA: &str = "sarama";
+/// A larger request may name thousands of partitions.
+const MAX_QUICK_BYTES: usize = 16 * 1024;
 
 /// Starts the work that must happen as soon as a request arrives, and returns a future for the
 /// remaining work. Sets `held` to the amount of memory that the future uses.
-pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
     let (api, name, began) = (Arc::clone(&call.api), call.info.api.name, Instant::now());
+    let long = (!is_quick(&request)).then(|| call.caller.party());
     let pending = route(call, request, held).await;
     Box::pin(async move {
-        let response = pending.await;
+        let response = match long {
+            Some(party) => api.resources.cpu.run(&party, pending).await,
+            None => pending.await,
+        };
         api.metrics.durations.request("kafka", name, began.elapsed());
         response
     })
 }
 
-async fn route(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+/// True if a request stays on the async workers, because every message waits for it. All others run
+/// on the threads for long work.
+fn is_quick(request: &Request) -> bool {
+    match request.info.api.key {
+        // The first two hand over their long work themselves. A member's requests must have ended
+        // when its connection has.
+        ApiKey::Produce
+        | ApiKey::OffsetCommit
+        | ApiKey::JoinGroup
+        | ApiKey::SyncGroup
+        | ApiKey::Heartbeat
+        | ApiKey::ConsumerGroupHeartbeat => true,
+        ApiKey::ApiVersions
+        | ApiKey::Fetch
+        | ApiKey::LeaveGroup
+        | ApiKey::ShareGroupHeartbeat
+        | ApiKey::ShareFetch
+        | ApiKey::ShareAcknowledge
+        | ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::TxnOffsetCommit
+        | ApiKey::EndTxn => request.size_bytes() < MAX_QUICK_BYTES,
+        _ => false,
+    }
+}
+
+async fn route(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
     match call.info.api.key {
         ApiKey::Produce => return produce::begin(call, request, held).await,
         ApiKey::OffsetCommit => return commits::begin(call, request, held).await,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use thiserror::Error;
-use tidelog_broker_net::{InFlightGuard, Usage};
+use tidelog_broker_net::{Charge, InFlightGuard, Memory, Usage};
 use tidelog_kafka::ProtocolError;
 use tidelog_kafka::request::{HEAD_BYTES, frame_bytes};
 use tokio::io::{AsyncRead, AsyncReadExt, BufReader};
@@ -42,28 +42,8 @@ pub(crate) enum ReadError {
 pub(crate) struct Frame {
     /// The frame without its length prefix.
     pub(crate) bytes: Bytes,
-    pub(crate) held: MemoryGuard,
+    pub(crate) held: Charge,
     pub(crate) in_flight: InFlightGuard,
-}
-
-/// Accounts for the memory of one request until it is dropped.
-pub(crate) struct MemoryGuard {
-    usage: Arc<Usage>,
-    bytes: usize,
-}
-
-impl MemoryGuard {
-    /// Sets the amount of memory that the request uses, in bytes.
-    pub(crate) fn set(&mut self, bytes: usize) {
-        self.usage.unfinished(self.bytes, bytes);
-        self.bytes = bytes;
-    }
-}
-
-impl Drop for MemoryGuard {
-    fn drop(&mut self) {
-        self.set(0);
-    }
 }
 
 /// Reader of request frames.
@@ -126,10 +106,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// Reads a frame of `length` bytes, of which `start` has been read.
     async fn body(&mut self, length: usize, start: &[u8]) -> Result<Frame, ReadError> {
         let in_flight = self.usage.request();
-        let mut held = MemoryGuard {
-            usage: Arc::clone(&self.usage),
-            bytes: 0,
-        };
+        let mut held = self.usage.charge(Memory::Requests, 0);
         let mut frame = Vec::with_capacity(length.min(INITIAL_CAPACITY));
         frame.extend_from_slice(start);
         while frame.len() < length {

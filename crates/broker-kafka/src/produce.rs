@@ -13,6 +13,7 @@ use tidelog_broker::service::log::producer_ids::UNSET_ID;
 use tidelog_broker::service::log::{Acks, AppendInfo};
 use tidelog_broker::service::transactions::MAX_WAIT;
 use tidelog_broker::service::{DecodeResult, TopicRef};
+use tidelog_broker_net::Charge;
 use tidelog_kafka::Request;
 use tidelog_kafka::errors::is_new_dialect;
 use tidelog_kafka::messages::init_producer_id_request::InitProducerIdRequest;
@@ -28,7 +29,6 @@ use tidelog_types::{ErrorCode, ProducerIdentity, Refusal, TransactionalId};
 use crate::call::Call;
 use crate::cluster::{as_final, node_id, nodes};
 use crate::convert::{millis, partition_index};
-use crate::frames::MemoryGuard;
 use crate::overtaking::SentBatch;
 use crate::response::{PendingResponse, Response, immediate};
 use crate::retry::retry_until_ready;
@@ -41,7 +41,7 @@ type TopicKeys = Vec<(TopicName, Vec<i32>)>;
 
 /// Appends a request's batches, and returns a future that waits for their acknowledgement. Sets
 /// `held` to the amount of memory that the future uses, not counting the appended records.
-pub(crate) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
+pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
     let frame_bytes = request.size_bytes();
     let message = match call.read::<ProduceRequest>(request) {
         Ok(message) => message,

@@ -329,8 +329,8 @@ impl Sasl {
     }
 
     fn set(&self, login: Login) {
+        self.usage.logged_in(&login);
         self.login.send_replace(Some(Arc::new(login)));
-        self.usage.logged_in();
     }
 
     fn attempt(&self) -> Attempt<'_> {

@@ -1,12 +1,10 @@
-//! Reads an HTTP request's body within limits of size, time and memory.
+//! Reads an HTTP request's body within limits of size and time.
 
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use futures::StreamExt;
 use tokio::time::timeout;
-
-use crate::usage::Usage;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -19,39 +17,25 @@ pub enum BodyError {
     Incomplete,
 }
 
-/// Counts a request's bytes against the memory for unfinished requests, until it is dropped.
-pub struct Charge<'a> {
-    usage: &'a Usage,
-    bytes: usize,
-}
-
-impl Drop for Charge<'_> {
-    fn drop(&mut self) {
-        self.usage.unfinished(self.bytes, 0);
-    }
-}
-
-pub async fn read(body: Body, usage: &Usage, max_bytes: usize) -> Result<(Vec<u8>, Charge<'_>), BodyError> {
+pub async fn read(body: Body, max_bytes: usize) -> Result<Vec<u8>, BodyError> {
     let check_size = |bytes| {
         (bytes <= max_bytes)
             .then_some(())
             .ok_or(BodyError::TooLarge(max_bytes))
     };
     check_size(body.size_hint().lower() as usize)?;
-    let (mut bytes, mut charge) = (Vec::new(), Charge { usage, bytes: 0 });
+    let mut bytes = Vec::new();
     let reading = async {
         let mut chunks = body.into_data_stream();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| BodyError::Incomplete)?;
             check_size(bytes.len() + chunk.len())?;
             bytes.extend_from_slice(&chunk);
-            usage.unfinished(charge.bytes, bytes.len());
-            charge.bytes = bytes.len();
         }
         Ok(())
     };
     timeout(TIMEOUT, reading)
         .await
         .map_err(|_| BodyError::Incomplete)??;
-    Ok((bytes, charge))
+    Ok(bytes)
 }

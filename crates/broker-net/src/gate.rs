@@ -1,18 +1,20 @@
-//! Admission control for one or more listeners. Applies the rules of [`super::admission`], counts
-//! refused connections, and logs them at a limited rate.
+//! Admission control for one or more listeners. Applies the rules of [`super::admission`] and
+//! [`super::memory`], counts refused connections, and logs them at a limited rate.
 
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tidelog_broker::metrics::ConnectionCounts;
+use tidelog_fair::{Full as NoRoom, Party, Reading, Resources};
 use tokio::sync::oneshot;
 
 use super::admission::{Admission, Caps, ConnectionId, Full};
 use super::log_limiter::LogLimiter;
+use super::memory::{self, Holding, Memory, MemoryCaps, Tally};
 
 /// Held by an evicted connection until its socket is closed.
 pub(super) type CloseGuard = oneshot::Sender<()>;
@@ -20,15 +22,33 @@ pub(super) type CloseGuard = oneshot::Sender<()>;
 /// Admits connections to listeners that share their caps.
 pub struct Gate {
     inner: Mutex<Inner>,
-    /// Total size of all incomplete messages, in bytes.
-    unfinished: AtomicUsize,
-    max_unfinished: usize,
+    memory_caps: MemoryCaps,
+    /// The bytes of all connections, also of those that are closing.
+    used: Tally,
+    /// The number of connections that were closed for memory.
+    shed: Tally,
     log_limiter: LogLimiter,
 }
 
 struct Inner {
     admission: Admission,
     open: HashMap<ConnectionId, OpenConnection>,
+}
+
+impl Inner {
+    fn holdings(&self, memory: Memory) -> Vec<Holding<ConnectionId>> {
+        let holders = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.load.bytes.get(memory) > 0);
+        let holdings = holders.map(|(&connection, OpenConnection { load, .. })| Holding {
+            connection,
+            party: load.party.lock().clone(),
+            is_stranger: load.awaits_login.load(Ordering::Acquire),
+            bytes: load.bytes.get(memory),
+        });
+        holdings.collect()
+    }
 }
 
 struct OpenConnection {
@@ -39,10 +59,12 @@ struct OpenConnection {
 }
 
 /// Counters of a connection's work in progress.
-#[derive(Default)]
 pub(super) struct ConnectionLoad {
-    /// Total size of the connection's partially received messages, in bytes.
-    unfinished: AtomicUsize,
+    bytes: Tally,
+    /// The user who has logged in last, or else the connection itself.
+    pub(super) party: Mutex<Party>,
+    /// While it is true, the connection is the first to be evicted, like one without a request.
+    pub(super) awaits_login: AtomicBool,
     /// Number of requests in flight on the connection.
     pub(super) in_flight: AtomicUsize,
 }
@@ -75,17 +97,32 @@ impl Reason {
 }
 
 impl Gate {
-    /// Creates a gate. Incomplete messages may take `max_unfinished` bytes in total.
-    pub fn new(caps: Caps, max_unfinished: usize) -> Arc<Self> {
+    pub fn new(caps: Caps, memory_caps: MemoryCaps) -> Arc<Self> {
         Arc::new(Self {
-            unfinished: AtomicUsize::new(0),
-            max_unfinished,
+            memory_caps,
+            used: Tally::default(),
+            shed: Tally::default(),
             log_limiter: LogLimiter::default(),
             inner: Mutex::new(Inner {
                 admission: Admission::new(caps),
                 open: HashMap::new(),
             }),
         })
+    }
+
+    /// Shows the use of this gate's memory among a broker's shared limits.
+    pub fn report_to(self: &Arc<Self>, resources: &Resources) {
+        for memory in [Memory::Requests, Memory::Responses] {
+            let gate = Arc::clone(self);
+            resources.report(move || {
+                let holdings = gate.inner.lock().holdings(memory);
+                Some(Reading {
+                    limit: gate.memory_caps.limit(memory),
+                    holders: holdings.into_iter().map(|one| (one.party, one.bytes)).collect(),
+                    shortages: gate.shed.get(memory) as u64,
+                })
+            });
+        }
     }
 
     /// Admits or refuses a connection. If another connection is evicted to make room, waits until
@@ -95,7 +132,12 @@ impl Gate {
         remote: SocketAddr,
         counts: &ConnectionCounts,
     ) -> Option<(Slot, oneshot::Receiver<CloseGuard>)> {
-        let load = Arc::new(ConnectionLoad::default());
+        let load = Arc::new(ConnectionLoad {
+            bytes: Tally::default(),
+            party: Mutex::new(Party::Connection(remote)),
+            awaits_login: AtomicBool::new(false),
+            in_flight: AtomicUsize::new(0),
+        });
         let (admitted, evict, other) = {
             let mut guard = self.inner.lock();
             let inner = &mut *guard;
@@ -137,28 +179,32 @@ impl Gate {
         Some((slot, evict))
     }
 
-    /// If incomplete messages exceed their total limit, closes the connection that holds the most
-    /// bytes. Connections that are already closing do not count.
-    fn shed_largest(&self) {
-        let held = |open: &OpenConnection| open.load.unfinished.load(Ordering::Relaxed);
-        let mut inner = self.inner.lock();
-        if inner.open.values().map(held).sum::<usize>() <= self.max_unfinished {
-            return;
-        }
-        let largest = inner.open.iter().max_by_key(|(_, open)| held(open));
-        let Some(open) = largest.map(|(&id, _)| id).and_then(|id| inner.open.remove(&id)) else {
-            return;
-        };
+    /// Closes one connection if those that are not yet closing exceed the limit.
+    fn shed_largest(&self, memory: Memory) -> Option<()> {
+        let (limit, mut inner) = (self.memory_caps.limit(memory), self.inner.lock());
+        let used: usize = inner.open.values().map(|open| open.load.bytes.get(memory)).sum();
+        let holdings = (used > limit.capacity).then(|| inner.holdings(memory))?;
+        let (largest, held) = memory::largest(&holdings)?;
+        let open = inner.open.remove(&largest.connection)?;
         drop(inner);
-        open.counts.refused("unfinished_requests");
-        tracing::warn!(
-            listener = open.counts.listener(),
-            bytes = held(&open),
-            "closed the connection with the most buffered data, because half-received requests use too \
-             much memory; if this repeats, look for slow or stalled clients"
-        );
-        let (gone, _) = oneshot::channel();
-        let _ = open.evict.send(gone);
+        let _ = open.evict.send(oneshot::channel().0);
+        open.counts.refused(memory.reason());
+        self.shed.change(memory, 0, 1);
+        if let Some(others) = self.log_limiter.due() {
+            let no_room = NoRoom {
+                limit,
+                party: largest.party.clone(),
+                largest: (largest.party.clone(), held),
+            };
+            tracing::warn!(
+                listener = open.counts.listener(),
+                bytes = largest.bytes,
+                others,
+                "closed a connection, because {no_room}. If this repeats, look for stalled clients, or \
+                 for clients with many requests in flight"
+            );
+        }
+        Some(())
     }
 
     /// Counts a failed `accept`, and logs it at the same limited rate as refusals.
@@ -202,15 +248,19 @@ impl Slot {
         self.gate.inner.lock().admission.requested(self.id);
     }
 
-    /// Records that one of the connection's incomplete messages changed size, in bytes.
-    pub(super) fn unfinished(&self, before: usize, now: usize) {
-        for count in [&self.load.unfinished, &self.gate.unfinished] {
-            // For a decrease, the addition wraps around to the correct value.
-            count.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
+    /// Records that one of the connection's messages changed size, in bytes.
+    pub(super) fn change(&self, memory: Memory, before: usize, now: usize) {
+        let gate = &self.gate;
+        self.load.bytes.change(memory, before, now);
+        gate.used.change(memory, before, now);
+        if now > before && gate.used.get(memory) > gate.memory_caps.limit(memory).capacity {
+            while gate.shed_largest(memory).is_some() {}
         }
-        if now > before && self.gate.unfinished.load(Ordering::Relaxed) > self.gate.max_unfinished {
-            self.gate.shed_largest();
-        }
+    }
+
+    /// True if more than half of the memory for requests is in use.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.gate.used.get(Memory::Requests) > self.gate.memory_caps.requests / 2
     }
 
     /// Releases the slot after the connection's socket is closed.

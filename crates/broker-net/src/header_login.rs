@@ -98,7 +98,7 @@ pub async fn session(
         },
     };
     let session = Session::start(logins, login, header);
-    connection.usage.logged_in();
+    connection.usage.logged_in(&session.login);
     connection.state.lock().insert(Arc::clone(&session));
     Ok(Some(session))
 }

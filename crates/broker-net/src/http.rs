@@ -28,9 +28,12 @@ use super::connection::{ConnectionContext, Protocol};
 use super::encryption::Origin;
 use super::http2;
 use super::inbound::inbound;
+use super::long_calls::LongCalls;
+use super::memory::Memory;
 use super::only_grpc;
 use super::received::MeteredBody;
-use super::usage::{ResponseBody, Usage};
+use super::sent::ResponseBody;
+use super::usage::Usage;
 
 /// Maximum number of concurrent requests per gRPC connection.
 const MAX_STREAMS: u32 = 4096;
@@ -54,13 +57,28 @@ const FRAME_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 /// data of a request. The limit on the overhead of small frames follows from the connection window.
 const HTTP_STREAM_WINDOW_BYTES: u32 = 32 * 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+/// The stream window of a gRPC connection that opens while requests have little memory left. So a
+/// producer that was closed for its unread data returns with less of it, and gets back-pressure.
+const CROWDED_STREAM_WINDOW_BYTES: u32 = 512 * 1024;
 
 /// A request's connection. Every request carries it as an extension.
 pub struct HttpConnection {
     pub origin: Arc<Origin>,
     pub usage: Arc<Usage>,
+    pub long_calls: LongCalls,
     /// Values that the routes keep from one request to the next.
     pub state: Mutex<Extensions>,
+}
+
+impl HttpConnection {
+    /// Returns the connection of a request that a listener has received.
+    pub fn of(extensions: &Extensions) -> Arc<Self> {
+        Arc::clone(
+            extensions
+                .get()
+                .expect("the listener gives each request its connection"),
+        )
+    }
 }
 
 /// One listener's HTTP server and routes.
@@ -103,6 +121,7 @@ impl Http {
             connection: Arc::new(HttpConnection {
                 origin,
                 usage: Arc::clone(&usage),
+                long_calls: LongCalls::default(),
                 state: Mutex::default(),
             }),
             routes: self.routes.clone(),
@@ -114,14 +133,18 @@ impl Http {
                 let answer = |request: Request<RecvStream>| {
                     let (mut request, stream) = split_body(request);
                     request.extensions_mut().insert(ends.clone());
-                    let (body, ahead) = inbound(stream);
+                    let (body, ahead) = inbound(stream, Some(handler.usage.charge(Memory::Requests, 0)));
                     (
                         handler.answer(request.map(|()| SplitPrefixBody::new(body))),
                         ahead,
                     )
                 };
+                let mut server = server.clone();
+                if handler.usage.slot().is_crowded() {
+                    server.initial_window_size(CROWDED_STREAM_WINDOW_BYTES);
+                }
                 let served = http2::serve(
-                    server,
+                    &server,
                     io,
                     *keep_alive,
                     &shutdown,
@@ -179,16 +202,15 @@ impl Handler {
             request.extensions_mut().insert(CertifiedBroker(*id));
         }
         request.extensions_mut().insert(Arc::clone(&self.connection));
-        let request =
-            request.map(|body| MeteredBody::new(body, Arc::clone(&self.usage), self.message_timeout));
+        let (request, body) = split_body(request);
+        let (body, charge) = MeteredBody::new(body, &self.usage, self.message_timeout);
+        let request = request.map(|()| body);
         let mut routes = self.routes.clone();
         async move {
             poll_fn(|context| Service::<Request<MeteredBody<B>>>::poll_ready(&mut routes, context)).await?;
             let answer = routes.call(request).await?;
-            Ok(answer.map(|body| ResponseBody {
-                body,
-                _in_flight: in_flight,
-            }))
+            drop(charge);
+            Ok(answer.map(|body| ResponseBody::new(body, in_flight)))
         }
     }
 }

@@ -207,7 +207,7 @@ mod tests {
         tokio::spawn(async move {
             let handle = |request: Request<RecvStream>| {
                 let is_slow = request.uri().path() == "/slow";
-                let (mut body, ahead) = inbound(request.into_body());
+                let (mut body, ahead) = inbound(request.into_body(), None);
                 let resume = Arc::clone(&resume);
                 let pending = async move {
                     let mut received = 0;

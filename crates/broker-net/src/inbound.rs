@@ -20,6 +20,8 @@ use h2::{FlowControl, Reason, RecvStream};
 use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 
+use super::usage::Charge;
+
 /// Size up to which frames are copied into a shared chunk, in bytes. An uncopied frame would keep
 /// its whole read buffer alive.
 const SMALL_BYTES: usize = 4 * 1024;
@@ -32,6 +34,8 @@ struct BodyBuffer {
     pieces: VecDeque<Bytes>,
     /// Small frames coalesced so far. Their data comes after the last chunk in `pieces`.
     small: BytesMut,
+    /// Counts the data in `pieces` and `small`.
+    charge: Option<Charge>,
     /// The body's final result, set once the last frame has been received.
     end: Option<Result<(), h2::Error>>,
     handler: Option<Waker>,
@@ -42,6 +46,9 @@ struct BodyBuffer {
 
 impl BodyBuffer {
     fn put(&mut self, data: Bytes) {
+        if let Some(charge) = &mut self.charge {
+            charge.add(data.len());
+        }
         if data.len() <= SMALL_BYTES {
             self.small.extend_from_slice(&data);
             if self.small.len() < PIECE_BYTES {
@@ -58,7 +65,11 @@ impl BodyBuffer {
 
     fn take(&mut self) -> Option<Bytes> {
         let piece = self.pieces.pop_front();
-        piece.or_else(|| (!self.small.is_empty()).then(|| self.small.split().freeze()))
+        let piece = piece.or_else(|| (!self.small.is_empty()).then(|| self.small.split().freeze()))?;
+        if let Some(charge) = &mut self.charge {
+            charge.subtract(piece.len());
+        }
+        Some(piece)
     }
 
     fn is_empty(&self) -> bool {
@@ -74,8 +85,14 @@ pub(super) struct Inbound {
 
 /// Returns a request's body and its read-ahead future. The future must be polled until the response
 /// is sent.
-pub(super) fn inbound(mut stream: RecvStream) -> (Inbound, impl Future<Output = ()> + Send) {
-    let buffer = Arc::new(Mutex::new(BodyBuffer::default()));
+pub(super) fn inbound(
+    mut stream: RecvStream,
+    charge: Option<Charge>,
+) -> (Inbound, impl Future<Output = ()> + Send) {
+    let buffer = Arc::new(Mutex::new(BodyBuffer {
+        charge,
+        ..BodyBuffer::default()
+    }));
     let body = Inbound {
         buffer: Arc::clone(&buffer),
         window: stream.flow_control().clone(),

@@ -10,8 +10,9 @@
 //!   [`handshake_rate`] paces the handshakes.
 //! - [`sniff`] inspects a connection's first bytes, and responds to clients that connected to the
 //!   wrong listener.
-//! - [`received`] counts the bytes of incomplete messages. [`usage`] records a connection's
-//!   activity for the deadlines.
+//! - [`usage`] records a connection's activity for the deadlines, and its [`memory`]. [`received`]
+//!   and [`sent`] charge every request and response over gRPC and HTTP. [`long_calls`] runs their
+//!   handlers on the threads for long work.
 //! - A [`Protocol`] serves requests. [`http`] implements HTTP/1 and HTTP/2, with limits on windows,
 //!   frames, headers and resets. [`http2`] and [`inbound`] serve gRPC, and apply backpressure to
 //!   senders that outpace the broker. [`grpc_fallback`] handles gRPC clients that connect to a
@@ -32,8 +33,11 @@ mod http2;
 mod inbound;
 mod listener;
 mod log_limiter;
+mod long_calls;
+mod memory;
 mod only_grpc;
 mod received;
+mod sent;
 pub mod sniff;
 mod usage;
 
@@ -43,4 +47,7 @@ pub use gate::Gate;
 pub use handshake_rate::HandshakeRate;
 pub use listener::Listener;
 pub use log_limiter::LogLimiter;
-pub use usage::{InFlightGuard, Usage};
+pub use long_calls::LongCalls;
+pub use memory::{Memory, MemoryCaps};
+pub use sent::guarded;
+pub use usage::{Charge, InFlightGuard, Usage};

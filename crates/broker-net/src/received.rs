@@ -1,34 +1,37 @@
-//! Accounting for partially received messages.
+//! Charges the requests that handlers have read.
 //!
-//! A gRPC message is buffered until its last byte arrives, and may be as large as a produce
-//! request. A client could exhaust memory by starting thousands of messages on one connection and
-//! finishing none. So the bytes of all incomplete messages are counted. If the total is too high,
-//! the connection with the most such bytes is closed ([`super::Gate`]).
+//! All that a call reads before its response begins stays charged until then, because the handler
+//! holds it in some form. After that, a stream is charged for its incomplete message: a client
+//! could otherwise start thousands of messages on one connection and finish none.
 //!
 //! An incomplete message also times out. Otherwise a client could keep the total near its limit
 //! forever, so that legitimate senders of large messages would be disconnected.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::BoxError;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 use tidelog_proto::framing::MessageScanner;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
-use super::usage::Usage;
+use super::memory::Memory;
+use super::usage::{Charge, Usage};
 
 /// A request body that tracks how many bytes of a partially received gRPC message are buffered.
 pub(super) struct MeteredBody<B> {
     body: B,
     messages: MessageScanner,
-    /// Bytes of the incomplete message that were last reported to `usage`.
+    /// Bytes of the incomplete message.
     unfinished: usize,
-    usage: Arc<Usage>,
+    /// The call's charge, until its response begins.
+    call: Weak<Mutex<Charge>>,
+    message: Charge,
     /// Time allowed for the rest of a message.
     timeout: Duration,
     /// Position of the incomplete message in the stream, and the deadline by which the message must
@@ -37,15 +40,19 @@ pub(super) struct MeteredBody<B> {
 }
 
 impl<B> MeteredBody<B> {
-    pub(super) fn new(body: B, usage: Arc<Usage>, timeout: Duration) -> Self {
-        Self {
+    /// Also returns the call's charge, which is to be dropped when the response begins.
+    pub(super) fn new(body: B, usage: &Arc<Usage>, timeout: Duration) -> (Self, Arc<Mutex<Charge>>) {
+        let call = Arc::new(Mutex::new(usage.charge(Memory::Requests, 0)));
+        let metered = Self {
             body,
             messages: MessageScanner::default(),
             unfinished: 0,
-            usage,
+            call: Arc::downgrade(&call),
+            message: usage.charge(Memory::Requests, 0),
             timeout,
             deadline: None,
-        }
+        };
+        (metered, call)
     }
 
     /// Becomes ready with an error when the incomplete message times out.
@@ -67,17 +74,12 @@ impl<B> MeteredBody<B> {
         )))
     }
 
-    fn count(&mut self, unfinished: usize) {
-        if unfinished != self.unfinished {
-            self.usage.unfinished(self.unfinished, unfinished);
-            self.unfinished = unfinished;
+    fn count(&mut self, data: &[u8]) {
+        self.unfinished = self.messages.take(data);
+        match self.call.upgrade() {
+            Some(call) => call.lock().add(data.len()),
+            None => self.message.set(self.unfinished),
         }
-    }
-}
-
-impl<B> Drop for MeteredBody<B> {
-    fn drop(&mut self) {
-        self.count(0);
     }
 }
 
@@ -96,6 +98,7 @@ where
             Poll::Ready(frame) => frame,
             Poll::Pending if self.unfinished == 0 => return Poll::Pending,
             Poll::Pending => {
+                self.count(&[]);
                 let late = ready!(self.poll_late(context));
                 return Poll::Ready(Some(Err(late.into())));
             }
@@ -103,8 +106,7 @@ where
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
         {
-            let unfinished = self.messages.take(data);
-            self.count(unfinished);
+            self.count(data);
         }
         Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }

@@ -1,28 +1,27 @@
-//! Tracks a connection's activity, which its timeouts depend on. This costs two atomic updates per
-//! request.
+//! Tracks a connection's activity, which its timeouts depend on, and its memory.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
-use bytes::Bytes;
-use hyper::body::{Frame, SizeHint};
+use tidelog_broker::service::login::Login;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::deadlines::Activity;
 use super::gate::Slot;
+use super::memory::Memory;
+
+/// The memory that a call takes beside its messages, in bytes.
+pub(super) const CALL_BYTES: usize = 12 * 1024;
+/// The calls of each connection that the limit on connections already accounts for.
+const FREE_CALLS: usize = 64;
 
 /// The request activity of one connection.
 pub struct Usage {
     since: Instant,
     slot: Slot,
     requested: AtomicBool,
-    /// Until it is false, the connection is the first to be evicted, like one without a request.
-    awaits_login: AtomicBool,
     login: Notify,
     /// Last time a request started or ended, in milliseconds since the connection was accepted.
     changed_ms: AtomicU64,
@@ -30,11 +29,11 @@ pub struct Usage {
 
 impl Usage {
     pub(super) fn new(slot: Slot, needs_login: bool) -> Arc<Self> {
+        slot.load.awaits_login.store(needs_login, Ordering::Release);
         Arc::new(Self {
             since: Instant::now(),
             slot,
             requested: AtomicBool::new(false),
-            awaits_login: AtomicBool::new(needs_login),
             login: Notify::new(),
             changed_ms: AtomicU64::new(0),
         })
@@ -54,7 +53,7 @@ impl Usage {
     pub(super) fn activity(&self, shutdown_at: Option<Duration>) -> Activity {
         Activity {
             requested: self.requested.load(Ordering::Acquire),
-            awaits_login: self.awaits_login.load(Ordering::Acquire),
+            awaits_login: self.slot.load.awaits_login.load(Ordering::Acquire),
             in_flight: self.in_flight().load(Ordering::Acquire),
             changed: Duration::from_millis(self.changed_ms.load(Ordering::Acquire)),
             shutdown_at,
@@ -63,26 +62,30 @@ impl Usage {
 
     /// Records a new request. It counts as in flight until the returned guard is dropped.
     pub fn request(self: &Arc<Self>) -> InFlightGuard {
-        self.in_flight().fetch_add(1, Ordering::AcqRel);
+        let earlier = self.in_flight().fetch_add(1, Ordering::AcqRel);
         self.changed();
         if !self.requested.load(Ordering::Acquire)
             && !self.requested.swap(true, Ordering::AcqRel)
-            && !self.awaits_login.load(Ordering::Acquire)
+            && !self.slot.load.awaits_login.load(Ordering::Acquire)
         {
             self.slot.requested();
         }
-        InFlightGuard(Arc::clone(self))
+        InFlightGuard(self.charge(
+            Memory::Requests,
+            if earlier < FREE_CALLS { 0 } else { CALL_BYTES },
+        ))
     }
 
     /// Returns the number of requests in flight, if the client must log in and has not done so.
     pub fn in_flight_before_login(&self) -> Option<usize> {
-        let awaits_login = self.awaits_login.load(Ordering::Acquire);
+        let awaits_login = self.slot.load.awaits_login.load(Ordering::Acquire);
         awaits_login.then(|| self.in_flight().load(Ordering::Acquire))
     }
 
-    /// Records that the client has logged in.
-    pub fn logged_in(&self) {
-        if self.awaits_login.swap(false, Ordering::AcqRel) {
+    /// Records that the client has logged in. Its user answers for the connection's memory.
+    pub fn logged_in(&self, login: &Login) {
+        *self.slot.load.party.lock() = login.principal().party(None);
+        if self.slot.load.awaits_login.swap(false, Ordering::AcqRel) {
             self.slot.requested();
             self.login.notify_one();
         }
@@ -90,14 +93,20 @@ impl Usage {
 
     /// Waits until the client has logged in, if it must. Only one task may wait.
     pub(super) async fn admitted(&self) {
-        if self.awaits_login.load(Ordering::Acquire) {
+        if self.slot.load.awaits_login.load(Ordering::Acquire) {
             self.login.notified().await;
         }
     }
 
-    /// Records that a request's incomplete message changed size, in bytes.
-    pub fn unfinished(&self, before: usize, now: usize) {
-        self.slot.unfinished(before, now);
+    /// Counts bytes as this connection's memory, until the charge is dropped.
+    pub fn charge(self: &Arc<Self>, memory: Memory, bytes: usize) -> Charge {
+        let mut charge = Charge {
+            usage: Arc::clone(self),
+            memory,
+            bytes: 0,
+        };
+        charge.set(bytes);
+        charge
     }
 
     /// Returns the counter of requests in flight.
@@ -111,38 +120,49 @@ impl Usage {
     }
 }
 
+/// Memory that counts against a connection's party.
+pub struct Charge {
+    usage: Arc<Usage>,
+    memory: Memory,
+    bytes: usize,
+}
+
+impl Charge {
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.set(self.bytes + bytes);
+    }
+
+    pub(super) fn subtract(&mut self, bytes: usize) {
+        self.set(self.bytes - bytes);
+    }
+
+    pub fn set(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            self.usage.slot.change(self.memory, self.bytes, bytes);
+            self.bytes = bytes;
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
 /// Guard that counts a request as in flight.
-pub struct InFlightGuard(Arc<Usage>);
+pub struct InFlightGuard(Charge);
+
+impl InFlightGuard {
+    /// Counts the request's response, or a piece of it, until the charge is dropped.
+    pub fn response(&self, bytes: usize) -> Charge {
+        self.0.usage.charge(Memory::Responses, bytes)
+    }
+}
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.0.changed();
-        self.0.in_flight().fetch_sub(1, Ordering::AcqRel);
-    }
-}
-
-/// A response body that keeps its request in flight until it has been sent.
-pub(super) struct ResponseBody {
-    pub(super) body: Body,
-    pub(super) _in_flight: InFlightGuard,
-}
-
-impl hyper::body::Body for ResponseBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.0.usage.changed();
+        self.0.usage.in_flight().fetch_sub(1, Ordering::AcqRel);
     }
 }

@@ -1,6 +1,7 @@
 //! Serves one HTTP request, from its head to its response.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::Router;
 use axum::body::Body;
@@ -27,6 +28,8 @@ use crate::{output, settings};
 
 /// The listener's name in metrics and logs.
 pub const LISTENER: &str = "registry";
+/// The name in metrics of a call that was refused before it was known.
+const UNKNOWN: &str = "unknown";
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// A schema of 1 MiB, with its escapes or in base64, and its references and metadata.
 const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
@@ -60,13 +63,26 @@ pub fn routes(services: &Services, hint: &Arc<ListenerHint>, check_host: HostChe
 }
 
 impl FrontEnd {
-    async fn serve(&self, request: Request) -> Response {
+    async fn serve(self: Arc<Self>, request: Request) -> Response {
         let (head, body) = request.into_parts();
         if text_of(&head, &header::CONTENT_TYPE).starts_with("application/grpc") {
             return not_for_clients(self.hint.sentence()).into_http();
         }
-        let (mut name, began) = ("unknown", std::time::Instant::now());
-        let result = self.answer(&head, body, &mut name).await;
+        let (connection, began) = (HttpConnection::of(&head.extensions), Instant::now());
+        let caller = match self.admit(&head, &connection).await {
+            Ok(caller) => caller,
+            Err(error) => return self.respond(UNKNOWN, began, Err(error)),
+        };
+        let (cpu, party) = (self.services.resources.cpu.clone(), caller.party());
+        let call = Box::pin(async move {
+            let mut name = UNKNOWN;
+            let result = self.answer(&caller, &head, body, &mut name).await;
+            self.respond(name, began, result)
+        });
+        connection.long_calls.run(&cpu, &party, call).await
+    }
+
+    fn respond(&self, name: &'static str, began: Instant, result: Result<Body, Error>) -> Response {
         let outcome = result
             .as_ref()
             .map_or_else(|error| error.code.to_string(), |_| "ok".to_owned());
@@ -98,8 +114,8 @@ impl FrontEnd {
         response.expect("the status and the headers are valid constants")
     }
 
-    /// Sets `name` as soon as the call is known. The body is read only after the login.
-    async fn answer(&self, head: &Parts, body: Body, name: &mut &'static str) -> Result<Body, Error> {
+    /// Identifies the caller, before its body is read.
+    async fn admit(&self, head: &Parts, connection: &HttpConnection) -> Result<Caller, Error> {
         (self.check_host)(head)
             .map_err(|(status, text)| Error::new(status.as_u16().into(), text.trim_end()))?;
         // Any web page can post, and a broker without logins would serve it.
@@ -109,24 +125,32 @@ impl FrontEnd {
                 "requests from web pages are not served; send this one without the header Origin",
             ));
         }
-        let connection = head.extensions.get::<Arc<HttpConnection>>();
-        let connection = connection.expect("the listener gives each request its connection");
-        let caller = self.caller(head, connection).await?;
+        self.caller(head, connection).await
+    }
+
+    /// Sets `name` as soon as the call is known.
+    async fn answer(
+        &self,
+        caller: &Caller,
+        head: &Parts,
+        body: Body,
+        name: &mut &'static str,
+    ) -> Result<Body, Error> {
         let route = Route::of(&head.method, head.uri.path())?;
         *name = route.name();
-        let (body, _charge) = body::read(body, &connection.usage, MAX_BODY_BYTES)
+        let body = body::read(body, MAX_BODY_BYTES)
             .await
             .map_err(|error| match error {
                 BodyError::TooLarge(_) => Error::new(42209, format!("{error}; a schema may have 1 MiB")),
                 BodyError::Incomplete => Error::new(408, error.to_string()),
             })?;
         let call = Call {
-            calls: self.services.schemas.calls(&caller),
+            calls: self.services.schemas.calls(caller),
             query: Query(head.uri.query().unwrap_or_default()),
             body: &body,
             client: text_of(head, &header::HeaderName::from_static("confluent-client-version")),
         };
-        Box::pin(self.dispatch(&caller, &call, route)).await
+        Box::pin(self.dispatch(caller, &call, route)).await
     }
 
     async fn dispatch(&self, caller: &Caller, call: &Call<'_>, route: Route) -> Result<Body, Error> {

@@ -1,6 +1,7 @@
 //! Serves one HTTP request, from its head to its response.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::Router;
 use axum::body::Body;
@@ -9,7 +10,6 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{Method, header};
 use axum::response::Response;
-use bytes::Bytes;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use tidelog_broker::service::log::FetchPermit;
@@ -17,6 +17,7 @@ use tidelog_broker::service::login::Login;
 use tidelog_broker::service::{Caller, Listener, Principal, Services, client_id};
 use tidelog_broker_net::body::{self, BodyError};
 use tidelog_broker_net::grpc_fallback::not_for_clients;
+use tidelog_broker_net::guarded;
 use tidelog_broker_net::http::HttpConnection;
 use tidelog_broker_net::sniff::ListenerHint;
 use tidelog_sqs::limits::MAX_REQUEST_BYTES;
@@ -36,6 +37,18 @@ const DEFAULT_REGION: &str = "us-east-1";
 const MAX_REGION_BYTES: usize = 32;
 /// Maximum length of a DNS name with a port, in bytes.
 const MAX_HOST_BYTES: usize = 260;
+/// The actions that stay on the async workers, because every message waits for them. All others run
+/// on the threads for long work, as do larger requests.
+const QUICK: [Action; 7] = [
+    Action::SendMessage,
+    Action::SendMessageBatch,
+    Action::ReceiveMessage,
+    Action::DeleteMessage,
+    Action::DeleteMessageBatch,
+    Action::ChangeMessageVisibility,
+    Action::ChangeMessageVisibilityBatch,
+];
+const MAX_QUICK_BYTES: usize = 64 * 1024;
 
 struct FrontEnd {
     services: Services,
@@ -59,33 +72,59 @@ pub fn routes(services: &Services, hint: &Arc<ListenerHint>) -> Router {
     Router::new().fallback(async move |request: Request| front_end.serve(request).await)
 }
 
-/// A response's bytes. They count against the memory for fetches until they are sent.
-struct Payload {
+/// A request whose signature has been checked.
+struct Admitted {
+    caller: Caller,
+    login: Option<Login>,
+    endpoint: String,
     bytes: Vec<u8>,
-    _permit: FetchPermit,
+    /// `None` if the request is too large to be opened on an async worker.
+    envelope: Option<Envelope>,
 }
 
-impl AsRef<[u8]> for Payload {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
+type Answer = Result<(Action, tidelog_sqs::Response, FetchPermit), Error>;
 
 impl FrontEnd {
-    async fn serve(&self, request: Request) -> Response {
+    async fn serve(self: Arc<Self>, request: Request) -> Response {
         let (head, body) = request.into_parts();
         let content_type = text_of(&head, header::CONTENT_TYPE.as_str()).unwrap_or_default();
         if content_type.starts_with("application/grpc") {
             return not_for_clients(self.hint.sentence()).into_http();
         }
+        let (connection, began) = (HttpConnection::of(&head.extensions), Instant::now());
+        let admitted = match self.admit(&head, &connection, body).await {
+            Ok(admitted) => admitted,
+            Err(error) => return self.respond(&head, None, began, Err(error)).await,
+        };
+        let is_quick = admitted
+            .envelope
+            .as_ref()
+            .is_some_and(|envelope| QUICK.contains(&envelope.action));
+        let long = (!is_quick).then(|| (self.services.resources.cpu.clone(), admitted.caller.party()));
+        let call = Box::pin(async move {
+            let mut action = None;
+            let result = self.answer(&head, admitted, &mut action).await;
+            self.respond(&head, action, began, result).await
+        });
+        match long {
+            Some((cpu, party)) => connection.long_calls.run(&cpu, &party, call).await,
+            None => call.await,
+        }
+    }
+
+    async fn respond(
+        &self,
+        head: &Parts,
+        action: Option<Action>,
+        began: Instant,
+        result: Answer,
+    ) -> Response {
         let protocol = if head.headers.contains_key(TARGET) {
             Protocol::Json
         } else {
             Protocol::Query
         };
-        let (mut action, id) = (None, Uuid::new_v4().to_string());
-        let began = std::time::Instant::now();
-        let result = self.answer(&head, body, &mut action).await;
+        let id = Uuid::new_v4().to_string();
         let outcome = result.as_ref().map_or_else(|error| error.kind.code(), |_| "ok");
         let name = action.map_or("unknown", Action::name);
         self.services
@@ -100,10 +139,10 @@ impl FrontEnd {
             .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
             .header("x-amzn-requestid", &id);
         let response = match result {
-            Ok((action, result, permit)) => response.body(Body::from(Bytes::from_owner(Payload {
-                bytes: protocol.encode(action, &result, &id),
-                _permit: permit,
-            }))),
+            Ok((action, result, permit)) => response.body(Body::from(guarded(
+                protocol.encode(action, &result, &id).into(),
+                permit,
+            ))),
             Err(error) => {
                 tracing::debug!(action = name, request = id, ?error, "rejected an SQS request");
                 login::prepare_refusal(&self.services.logins, error.kind, response)
@@ -116,24 +155,32 @@ impl FrontEnd {
         response.expect("the status and the headers are valid constants")
     }
 
-    /// Sets `known` as soon as the action is known.
-    async fn answer(
-        &self,
-        head: &Parts,
-        body: Body,
-        known: &mut Option<Action>,
-    ) -> Result<(Action, tidelog_sqs::Response, FetchPermit), Error> {
-        let connection = head.extensions.get::<Arc<HttpConnection>>();
-        let connection = connection.expect("the listener gives each request its connection");
+    async fn admit(&self, head: &Parts, connection: &HttpConnection, body: Body) -> Result<Admitted, Error> {
         self.check(head)?;
         let endpoint = endpoint(head, connection.origin.is_encrypted)?;
-        let logins = &self.services.logins;
-        let pending = login::begin(logins, connection, head)?;
-        let (bytes, _charge) = body::read(body, &connection.usage, MAX_REQUEST_BYTES)
-            .await
-            .map_err(unread)?;
+        let pending = login::begin(&self.services.logins, connection, head)?;
+        let bytes = body::read(body, MAX_REQUEST_BYTES).await.map_err(unread)?;
         let login = pending.finish(&bytes)?;
-        let envelope = Envelope::open(text_of(head, TARGET), &bytes)?;
+        let envelope = (bytes.len() < MAX_QUICK_BYTES).then(|| Envelope::open(text_of(head, TARGET), &bytes));
+        Ok(Admitted {
+            caller: self.caller(head, connection, login.as_ref()),
+            envelope: envelope.transpose()?,
+            login,
+            endpoint,
+            bytes,
+        })
+    }
+
+    /// Sets `known` as soon as the action is known.
+    async fn answer(&self, head: &Parts, admitted: Admitted, known: &mut Option<Action>) -> Answer {
+        let Admitted {
+            caller,
+            login,
+            endpoint,
+            bytes,
+            envelope,
+        } = admitted;
+        let envelope = envelope.map_or_else(|| Envelope::open(text_of(head, TARGET), &bytes), Ok)?;
         drop(bytes);
         let action = *known.insert(envelope.action);
         let mut request = envelope.decode(head.uri.path())?;
@@ -142,12 +189,12 @@ impl FrontEnd {
         self.services.queues.check_current().map_err(refused)?;
         let call = Call {
             services: &self.services,
-            caller: self.caller(head, connection, login.as_ref()),
+            caller,
             endpoint,
             region: region(head).unwrap_or(DEFAULT_REGION),
         };
         let serving = Box::pin(dispatch::serve(&call, request));
-        let (result, permit) = login::while_valid(logins, login.as_ref(), serving).await?;
+        let (result, permit) = login::while_valid(&self.services.logins, login.as_ref(), serving).await?;
         Ok((action, result, permit))
     }
 

@@ -52,7 +52,7 @@ impl PendingLogin<'_> {
             .logins
             .finish_signed(self.signed, body, attempt(self.connection));
         let login = login.map_err(|error| refused(&error))?;
-        Ok(login.inspect(|_| self.connection.usage.logged_in()))
+        Ok(login.inspect(|login| self.connection.usage.logged_in(login)))
     }
 }
 

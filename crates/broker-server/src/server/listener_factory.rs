@@ -11,7 +11,10 @@ use tidelog_broker_net::deadlines::Deadlines;
 use tidelog_broker_net::grpc_fallback::{OrGrpc, not_for_clients, with_fallback};
 use tidelog_broker_net::http::{grpc, http};
 use tidelog_broker_net::sniff::ListenerHint;
-use tidelog_broker_net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText, Protocol};
+use tidelog_broker_net::{
+    Encryption, Gate, HandshakeRate, Listener, LogLimiter, MemoryCaps, PlainText, Protocol,
+};
+use tidelog_fair::Resources;
 use tidelog_metadata::peer::KEEP_ALIVE;
 use tidelog_tls::{BrokerCerts, ClientAuth};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
@@ -31,9 +34,12 @@ const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// covers the longest poll.
 const HTTP_CLIENT_RESPONSE: Duration = Duration::from_secs(90);
 
-/// Lower bound of the memory limit for incomplete requests, in bytes. Enough for a few maximum-size
+/// Lower bound of the memory limit for unanswered requests, in bytes. Enough for a few maximum-size
 /// requests.
-const MIN_UNFINISHED_BYTES: usize = 4 * MAX_GRPC_MESSAGE_BYTES;
+const MIN_REQUEST_BYTES: usize = 4 * MAX_GRPC_MESSAGE_BYTES;
+/// The memory for unread responses, in bytes. It exceeds that for fetches, so that slow consumers
+/// get back-pressure before any is closed.
+const RESPONSE_BYTES: usize = 320 * 1024 * 1024;
 
 /// Turns bound sockets into listeners. Client listeners share their caps. The peer listener has its
 /// own, so that clients cannot lock out other brokers.
@@ -56,17 +62,30 @@ impl ListenerFactory {
         metrics: Arc<Metrics>,
         tasks: TaskTracker,
     ) -> Self {
-        let unfinished = (config.memory_budget_bytes as usize).max(MIN_UNFINISHED_BYTES);
+        let memory = MemoryCaps {
+            requests: (config.memory_budget_bytes as usize).max(MIN_REQUEST_BYTES),
+            responses: RESPONSE_BYTES,
+        };
+        // Replication bounds its own responses.
+        let of_peers = MemoryCaps {
+            responses: usize::MAX,
+            ..memory
+        };
         Self {
-            clients: Gate::new(files.clients, unfinished),
-            peers: Gate::new(files.peers, unfinished),
-            http: Gate::new(files.http, unfinished),
+            clients: Gate::new(files.clients, memory),
+            peers: Gate::new(files.peers, of_peers),
+            http: Gate::new(files.http, memory),
             times: config.connection_times,
             mode: config.security.mode,
             certs,
             metrics,
             tasks,
         }
+    }
+
+    /// Shows the memory of clients' connections among the shared limits.
+    pub(super) fn report_to(&self, resources: &Resources) {
+        self.clients.report_to(resources);
     }
 
     /// Returns the timeouts of a client listener.

@@ -228,6 +228,7 @@ impl Server {
             Arc::clone(&metrics),
             tasks.clone(),
         );
+        listener_factory.report_to(&resources);
         let progress = StartProgress::starting("opening the store", config.security.mode);
         let StartupResources { bound, store, events } = StartupResources::open(
             &config,

@@ -222,7 +222,7 @@ pub(super) fn set(series: &Series, labels: Labels, value: u64) {
     series.get_or_create(&labels).set(value);
 }
 
-pub(super) fn label(group: &GroupId) -> (&'static str, String) {
+fn label(group: &GroupId) -> (&'static str, String) {
     ("consumergroup", group.to_string())
 }
 

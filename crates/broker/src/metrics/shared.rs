@@ -13,8 +13,6 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use tidelog_fair::{Party, Resources};
 
-use super::groups::label;
-
 /// Maximum number of holders that are shown for a limit, and for CPU time.
 const MAX_HOLDERS: usize = 10;
 const MAX_CPU_HOLDERS: usize = 100;
@@ -89,7 +87,7 @@ fn largest<T: Copy + Default + Ord + AddAssign>(
         let name = match party {
             Some(Party::User(name)) => format!("user:{name}"),
             Some(Party::Connection(address)) => format!("host:{}", address.ip()),
-            Some(Party::Queue(name)) => format!("queue:{}", label(&name).1),
+            Some(Party::Queue(name)) => format!("queue:{name}"),
             Some(Party::Brokers) => "cluster".to_owned(),
             None => "others".to_owned(),
         };

@@ -1,0 +1,114 @@
+//! The limits on the memory of requests and responses, and whose connection is closed for them.
+//!
+//! The size of a message is known only once it exists, so it cannot wait for a lease. It is charged
+//! at once, and an overflow is taken back from the party that holds the most.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tidelog_fair::{Limit, Party};
+
+/// What memory is used for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Memory {
+    /// From a request's first byte until its response begins.
+    Requests,
+    /// From a response's encoding until it is sent.
+    Responses,
+}
+
+impl Memory {
+    /// Returns the label of the connections that were closed for this memory.
+    pub(super) const fn reason(self) -> &'static str {
+        match self {
+            Self::Requests => "unfinished_requests",
+            Self::Responses => "unread_responses",
+        }
+    }
+}
+
+/// The memory of all connections of a gate, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct MemoryCaps {
+    pub requests: usize,
+    pub responses: usize,
+}
+
+impl MemoryCaps {
+    pub(super) const fn limit(self, memory: Memory) -> Limit {
+        let (name, unit, capacity) = match memory {
+            Memory::Requests => ("request_bytes", "bytes for unanswered requests", self.requests),
+            Memory::Responses => ("response_bytes", "bytes for unread responses", self.responses),
+        };
+        Limit { name, unit, capacity }
+    }
+}
+
+/// A number for each kind of memory.
+#[derive(Default)]
+pub(super) struct Tally([AtomicUsize; 2]);
+
+impl Tally {
+    pub(super) fn get(&self, memory: Memory) -> usize {
+        self.0[memory as usize].load(Ordering::Relaxed)
+    }
+
+    pub(super) fn change(&self, memory: Memory, before: usize, now: usize) {
+        // For a decrease, the addition wraps around to the correct value.
+        self.0[memory as usize].fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
+    }
+}
+
+/// The memory of one connection.
+pub(super) struct Holding<C> {
+    pub(super) connection: C,
+    pub(super) party: Party,
+    /// True if it must log in and has not. All of these count as one party, so that they cannot
+    /// make a user the largest holder.
+    pub(super) is_stranger: bool,
+    pub(super) bytes: usize,
+}
+
+/// Returns the largest connection of the largest party, and what that party holds.
+pub(super) fn largest<C>(holdings: &[Holding<C>]) -> Option<(&Holding<C>, usize)> {
+    let mut parties = HashMap::new();
+    for holding in holdings {
+        let party = (!holding.is_stranger).then_some(&holding.party);
+        let (largest, sum) = parties.entry(party).or_insert((holding, 0));
+        *sum += holding.bytes;
+        if holding.bytes > largest.bytes {
+            *largest = holding;
+        }
+    }
+    parties.into_values().max_by_key(|(_, sum)| *sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_small_connections_do_not_get_another_users_closed() {
+        let user = |name: &str| Party::User(name.parse().unwrap());
+        let closed = |party: &dyn Fn(u16) -> Party, is_stranger| {
+            let crowd = (1..=10).map(|port| Holding {
+                connection: port,
+                party: party(port),
+                is_stranger,
+                bytes: port.into(),
+            });
+            let other = Holding {
+                connection: 0,
+                party: user("ada"),
+                is_stranger: false,
+                bytes: 50,
+            };
+            let all: Vec<_> = crowd.chain([other]).collect();
+            largest(&all).map(|(holding, sum)| (holding.connection, sum))
+        };
+        let anonymous = |port| Party::Connection(([127, 0, 0, 1], port).into());
+        assert_eq!(closed(&|_| user("eve"), false), Some((10, 55)));
+        assert_eq!(closed(&anonymous, true), Some((10, 55)));
+        assert_eq!(closed(&anonymous, false), Some((0, 50)));
+    }
+}
