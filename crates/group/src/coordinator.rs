@@ -141,6 +141,9 @@ impl Coordinator {
             .filter(|(_, group)| group.members().any(|(_, value)| covers(value)))
             .map(|(id, _)| id.clone());
         self.upkeep.topics_changed.extend(concerned);
+        if !self.topics.drops_offsets_of(&before) {
+            return;
+        }
         let lost = |id: &&GroupId| {
             self.latest
                 .offsets(id)

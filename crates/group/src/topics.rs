@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidelog_cluster::maps::{OrdMap, differing_keys};
+use tidelog_cluster::{ClusterImage, TopicImage};
 use tidelog_types::{
     ErrorCode, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName, check_topic_id,
 };
@@ -13,22 +15,22 @@ pub struct Topic {
     pub partition_count: u32,
 }
 
-/// All topics of the cluster, by name and by id. Immutable: a change creates a new value.
+/// All topics of the cluster, by name and by id. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topics {
-    by_name: BTreeMap<TopicName, Topic>,
-    names: BTreeMap<TopicId, TopicName>,
+    by_name: OrdMap<TopicName, Topic>,
+    names: OrdMap<TopicId, TopicName>,
     /// Partition counts of deleted topics that can still be restored.
-    deleted: BTreeMap<TopicId, u32>,
+    deleted: OrdMap<TopicId, u32>,
     /// Creation time of each partition that was added to an existing topic, in milliseconds since
     /// 1970.
-    added: BTreeMap<TopicIdPartition, i64>,
+    added: OrdMap<TopicIdPartition, i64>,
 }
 
 impl Topics {
     /// Creates a view of the given topics.
     pub fn new(topics: impl IntoIterator<Item = (TopicName, Topic)>) -> Self {
-        let by_name: BTreeMap<TopicName, Topic> = topics.into_iter().collect();
+        let by_name: OrdMap<TopicName, Topic> = topics.into_iter().collect();
         let names = by_name
             .iter()
             .map(|(name, topic)| (topic.id, name.clone()))
@@ -56,6 +58,45 @@ impl Topics {
         self
     }
 
+    /// Turns the view of the image `earlier` into the view of `image`.
+    pub fn update(&mut self, earlier: &ClusterImage, image: &ClusterImage) {
+        let changed = image.changed_topics(earlier);
+        // A name may have passed to another topic, so all removals come first.
+        for id in &changed {
+            self.deleted.remove(id);
+            if let Some(topic) = earlier.topic(*id) {
+                self.remove(topic);
+            }
+        }
+        for id in changed {
+            if let Some(topic) = image.deleted_topic(id) {
+                self.deleted.insert(id, topic.partitions.len() as u32);
+            }
+            // A pattern skips internal topics by name, which does not work for that of queues.
+            if let Some(topic) = image.topic(id)
+                && topic.is_internal == topic.name.is_internal()
+            {
+                self.insert(topic);
+            }
+        }
+    }
+
+    fn insert(&mut self, topic: &TopicImage) {
+        let (id, partition_count) = (topic.id, topic.partitions.len() as u32);
+        self.by_name
+            .insert(topic.name.clone(), Topic { id, partition_count });
+        self.names.insert(id, topic.name.clone());
+        self.added.extend(added_partitions(topic));
+    }
+
+    fn remove(&mut self, topic: &TopicImage) {
+        self.by_name.remove(&topic.name);
+        self.names.remove(&topic.id);
+        for (partition, _) in added_partitions(topic) {
+            self.added.remove(&partition);
+        }
+    }
+
     /// Looks up a topic by name.
     pub fn get(&self, name: &TopicName) -> Option<&Topic> {
         self.by_name.get(name)
@@ -77,9 +118,12 @@ impl Topics {
     /// True if a partition's committed offset must be kept, because the partition exists or can be
     /// restored.
     pub fn keeps_offset(&self, partition: TopicIdPartition) -> bool {
-        let id = partition.topic_id;
+        partition.partition.0 < self.kept_count(partition.topic_id)
+    }
+
+    fn kept_count(&self, id: TopicId) -> u32 {
         let deleted = self.deleted.get(&id).copied().unwrap_or_default();
-        partition.partition.0 < self.partition_count(id).max(deleted)
+        self.partition_count(id).max(deleted)
     }
 
     /// Returns the time at which a partition was added to its topic, in milliseconds since 1970.
@@ -118,17 +162,24 @@ impl Topics {
     /// Returns the names of the topics that were created, deleted, recreated or expanded since
     /// `earlier`.
     pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> Vec<&'a TopicName> {
-        let new_or_changed = self
-            .by_name
-            .iter()
-            .filter(|(name, topic)| earlier.get(name) != Some(*topic))
-            .map(|(name, _)| name);
-        let gone = earlier
-            .by_name
-            .keys()
-            .filter(|name| !self.by_name.contains_key(*name));
-        new_or_changed.chain(gone).collect()
+        differing_keys(&earlier.by_name, &self.by_name).collect()
     }
+
+    /// True if `earlier` keeps the offsets of some partition, and this view does not.
+    pub(crate) fn drops_offsets_of(&self, earlier: &Self) -> bool {
+        differing_keys(&earlier.by_name, &self.by_name)
+            .filter_map(|name| Some(&earlier.get(name)?.id))
+            .chain(differing_keys(&earlier.deleted, &self.deleted))
+            .any(|id| self.kept_count(*id) < earlier.kept_count(*id))
+    }
+}
+
+/// Returns the partitions that a topic got after its creation, with their creation times.
+fn added_partitions(topic: &TopicImage) -> impl Iterator<Item = (TopicIdPartition, i64)> {
+    let times = topic
+        .iter()
+        .map(|(id, registration)| (id, registration.created_ms));
+    times.filter(|(_, created_ms)| *created_ms > 0)
 }
 
 /// Groups partitions by topic, in order.
@@ -141,4 +192,47 @@ pub fn by_topic(partitions: &BTreeSet<TopicIdPartition>) -> BTreeMap<TopicId, Ve
             .push(partition.partition);
     }
     topics
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_cluster::{Change, Deletion, MetadataIndex, TopicConfigs};
+
+    use super::*;
+
+    #[test]
+    fn updated_view_equals_new_view_whichever_images_are_skipped() {
+        let id = |number: u8| TopicId::from_slice(&[number; 16]).unwrap();
+        let topic = |number: u8, name: &str, is_deleted: bool| Change::Topic {
+            topic_id: id(number),
+            name: name.parse().unwrap(),
+            configs: TopicConfigs::default(),
+            deletion: is_deleted.then_some(Deletion {
+                deleted_ms: 0,
+                purge_ms: 1,
+            }),
+        };
+        let changes = [
+            topic(2, "a", false),
+            topic(2, "a", true),
+            topic(1, "a", false),
+            topic(2, "b", false),
+            topic(1, "a", true),
+            Change::TopicGone(id(1)),
+        ];
+        let after = |count: usize| {
+            let (mut image, mut view) = (ClusterImage::default(), Topics::default());
+            image.replay(MetadataIndex(1), &changes[..count]);
+            view.update(&ClusterImage::default(), &image);
+            assert_eq!(view.iter().count(), image.topics().len());
+            (image, view)
+        };
+        for later in 1..=changes.len() {
+            let (image, expected) = after(later);
+            for (earlier, mut view) in (0..later).map(after) {
+                view.update(&earlier, &image);
+                assert_eq!(view, expected);
+            }
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::image::{ClusterImage, MetadataIndex};
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, QueueId, Refusal, queue_partition};
@@ -37,6 +37,8 @@ pub struct Coordinator {
     /// The queues that may have a task.
     changed: BTreeSet<QueueId>,
     wakes: BTreeSet<(Duration, QueueId)>,
+    /// The queues with records from newer metadata, each behind the index that it waits for.
+    ahead: BTreeSet<(MetadataIndex, QueueId)>,
     /// Effects, each with the log end that must be replicated first.
     pending: VecDeque<(Offset, Vec<Effect>)>,
     log_end: Offset,
@@ -61,6 +63,7 @@ impl Coordinator {
             entry_count: 0,
             changed: BTreeSet::new(),
             wakes: BTreeSet::new(),
+            ahead: BTreeSet::new(),
             pending: VecDeque::new(),
             log_end: Offset::ZERO,
             next_job: 0,
@@ -68,28 +71,57 @@ impl Coordinator {
         }
     }
 
-    /// Takes over newer metadata.
+    /// Takes over newer metadata, and visits only the queues that it concerns.
     pub fn follow(&mut self, metadata: Arc<ClusterImage>) {
-        if !Arc::ptr_eq(&self.metadata.security, &metadata.security) {
-            // The owner of a queue may have its right to copy dead records again.
-            let partitions = self
-                .queues
-                .values_mut()
-                .flat_map(|queue| queue.partitions.values_mut());
-            partitions.for_each(Partition::retry_copies);
-        }
-        self.metadata = metadata;
+        let earlier = std::mem::replace(&mut self.metadata, metadata);
         if self.now.is_none() {
             return;
         }
-        for image in self.metadata.queues.values() {
-            if queue_partition(&image.name) == self.partition {
-                self.queues.entry(image.id).or_default();
+        if !Arc::ptr_eq(&earlier.security, &self.metadata.security) {
+            self.follow_security();
+        }
+        for id in self.metadata.affected_queues(&earlier) {
+            self.follow_queue(id);
+        }
+        while let Some((index, id)) = self.ahead.first().copied()
+            && index <= self.metadata.index
+        {
+            self.ahead.pop_first();
+            self.changed.insert(id);
+        }
+    }
+
+    /// A deleted user may hold locks, and an owner may have its right to copy dead records again.
+    /// Locks and refused copies have timers, so a queue at rest has neither.
+    fn follow_security(&mut self) {
+        self.changed.extend(self.wakes.iter().map(|(_, id)| *id));
+        for id in &self.changed {
+            if let Some(queue) = self.queues.get_mut(id) {
+                queue.partitions.values_mut().for_each(Partition::retry_copies);
             }
         }
-        for (id, queue) in &mut self.queues {
-            queue.follow(*id, &self.metadata);
-            self.changed.insert(*id);
+    }
+
+    fn follow_queue(&mut self, id: QueueId) {
+        let image = self.metadata.queues.get(&id);
+        if image.is_some_and(|image| queue_partition(&image.name) == self.partition) {
+            self.queues.entry(id).or_default();
+        }
+        if let Some(queue) = self.queues.get_mut(&id) {
+            queue.follow(id, &self.metadata);
+            self.changed.insert(id);
+        }
+    }
+
+    fn follow_all(&mut self) {
+        let unknown = self
+            .metadata
+            .queues
+            .keys()
+            .filter(|id| !self.queues.contains_key(*id));
+        let ids: Vec<_> = self.queues.keys().chain(unknown).copied().collect();
+        for id in ids {
+            self.follow_queue(id);
         }
     }
 
@@ -134,6 +166,9 @@ impl Coordinator {
     }
 
     fn change(&mut self, Record { place, change }: Record) {
+        if let Some(index) = change.judged_from().filter(|index| *index > self.metadata.index) {
+            self.ahead.insert((index, place.queue));
+        }
         let queue = self.queues.entry(place.queue).or_default();
         let partition = queue.partitions.entry(place.partition).or_default();
         self.entry_count -= partition.list.entries().len();
@@ -210,7 +245,7 @@ impl Machine for Coordinator {
         {
             partition.list.start(now);
         }
-        self.follow(Arc::clone(&self.metadata));
+        self.follow_all();
     }
 
     fn decide(&self, command: &Command, now: Now) -> Decision {
@@ -221,6 +256,7 @@ impl Machine for Coordinator {
         let context = Context {
             id,
             queue,
+            security: &self.metadata.security,
             epoch: self.epoch,
             at: self.circumstances(now),
             next_job: self.next_job,
@@ -261,7 +297,7 @@ impl Machine for Coordinator {
             self.note(id, note);
         }
         if was_crowded && self.entry_count <= self.limits.coordinator_entries {
-            self.follow(Arc::clone(&self.metadata));
+            self.follow_all();
         }
     }
 
@@ -336,7 +372,7 @@ impl Machine for Coordinator {
         while let Some(id) = self.changed.first().copied() {
             if let Some(queue) = self.queues.get_mut(&id) {
                 queue.advance(now.monotonic);
-                if let Some(task) = queue.next_task(at) {
+                if let Some(task) = queue.next_task(at, &self.metadata.security) {
                     return Some(Command::Tend(id, task));
                 }
             }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_cluster::security::SecurityImage;
 use tidelog_types::{QueueId, TopicIdPartition};
 
 use crate::ids::SessionId;
@@ -27,8 +26,6 @@ pub(crate) struct Queue {
     pub(crate) image: Option<Arc<QueueImage>>,
     pub(crate) partitions: BTreeMap<TopicIdPartition, Partition>,
     pub(crate) waiters: Waiters,
-    /// The users of the coordinator's metadata.
-    pub(crate) security: Arc<SecurityImage>,
     /// Empty without fair shares.
     pub(crate) tenants: Tenants,
     /// The workers' names. It may also have sessions that have ended.
@@ -59,7 +56,6 @@ impl Queue {
 
     /// Takes over the queue's configs, partitions and leaders from the metadata.
     pub(crate) fn follow(&mut self, id: QueueId, metadata: &ClusterImage) {
-        self.security = Arc::clone(&metadata.security);
         let image = metadata.queues.get(&id).cloned();
         let is_reconfigured = image != self.image;
         let mut sources = BTreeMap::new();

@@ -40,6 +40,21 @@ pub enum Key {
 }
 
 impl Change {
+    /// Returns the first index at which the metadata can show that this value's queue, topic,
+    /// filter or user is gone. Older metadata may just not have it yet.
+    pub(crate) fn judged_from(&self) -> Option<MetadataIndex> {
+        match self {
+            Self::Bounds(Some(bounds)) => Some(bounds.known_at),
+            Self::Filters(Some(filters)) => Some(MetadataIndex(filters.known_at.0.saturating_add(1))),
+            Self::Open(_, Some(entry)) => entry
+                .state
+                .actor
+                .as_ref()
+                .map(|actor| MetadataIndex(actor.known_at)),
+            _ => None,
+        }
+    }
+
     pub const fn key(&self) -> Key {
         match self {
             Self::Bounds(_) => Key::Bounds,

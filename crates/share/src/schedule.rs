@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::queue::QueueSettings;
+use tidelog_cluster::security::SecurityImage;
 use tidelog_coordinator::Now;
 use tidelog_types::TopicIdPartition;
 use tidelog_types::mutant::{self, Mutant};
@@ -47,7 +48,7 @@ impl Queue {
 
     /// Returns the most urgent task. Dead records go before a grant, and a grant goes before a scan
     /// because it makes room.
-    pub(crate) fn next_task(&self, at: Circumstances) -> Option<Task> {
+    pub(crate) fn next_task(&self, at: Circumstances, security: &SecurityImage) -> Option<Task> {
         let now = at.now.monotonic;
         let is_overdue = self.waiters.overdue(now).next().is_some();
         if self.unwritable_until.is_some_and(|until| until > now) {
@@ -58,7 +59,7 @@ impl Queue {
         if let Some(task) = partitions.find_map(|(id, partition)| partition.upkeep(*id, settings, at)) {
             return Some(task);
         }
-        if let Some(id) = settings.and_then(|_| self.with_orphaned_lock(at)) {
+        if let Some(id) = settings.and_then(|_| self.with_orphaned_lock(at, security)) {
             return Some(Task::Revoke(id));
         }
         if is_overdue || (self.should_grant && self.waiters.count() > 0) {
@@ -69,13 +70,10 @@ impl Queue {
     }
 
     /// Returns a partition in which a deleted user has a lock.
-    fn with_orphaned_lock(&self, at: Circumstances) -> Option<TopicIdPartition> {
+    fn with_orphaned_lock(&self, at: Circumstances, security: &SecurityImage) -> Option<TopicIdPartition> {
         self.partitions.iter().find_map(|(id, partition)| {
             let locks = &partition.list.index().user_locks;
-            locks
-                .orphaned(&self.security, at.metadata_index)
-                .next()
-                .map(|_| *id)
+            locks.orphaned(security, at.metadata_index).next().map(|_| *id)
         })
     }
 

@@ -40,7 +40,7 @@ fn producer(id: i64, epoch: i16) -> ProducerIdentity {
 
 fn view() -> View {
     View {
-        topics: [(topic(), 4)].into(),
+        topics: vec![(topic(), 4_u32)].into(),
         ..View::default()
     }
 }
@@ -408,7 +408,7 @@ fn used_up_epochs_give_a_new_producer_id() {
 fn deleted_topic_stays_owed_and_holds_nothing_up() {
     let (mut rig, first) = Rig::open();
     rig.change_view(View {
-        deleted: [topic()].into(),
+        deleted: vec![topic()].into(),
         ..View::default()
     });
     assert_eq!(rig.end(first, Commit, true), Some(Ok(raised(first))));

@@ -1,8 +1,9 @@
 //! A coordinator's settings, and the cluster metadata that it needs.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tidelog_cluster::ClusterImage;
+use tidelog_cluster::maps::{OrdMap, OrdSet, set_member};
 use tidelog_types::{ClusterId, TopicId, TopicIdPartition, UserName};
 
 use crate::record::IdState;
@@ -43,15 +44,30 @@ impl Default for Settings {
 pub struct View {
     pub cluster: Option<ClusterId>,
     /// The partition count of each topic.
-    pub topics: BTreeMap<TopicId, u32>,
+    pub topics: OrdMap<TopicId, u32>,
     /// The deleted topics that can be restored.
-    pub deleted: BTreeSet<TopicId>,
-    pub users: BTreeSet<UserName>,
+    pub deleted: OrdSet<TopicId>,
+    pub users: OrdSet<UserName>,
     /// The index of the metadata.
     pub index: u64,
 }
 
 impl View {
+    /// Turns the view of the image `earlier` into the view of `image`.
+    pub fn update(&mut self, earlier: &ClusterImage, image: &ClusterImage) {
+        (self.cluster, self.index) = (image.cluster_id, image.index.0);
+        for id in image.changed_topics(earlier) {
+            match image.topic(id) {
+                Some(topic) => self.topics.insert(id, topic.partitions.len() as u32),
+                None => self.topics.remove(&id),
+            };
+            set_member(&mut self.deleted, id, image.deleted_topic(id).is_some());
+        }
+        for user in image.security.changed_users(&earlier.security) {
+            set_member(&mut self.users, user.clone(), image.security.user(user).is_some());
+        }
+    }
+
     /// True if the id has an open transaction whose user was deleted.
     pub(crate) fn is_orphaned(&self, state: &IdState) -> bool {
         let actor = state.open.as_ref().and_then(|open| open.actor.as_ref());

@@ -16,8 +16,9 @@ pub trait Kind: Send + Sync + 'static {
     type Machine: Machine<Command: Send, Record: Send + Sync, Decision: Send + Sync, Effect: Send, Key: Send + Sync>
         + Send
         + Sync;
-    /// The part of the cluster metadata that the state machines depend on.
-    type View: PartialEq + Send + Sync + 'static;
+    /// The part of the cluster metadata that the state machines depend on. It is cloned, updated
+    /// and compared for every image, which must cost only as much as what changed.
+    type View: Clone + Default + PartialEq + Send + Sync + 'static;
     /// Tracks the pending requests of a state machine and delivers its effects.
     type Replies: Replies<Self::Machine>;
 
@@ -31,8 +32,9 @@ pub trait Kind: Send + Sync + 'static {
     /// Returns the name of the topic that stores the state.
     fn state_topic() -> TopicName;
 
-    /// Extracts the state machines' view from the cluster metadata.
-    fn view(image: &ClusterImage) -> Self::View;
+    /// Turns the view of the image `earlier` into the view of `image`. The default view belongs to
+    /// the empty image.
+    fn update_view(view: &mut Self::View, earlier: &ClusterImage, image: &ClusterImage);
 
     /// Creates an empty state machine. `view` comes from metadata at least as new as the metadata
     /// that made this broker the partition's leader.

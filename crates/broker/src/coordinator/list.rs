@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tidelog_cluster::image::ClusterImage;
 use tidelog_metadata::Metadata;
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ pub struct Host<'a> {
 impl Coordinators {
     /// Starts a kind of coordinator, and adds it to the list.
     pub fn start<K: Kind>(&self, kind: K, host: &Host<'_>) -> Runtime<K, ReplicaLog> {
-        let (view, views) = watch::channel(Arc::new(K::view(&host.metadata.image())));
+        let (view, views) = watch::channel(Arc::<K::View>::default());
         let metadata = host.metadata.clone();
         let log = ReplicaLog::new(
             host.replicas,
@@ -43,10 +43,13 @@ impl Coordinators {
             K::state_topic(),
         );
         let runtime = Runtime::new(kind, Arc::new(log), views, host.tasks.clone(), host.stop.clone());
-        self.kinds.write().push(Box::new(Entry {
+        let entry = Entry {
             runtime: runtime.clone(),
             view,
-        }));
+            image: Mutex::default(),
+        };
+        entry.follow_image(&host.metadata.image());
+        self.kinds.write().push(Box::new(entry));
         // The replicas own this list, and a kind may own the replicas. Emptying it lets both go.
         let (kinds, stop) = (Arc::clone(&self.kinds), host.stop.clone());
         host.tasks.spawn(async move {
@@ -58,7 +61,7 @@ impl Coordinators {
 
     /// Updates the metadata that the coordinators see. Call this before applying `image` to the
     /// replicas, so that a coordinator started by that image sees it.
-    pub fn follow_image(&self, image: &ClusterImage) {
+    pub fn follow_image(&self, image: &Arc<ClusterImage>) {
         for kind in self.kinds.read().iter() {
             kind.follow_image(image);
         }
@@ -74,18 +77,23 @@ impl Coordinators {
 
 /// One kind of coordinator, without its types.
 trait Follower: Send + Sync {
-    fn follow_image(&self, image: &ClusterImage);
+    fn follow_image(&self, image: &Arc<ClusterImage>);
     fn follow_role(&self, image: &ClusterImage, change: RoleChange);
 }
 
 struct Entry<K: Kind> {
     runtime: Runtime<K, ReplicaLog>,
     view: watch::Sender<Arc<K::View>>,
+    /// The image that `view` belongs to.
+    image: Mutex<Arc<ClusterImage>>,
 }
 
 impl<K: Kind> Follower for Entry<K> {
-    fn follow_image(&self, image: &ClusterImage) {
-        let view = K::view(image);
+    fn follow_image(&self, image: &Arc<ClusterImage>) {
+        let mut earlier = self.image.lock();
+        let mut view = (**self.view.borrow()).clone();
+        K::update_view(&mut view, &earlier, image);
+        *earlier = Arc::clone(image);
         self.view.send_if_modified(|known| {
             let changed = **known != view;
             if changed {

@@ -10,7 +10,6 @@ use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 
 use super::replies::GroupReplies;
-use super::topics::topics_of;
 use super::{codec, member_log};
 use crate::coordinator::Kind;
 
@@ -30,8 +29,8 @@ impl Kind for GroupKind {
         TopicName::consumer_offsets()
     }
 
-    fn view(image: &ClusterImage) -> Topics {
-        topics_of(image)
+    fn update_view(view: &mut Topics, earlier: &ClusterImage, image: &ClusterImage) {
+        view.update(earlier, image);
     }
 
     fn machine(&self, _: (PartitionIndex, LeaderEpoch), topics: Arc<Topics>) -> Coordinator {

@@ -17,7 +17,6 @@ mod replies;
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod topics;
 
 pub use handle::{Groups, MemberStream};
 pub use kind::GroupKind;

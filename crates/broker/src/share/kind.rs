@@ -33,12 +33,8 @@ impl Kind for QueueKind {
         TopicName::share_group_state()
     }
 
-    fn view(image: &ClusterImage) -> ClusterImage {
-        // A cluster without queues pays for no copy.
-        match image.topic_by_name(&Self::state_topic()) {
-            Some(_) => image.clone(),
-            None => ClusterImage::default(),
-        }
+    fn update_view(view: &mut ClusterImage, _: &ClusterImage, image: &ClusterImage) {
+        view.clone_from(image);
     }
 
     fn machine(&self, leadership: (PartitionIndex, LeaderEpoch), image: Arc<ClusterImage>) -> Coordinator {

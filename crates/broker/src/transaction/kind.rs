@@ -33,21 +33,8 @@ impl Kind for TransactionKind {
         TopicName::transaction_state()
     }
 
-    fn view(image: &ClusterImage) -> View {
-        // A cluster without transactions pays for no copy.
-        if image.topic_by_name(&Self::state_topic()).is_none() {
-            return View::default();
-        }
-        View {
-            cluster: image.cluster_id,
-            topics: image
-                .topics()
-                .map(|topic| (topic.id, topic.partitions.len() as u32))
-                .collect(),
-            deleted: image.deleted_topics().map(|topic| topic.id).collect(),
-            users: image.security.users(None).map(|(name, _)| name.clone()).collect(),
-            index: image.index.0,
-        }
+    fn update_view(view: &mut View, earlier: &ClusterImage, image: &ClusterImage) {
+        view.update(earlier, image);
     }
 
     fn machine(&self, _: (PartitionIndex, LeaderEpoch), view: Arc<View>) -> Coordinator {

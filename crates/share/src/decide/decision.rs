@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::queue::QueueSettings;
+use tidelog_cluster::security::SecurityImage;
 use tidelog_types::{LeaderEpoch, Offset, QueueId, Refusal, TopicIdPartition};
 
 use crate::audit::Audit;
@@ -79,6 +80,7 @@ impl PartitionNote {
 pub(crate) struct Context<'a> {
     pub(crate) id: QueueId,
     pub(crate) queue: &'a Queue,
+    pub(crate) security: &'a SecurityImage,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) at: Circumstances,
     /// A number that no job has had.

@@ -19,7 +19,7 @@ impl Builder<'_> {
             reason: Some("the worker's user was deleted".into()),
         };
         let locks = &partition.list.index().user_locks;
-        let orphaned = locks.orphaned(&queue.security, self.context.at.metadata_index);
+        let orphaned = locks.orphaned(self.context.security, self.context.at.metadata_index);
         for last in orphaned.take(STEP_ENTRIES) {
             let (span, state) = partition.list.get(last);
             self.apply_outcome(settings, id, span, state.clone(), &release);

@@ -1,6 +1,7 @@
 //! Tests of the coordinator, with the leader's and the dispatcher's rules around it.
 
 mod audits;
+mod following;
 mod invariants;
 mod lifecycle;
 mod random;

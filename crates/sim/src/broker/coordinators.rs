@@ -80,7 +80,7 @@ fn handle<K: Kind>(process: &mut Process, event: CoordinatorEvent<'_>, context: 
         Resigned(id) => process.stop_shard::<K>(id.partition, context),
         Progress(id) => process.shard_soon::<K>(id.partition, context),
         Due(id) => process.run_shard::<K>(id.partition, context),
-        Image(image) => process.set_view::<K>(K::view(image), context),
+        Image(image) => process.set_view::<K>(image, context),
         Tick => process.run_shards::<K>(context),
     }
 }

@@ -8,7 +8,7 @@ use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::Executor;
 use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, MemberEpoch, MemberId, OffsetToCommit, Record, Reply,
-    RequestId, State, StreamId, Topic, Topics,
+    RequestId, State, StreamId, Topics,
 };
 use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{
@@ -50,18 +50,8 @@ impl Kind for Groups {
         config.offsets_topic.id
     }
 
-    fn view(image: &Arc<ClusterImage>) -> Topics {
-        let deleted = image
-            .deleted_topics()
-            .map(|topic| (topic.id, topic.partitions.len() as u32));
-        let topics = Topics::new(image.topics().map(|topic| {
-            let known = Topic {
-                id: topic.id,
-                partition_count: topic.partitions.len() as u32,
-            };
-            (topic.name.clone(), known)
-        }));
-        topics.with_deleted(deleted)
+    fn update_view(view: &mut Topics, earlier: &ClusterImage, image: &Arc<ClusterImage>) {
+        view.update(earlier, image);
     }
 
     fn machine(_: (PartitionIndex, LeaderEpoch), topics: Arc<Topics>, config: &Config) -> Coordinator {

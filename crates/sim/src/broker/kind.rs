@@ -23,7 +23,7 @@ pub(super) trait Kind: Sized + 'static {
     /// The state machine for one partition.
     type Machine: Machine<Record: Clone + Send + Sync>;
     /// The part of the cluster metadata that the state machines depend on.
-    type View: Default + PartialEq;
+    type View: Clone + Default + PartialEq;
     /// The kind's own state for one state machine, such as events that wait for replication before
     /// they go into the history.
     type Events: Default;
@@ -38,7 +38,9 @@ pub(super) trait Kind: Sized + 'static {
     /// Returns the id of the topic that stores the state.
     fn state_topic(config: &Config) -> TopicId;
 
-    fn view(image: &Arc<ClusterImage>) -> Self::View;
+    /// Turns the view of the image `earlier` into the view of `image`. The default view belongs to
+    /// the empty image.
+    fn update_view(view: &mut Self::View, earlier: &ClusterImage, image: &Arc<ClusterImage>);
 
     /// Creates the empty state machine for a partition and a leader epoch.
     fn machine(shard: (PartitionIndex, LeaderEpoch), view: Arc<Self::View>, config: &Config)

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::{Executor, Leadership, LoadStep, Loader, Machine, NotServed, Now, Step};
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition};
 
@@ -30,6 +31,8 @@ const REPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Shards<K: Kind> {
     by_partition: BTreeMap<PartitionIndex, Shard<K>>,
     view: Arc<K::View>,
+    /// The image that `view` belongs to.
+    image: Arc<ClusterImage>,
     next_stream: u64,
     next_request: u64,
 }
@@ -74,6 +77,7 @@ impl<K: Kind> Default for Shards<K> {
         Self {
             by_partition: BTreeMap::new(),
             view: Arc::default(),
+            image: Arc::default(),
             next_stream: 0,
             next_request: 0,
         }
@@ -200,8 +204,12 @@ impl Process {
     }
 
     /// If the view has changed, passes it to each shard and runs that shard.
-    pub(super) fn set_view<K: Kind>(&mut self, view: K::View, context: &mut Context) {
-        if *self.shards::<K>().view == view {
+    pub(super) fn set_view<K: Kind>(&mut self, image: &Arc<ClusterImage>, context: &mut Context) {
+        let shards = self.shards_mut::<K>();
+        let earlier = std::mem::replace(&mut shards.image, Arc::clone(image));
+        let mut view = (*shards.view).clone();
+        K::update_view(&mut view, &earlier, image);
+        if *shards.view == view {
             return;
         }
         let view = Arc::new(view);

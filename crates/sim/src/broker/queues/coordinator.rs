@@ -29,7 +29,7 @@ use crate::recorder::RecordPosition;
 pub(in crate::broker) struct Queues;
 
 /// The whole metadata. Two versions with one index are equal.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(in crate::broker) struct Metadata(Arc<ClusterImage>);
 
 impl PartialEq for Metadata {
@@ -62,8 +62,8 @@ impl Kind for Queues {
         state_topic()
     }
 
-    fn view(image: &Arc<ClusterImage>) -> Metadata {
-        Metadata(Arc::clone(image))
+    fn update_view(view: &mut Metadata, _: &ClusterImage, image: &Arc<ClusterImage>) {
+        *view = Metadata(Arc::clone(image));
     }
 
     fn machine(shard: (PartitionIndex, LeaderEpoch), view: Arc<Metadata>, config: &Config) -> Coordinator {

@@ -29,20 +29,8 @@ impl Kind for Transactions {
         state_topic()
     }
 
-    fn view(image: &Arc<ClusterImage>) -> View {
-        if image.topic(state_topic()).is_none() {
-            return View::default();
-        }
-        View {
-            cluster: image.cluster_id,
-            topics: image
-                .topics()
-                .map(|topic| (topic.id, topic.partitions.len() as u32))
-                .collect(),
-            deleted: image.deleted_topics().map(|topic| topic.id).collect(),
-            users: image.security.users(None).map(|(name, _)| name.clone()).collect(),
-            index: image.index.0,
-        }
+    fn update_view(view: &mut View, earlier: &ClusterImage, image: &Arc<ClusterImage>) {
+        view.update(earlier, image);
     }
 
     fn machine(_: (PartitionIndex, LeaderEpoch), view: Arc<View>, config: &Config) -> Coordinator {
