@@ -41,6 +41,15 @@ pub trait LogStore: Send + Sync + 'static {
     /// in this directory. Returns [`StoreError::AlreadyExists`] if the partition exists.
     fn create(&self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError>;
 
+    /// Like [`Self::create`] for several distinct partitions, which may share one sync. Returns
+    /// their ids in order. After an error, some of them may exist.
+    fn create_all(&self, partitions: &[TopicIdPartition]) -> Result<Vec<LocalPartition>, StoreError> {
+        partitions
+            .iter()
+            .map(|partition| self.create(*partition))
+            .collect()
+    }
+
     /// Durably deletes a partition and all its data, blocking for a sync. The data is then
     /// *erased* in the background: it leaves every file, even if the store is reopened meanwhile.
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError>;

@@ -77,6 +77,7 @@ struct Inner {
     raft: Raft,
     peers: PeerPool,
     images: watch::Receiver<Arc<ClusterImage>>,
+    quiet_images: watch::Receiver<Arc<ClusterImage>>,
     applied: watch::Receiver<MetadataIndex>,
     security_changed: watch::Receiver<MetadataIndex>,
     leader: watch::Receiver<Option<MetadataLeader>>,
@@ -149,6 +150,13 @@ impl Metadata {
     /// [`ClusterImage::delta_since`] with the previous image to find the changes.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.inner.images.clone()
+    }
+
+    /// Like [`Self::subscribe`], and always with the latest image, but only changes of security or
+    /// of an internal topic wake the reader. Connections and long polls use this, because other
+    /// commands must not wake all of them.
+    pub fn subscribe_quietly(&self) -> watch::Receiver<Arc<ClusterImage>> {
+        self.inner.quiet_images.clone()
     }
 
     /// The last log index that this broker has applied.
@@ -445,6 +453,7 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
     let leader = watch::Sender::new(None);
     let inner = Inner {
         images: published.images.subscribe(),
+        quiet_images: published.quiet_images.subscribe(),
         applied: published.applied.subscribe(),
         security_changed: published.security_changed.subscribe(),
         leader: leader.subscribe(),

@@ -83,7 +83,11 @@ impl Components<'_> {
             config.schema_compiler.clone(),
         );
         let validator = schemas.validator(metrics);
-        let authorizer = Authorizer::new(config.security.clone(), metadata.subscribe(), Arc::clone(metrics));
+        let authorizer = Authorizer::new(
+            config.security.clone(),
+            metadata.subscribe_quietly(),
+            Arc::clone(metrics),
+        );
         let (dispatcher, shares) = share::start(
             self.coordinators,
             &host,

@@ -126,7 +126,7 @@ impl<K: Route> Router<K> {
     }
 
     async fn attempt(&self, call: K::Call, reach: Reach) -> Result<K::Reply, Refusal> {
-        let mut images = self.metadata.subscribe();
+        let mut images = self.metadata.subscribe_quietly();
         let (partition, coordinator) = {
             let image = images.borrow_and_update();
             let partition = K::partition(&image, &call)?;

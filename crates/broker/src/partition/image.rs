@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::image::{ClusterImage, MetadataIndex};
 use tidelog_cluster::moves;
 use tidelog_cluster::plan::{NotifyScope, Plan};
 use tidelog_log::StoreError;
 use tidelog_replica::{Assignment, Replica};
-use tidelog_types::TopicIdPartition;
+use tidelog_types::{PartitionLog, TopicIdPartition};
 
 use super::context::{DiskUse, Role, RoleChange};
 use super::event_log::PartitionEvent;
@@ -15,6 +15,9 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::readers::interrupted;
 use super::state::Removal;
+
+/// Maximum number of replicas that one write creates.
+const MAX_CREATED_AT_ONCE: usize = 1000;
 
 impl ReplicaManager {
     /// Applies an image: creates the replicas assigned to this broker, changes their roles, and
@@ -38,8 +41,10 @@ impl ReplicaManager {
         context
             .copies
             .set(&plan.copies, moves::rate(image), context.now());
+        for ids in plan.create.chunks(MAX_CREATED_AT_ONCE) {
+            self.create_replicas(ids)?;
+        }
         for id in &plan.create {
-            self.create_replica(*id)?;
             if image
                 .partition(*id)
                 .is_some_and(|known| known.is_copying(context.local))
@@ -59,6 +64,7 @@ impl ReplicaManager {
         self.note_retention(applied.image().map(AsRef::as_ref), image);
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
+        self.applied_index.send_replace(image.index);
         // Delete the logs last, because no client waits for that. If the process exits first, the
         // metadata still lists them, so the logs are deleted after the restart.
         for partition in gone {
@@ -73,6 +79,13 @@ impl ReplicaManager {
             self.report_strays();
         }
         Ok(())
+    }
+
+    /// Waits until the replicas have their roles from the image at `index`, or from a newer image.
+    pub(crate) async fn await_image(&self, index: MetadataIndex) {
+        let mut applied = self.applied_index.subscribe();
+        // The sender lives as long as the manager.
+        let _ = applied.wait_for(|applied| *applied >= index).await;
     }
 
     /// Runs `apply_image` on the blocking pool.
@@ -118,13 +131,17 @@ impl ReplicaManager {
         }
     }
 
-    fn create_replica(&self, id: TopicIdPartition) -> Result<(), StoreError> {
-        let store = &self.context.store;
-        let local = store.create(id)?;
-        let log = store.load(local)?;
+    fn create_replicas(&self, ids: &[TopicIdPartition]) -> Result<(), StoreError> {
         let context = &self.context;
-        let replica = Replica::new(context.local, log, context.settings, context.now());
-        self.insert(Partition::new(id, local, replica, Arc::clone(context)));
+        for (id, local) in ids.iter().zip(context.store.create_all(ids)?) {
+            let replica = Replica::new(
+                context.local,
+                PartitionLog::default(),
+                context.settings,
+                context.now(),
+            );
+            self.insert(Partition::new(*id, local, replica, Arc::clone(context)));
+        }
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
+use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::plan::{AppliedImage, PartitionRange, ServingState};
 use tidelog_log::{LogStore, PendingErasure, StoreError};
 use tidelog_replica::{Replica, Settings};
@@ -38,6 +39,7 @@ pub struct ReplicaManager {
     /// The keys of `by_id` in order, to find a topic's replicas.
     ids: Mutex<BTreeSet<TopicIdPartition>>,
     pub(crate) applied: Mutex<AppliedImage>,
+    pub(super) applied_index: watch::Sender<MetadataIndex>,
     pub(super) purged: PurgedIndex,
     registered: watch::Sender<Option<BrokerEpoch>>,
     /// Tracks whether the broker serves. The context's `fenced` is updated under this lock.
@@ -96,6 +98,7 @@ impl ReplicaManager {
             by_id: RwLock::default(),
             ids: Mutex::default(),
             applied: Mutex::default(),
+            applied_index: watch::Sender::new(MetadataIndex::default()),
             purged: PurgedIndex::default(),
             registered,
             serving_state: Mutex::default(),

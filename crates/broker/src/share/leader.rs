@@ -76,6 +76,10 @@ impl Leader {
                 );
             }
         }
+        if !matches!(scan.start, ScanStart::Offset(..)) {
+            // A queue's first scan can overtake the creation of its topic's replica.
+            let _ = timeout(METADATA_WAIT, self.replicas.await_image(scan.metadata_index)).await;
+        }
         let (partition, epoch) = (self.replicas.target(scan.partition)?, scan.leader_epoch);
         let query = match scan.start {
             ScanStart::Offset(from, since) => return self.scans.serve(&partition, scan, (from, since)).await,

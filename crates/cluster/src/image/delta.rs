@@ -46,6 +46,12 @@ impl ClusterImage {
             .collect()
     }
 
+    /// True if an internal topic was created or changed since `earlier`.
+    pub fn has_changed_internal_topic(&self, earlier: &Self) -> bool {
+        differing_keys(&earlier.topics, &self.topics)
+            .any(|id| self.topic(*id).is_some_and(|topic| topic.is_internal))
+    }
+
     /// Returns the queues that were created, altered or deleted since `earlier`, and those of
     /// the changed topics.
     pub fn affected_queues(&self, earlier: &Self) -> BTreeSet<QueueId> {

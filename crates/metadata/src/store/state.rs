@@ -31,6 +31,8 @@ use crate::raft_types::{
 pub(crate) struct StateWatch {
     /// The current image, replaced on every change.
     pub(crate) images: watch::Sender<Arc<ClusterImage>>,
+    /// See [`crate::Metadata::subscribe_quietly`].
+    pub(crate) quiet_images: watch::Sender<Arc<ClusterImage>>,
     /// The last log index that was applied, whether or not it changed the image.
     pub(crate) applied: watch::Sender<MetadataIndex>,
     /// An index after which the security metadata has not changed.
@@ -50,6 +52,7 @@ impl StateMachine {
         let state = load(db.rocks())?;
         let published = StateWatch {
             images: watch::Sender::new(Arc::clone(&state.image)),
+            quiet_images: watch::Sender::new(Arc::clone(&state.image)),
             applied: watch::Sender::new(applied_index(&state)),
             security_changed: watch::Sender::new(applied_index(&state)),
         };
@@ -125,6 +128,10 @@ impl StateMachine {
                 .security_changed
                 .send_replace(applied_index(&self.state));
         }
+        self.published.quiet_images.send_if_modified(|image| {
+            let earlier = std::mem::replace(image, Arc::clone(&self.state.image));
+            !Arc::ptr_eq(&earlier.security, &image.security) || image.has_changed_internal_topic(&earlier)
+        });
         // Publish the image first, so that a caller that waits for an index sees its changes.
         self.published.images.send_if_modified(|image| {
             let changed = !Arc::ptr_eq(image, &self.state.image);

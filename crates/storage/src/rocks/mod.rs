@@ -593,7 +593,12 @@ impl LogStore for RocksStore {
     }
 
     fn create(&self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError> {
-        self.shared.call(|reply| Command::Create(partition, reply))
+        Ok(self.create_all(&[partition])?[0])
+    }
+
+    fn create_all(&self, partitions: &[TopicIdPartition]) -> Result<Vec<LocalPartition>, StoreError> {
+        self.shared
+            .call(|reply| Command::Create(partitions.to_vec(), reply))
     }
 
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError> {

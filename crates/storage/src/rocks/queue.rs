@@ -28,7 +28,7 @@ pub(crate) enum Command {
     ResetLog(ResetLog),
     Replace(Replace),
     Repair(Repair),
-    Create(TopicIdPartition, Reply<LocalPartition>),
+    Create(Vec<TopicIdPartition>, Reply<Vec<LocalPartition>>),
     Delete(LocalPartition, Reply<()>),
     /// Deletes the data below the given log starts.
     Reclaim(Vec<(LocalPartition, Offset)>, Reply<()>),

@@ -11,6 +11,7 @@ use tidelog_types::{LocalPartition, LogTail, Offset, TopicIdPartition};
 #[derive(Default)]
 pub(crate) struct Tails {
     by_local: RwLock<HashMap<LocalPartition, Arc<Tail>>>,
+    locals: Mutex<HashMap<TopicIdPartition, LocalPartition>>,
 }
 
 /// The state of a partition that is known without reading its log.
@@ -114,21 +115,21 @@ impl Tails {
     }
 
     pub(crate) fn insert(&self, local: LocalPartition, tail: Tail) {
+        self.locals.lock().insert(tail.partition, local);
         let previous = self.by_local.write().insert(local, Arc::new(tail));
         assert!(previous.is_none(), "{local} must not be reused");
     }
 
     pub(crate) fn remove(&self, local: LocalPartition) {
-        self.by_local.write().remove(&local);
+        let removed = self.by_local.write().remove(&local);
+        if let Some(tail) = removed {
+            self.locals.lock().remove(&tail.partition);
+        }
     }
 
     /// Returns the partition's local number, if it has one.
     pub(crate) fn find(&self, partition: TopicIdPartition) -> Option<LocalPartition> {
-        let tails = self.by_local.read();
-        tails
-            .iter()
-            .find(|(_, tail)| tail.partition == partition)
-            .map(|(&local, _)| local)
+        self.locals.lock().get(&partition).copied()
     }
 
     /// Returns all partitions, sorted by local number.

@@ -159,7 +159,7 @@ impl Writer {
             Command::ResetLog(request) => self.reset_log(&request),
             Command::Replace(replace) => self.replace(&replace),
             Command::Repair(repair) => self.repair(&repair),
-            Command::Create(partition, reply) => respond(&reply, self.create(partition)),
+            Command::Create(partitions, reply) => respond(&reply, self.create(&partitions)),
             Command::Delete(local, reply) => respond(&reply, self.delete(local)),
             Command::Reclaim(trimmed, reply) => respond(&reply, self.reclaim(&trimmed)),
             Command::Barrier(reply) => respond(&reply, Ok(())),
@@ -461,15 +461,18 @@ impl Writer {
         Ok(())
     }
 
-    fn create(&mut self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError> {
-        if let Some(local) = self.shared.tails.find(partition) {
-            return Err(StoreError::AlreadyExists { partition, local });
-        }
-        let local = LocalPartition(self.next_local);
+    fn create(&mut self, partitions: &[TopicIdPartition]) -> Result<Vec<LocalPartition>, StoreError> {
+        let next_local = self.next_local + partitions.len() as u32;
+        let locals: Vec<_> = (self.next_local..next_local).map(LocalPartition).collect();
         let mut changes = Changes::default();
-        let key = keys::state_key(local, StateKind::Partition);
-        changes.put(Family::State, &key, &codec::encode_partition(partition));
-        let next = codec::encode_next_local(self.next_local + 1);
+        for (&partition, &new) in partitions.iter().zip(&locals) {
+            if let Some(local) = self.shared.tails.find(partition) {
+                return Err(StoreError::AlreadyExists { partition, local });
+            }
+            let key = keys::state_key(new, StateKind::Partition);
+            changes.put(Family::State, &key, &codec::encode_partition(partition));
+        }
+        let next = codec::encode_next_local(next_local);
         changes.put(Family::Meta, &keys::meta_key(MetaKind::NextLocalPartition), &next);
         self.commit(
             Stage {
@@ -478,12 +481,14 @@ impl Writer {
             },
             true,
         )?;
-        self.next_local += 1;
-        let log = LogTail::new(Offset::ZERO, Offset::ZERO, TimeCursor::EMPTY);
-        self.logs.insert(local, log);
-        let tail = Tail::new(partition, Offset::ZERO, Offset::ZERO, log.times.end());
-        self.shared.tails.insert(local, tail);
-        Ok(local)
+        self.next_local = next_local;
+        for (&partition, &local) in partitions.iter().zip(&locals) {
+            let log = LogTail::new(Offset::ZERO, Offset::ZERO, TimeCursor::EMPTY);
+            self.logs.insert(local, log);
+            let tail = Tail::new(partition, Offset::ZERO, Offset::ZERO, log.times.end());
+            self.shared.tails.insert(local, tail);
+        }
+        Ok(locals)
     }
 
     fn delete(&mut self, local: LocalPartition) -> Result<(), StoreError> {

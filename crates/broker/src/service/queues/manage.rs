@@ -31,7 +31,8 @@ use crate::share::dead_letters::HEADER_BYTES;
 
 /// Time that the other brokers get to learn of a change, so that the next call can go to any.
 const SPREAD_WAIT: Duration = Duration::from_secs(1);
-/// Interval at which a new queue is asked whether it has stored its start.
+/// The first and the longest pause before a new queue is asked again whether it has its start.
+const FIRST_START_POLL: Duration = Duration::from_millis(5);
 const START_POLL: Duration = Duration::from_millis(20);
 
 /// A queue to create.
@@ -205,6 +206,7 @@ impl QueueService {
         deadline: Instant,
     ) -> Result<(), String> {
         let coordinators = self.shared.dispatcher.coordinators();
+        let mut pause = FIRST_START_POLL;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let why = match coordinators
@@ -229,7 +231,8 @@ impl QueueService {
             if left <= START_POLL {
                 return Err(why);
             }
-            sleep(START_POLL).await;
+            sleep(pause).await;
+            pause = START_POLL.min(2 * pause);
         }
     }
 

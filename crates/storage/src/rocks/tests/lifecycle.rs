@@ -187,3 +187,20 @@ fn free_space_is_reported() {
         "{space:?}"
     );
 }
+
+#[test]
+fn partitions_created_together_are_empty_and_survive_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    let locals = store.create_all(&[partition(0), partition(1)]).unwrap();
+    drop(store);
+    let (store, _) = open(dir.path());
+    let again = StoreError::AlreadyExists {
+        partition: partition(1),
+        local: locals[1],
+    };
+    assert_eq!(store.create(partition(1)), Err(again));
+    let log = store.load(locals[0]).unwrap();
+    assert!(log.log_end == Offset::ZERO && log.epochs.is_empty());
+    assert!(store.create(partition(2)).unwrap() > locals[1]);
+}
