@@ -115,7 +115,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-metadata",
-        &["types", "cluster", "storage", "proto", "tls", "ports"],
+        &["types", "fair", "cluster", "storage", "proto", "tls", "ports"],
     ),
     (
         "tidelog-broker",

@@ -27,7 +27,23 @@ enum AllowedProposer {
 
 /// Checks a command that another broker forwarded to the metadata leader.
 pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedProposal> {
-    let only = match command {
+    let Some(only) = sole_proposer(command) else {
+        return Ok(());
+    };
+    if only == AllowedProposer::Broker(from) || mutant::is_on(Mutant::TrustClaimedPeer) {
+        return Ok(());
+    }
+    Err(UnauthorizedProposal { from, only })
+}
+
+/// True if clients can request the command, and so any number of them at once.
+pub fn is_for_clients(command: &Command) -> bool {
+    sole_proposer(command).is_none()
+}
+
+/// Returns `None` for a command that any broker may propose on behalf of a client.
+fn sole_proposer(command: &Command) -> Option<AllowedProposer> {
+    Some(match command {
         Command::RegisterBroker(register) => AllowedProposer::Broker(register.broker),
         Command::FenceBroker(broker)
         | Command::UnfenceBroker(broker)
@@ -37,9 +53,9 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         Command::ReportLogs(report) => AllowedProposer::Broker(report.broker),
         Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
         Command::MarkBroker(mark) if !mark.disk.is_slow() => AllowedProposer::Broker(mark.broker.broker),
-        Command::CreateTopic(create) if !create.internal => return Ok(()),
+        Command::CreateTopic(create) if !create.internal => return None,
         // The broker that gets the first transactional id creates this topic.
-        Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => return Ok(()),
+        Command::CreateTopic(create) if create.name.as_str() == TopicName::TRANSACTION_STATE => return None,
         Command::DeleteTopic(_)
         | Command::RestoreTopic(_)
         | Command::AddPartitions(_)
@@ -55,7 +71,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::RetireBroker(_)
         | Command::SetVoters(_)
         | Command::AlterSchemas(_)
-        | Command::AlterTopicConfigs(_) => return Ok(()),
+        | Command::AlterTopicConfigs(_) => return None,
         Command::CreateTopic(_)
         | Command::PurgeTopics(_)
         | Command::ForgetPurged { .. }
@@ -63,11 +79,7 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedPropos
         | Command::RemoveBroker(_)
         | Command::InitCluster(_)
         | Command::MarkBroker(_) => AllowedProposer::MetadataLeader,
-    };
-    if only == AllowedProposer::Broker(from) || mutant::is_on(Mutant::TrustClaimedPeer) {
-        return Ok(());
-    }
-    Err(UnauthorizedProposal { from, only })
+    })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use tidelog_cluster::command::InitCluster;
 use tidelog_cluster::level::SupportedLevels;
 use tidelog_cluster::voting::MetadataLeader;
 use tidelog_cluster::{ClusterImage, Command, FeatureLevel, MetadataIndex};
+use tidelog_fair::Resources;
 use tidelog_storage::rocks::DiskWaits;
 use tidelog_types::{BrokerId, ClusterId, DirectoryId};
 use tokio::runtime::Runtime;
@@ -36,6 +37,7 @@ use crate::raft_types::{Raft, TypeConfig};
 use crate::step_down::{self, Leadership};
 use crate::store::agreement::Agreement;
 use crate::store::{self, DbError};
+use crate::turns::Turns;
 use crate::voters::VoterChanges;
 
 /// Number of threads in Raft's own runtime.
@@ -88,6 +90,7 @@ struct Inner {
     leadership: Arc<Leadership>,
     /// See [`VoterChanges::changing`].
     changing: Arc<tokio::sync::Mutex<()>>,
+    turns: Turns,
     agreement: Agreement,
     /// Set if the leader's log contradicts an entry that this node has applied. Describes the
     /// conflict.
@@ -116,14 +119,18 @@ impl Metadata {
     /// Opens the metadata folder and starts Raft on its own runtime. The node then looks for its
     /// cluster in the background, so the caller must soon serve [`Metadata::raft_service`] on the
     /// peer listener. Use [`Metadata::formed`] to wait until the node has found its cluster.
-    pub async fn start(config: MetadataConfig, peers: PeerPool) -> Result<Self, StartError> {
+    pub async fn start(
+        config: MetadataConfig,
+        peers: PeerPool,
+        resources: &Resources,
+    ) -> Result<Self, StartError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(RAFT_THREADS)
             .thread_name("tidelog-raft")
             .enable_all()
             .build()
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        match runtime.spawn(open(config, peers)).await {
+        match runtime.spawn(open(config, peers, Turns::new(resources))).await {
             Ok(Ok(inner)) => {
                 *inner.runtime.lock() = Some(runtime);
                 Ok(Self {
@@ -396,6 +403,10 @@ impl Metadata {
         *self.inner.security_changed.borrow()
     }
 
+    pub(crate) fn turns(&self) -> &Turns {
+        &self.inner.turns
+    }
+
     pub(crate) fn raft(&self) -> &Raft {
         &self.inner.raft
     }
@@ -414,7 +425,7 @@ impl Metadata {
     }
 }
 
-async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartError> {
+async fn open(config: MetadataConfig, peers: PeerPool, turns: Turns) -> Result<Inner, StartError> {
     let stores = store::open(&config.path, &config.owner()).await?;
     let published = stores.state.published().clone();
     // Set the cluster id before the first call to another broker, so that every call carries it.
@@ -463,6 +474,7 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
         inbound: Arc::clone(&inbound),
         leadership: Arc::clone(&leadership),
         changing: Arc::default(),
+        turns,
         agreement: stores.agreement,
         contradiction: OnceLock::new(),
         supported_levels: Mutex::default(),

@@ -10,7 +10,7 @@
 //! use tidelog_metadata::peer::PeerPool;
 //!
 //! let peers = PeerPool::new(config.broker, config.voters.clone());
-//! let metadata = Metadata::start(config, peers).await?;
+//! let metadata = Metadata::start(config, peers, &tidelog_fair::Resources::default()).await?;
 //! let peer_services = tonic::transport::Server::builder()
 //!     .add_service(metadata.raft_service())
 //!     .add_service(metadata.propose_service());
@@ -24,6 +24,7 @@
 //!
 //! - [`handle`]: [`Metadata`], the handle that the rest of the broker holds
 //! - [`mod@propose`]: proposing commands to the local or remote leader
+//! - `turns`: the bounds on clients' commands in flight
 //! - [`peer`]: channels between brokers, with an identity on every request
 //! - [`forming`]: a cluster's first start, wiped disks and learners
 //! - `membership_change`: how the leader admits a joining node
@@ -64,6 +65,7 @@ pub mod service;
 mod sleep;
 mod step_down;
 mod store;
+mod turns;
 mod voters;
 
 #[cfg(test)]

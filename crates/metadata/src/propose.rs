@@ -4,17 +4,20 @@
 //! proposal therefore names the index at which it was authorized. If users or rules have changed
 //! since, the leader does not append it, and the broker catches up and authorizes it again.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, RaftError};
 use thiserror::Error;
-use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level, retirement};
+use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level, proposer, retirement};
+use tidelog_fair::Party;
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::metadata_client::MetadataClient;
 use tidelog_proto::internal::v1::propose_response::Result as Proposed;
 use tidelog_types::advice::HasAdvice;
 use tidelog_types::{BrokerId, ErrorCode, Refusal};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::codec::{command, outcome};
@@ -22,7 +25,7 @@ use crate::handle::Metadata;
 use crate::membership::other_nodes;
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, is_refused};
-use crate::raft_types::EncodedCommand;
+use crate::raft_types::{EncodedCommand, Raft};
 
 /// Maximum timeout of a proposal.
 pub const MAX_PROPOSE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -87,29 +90,46 @@ pub(crate) enum LocalProposal {
     Stopped(String),
 }
 
+impl LocalProposal {
+    fn timed_out(timeout: Duration) -> Self {
+        Self::Indeterminate(format!("timed out after {timeout:?}"))
+    }
+}
+
+/// Returns the part of a timeout for which a command waits for its turn. A command that began in
+/// the last moment would time out, and have an unknown outcome.
+fn turn_wait(timeout: Duration) -> Duration {
+    timeout * 3 / 4
+}
+
 impl Metadata {
     /// Proposes a command and waits until the metadata leader has applied it. This broker's own
     /// image may follow a moment later. Use [`Metadata::wait_for_index`] to wait for it.
     ///
-    /// Dropping the future does not cancel the command.
+    /// The command may be applied even if the future is dropped.
     pub async fn propose<A>(
         &self,
         proposal: impl Into<Proposal<A>>,
         timeout: Duration,
     ) -> Result<Outcome<A>, ProposeError> {
-        self.propose_authorized(proposal.into(), None, timeout).await
+        self.propose_authorized(proposal.into(), &Party::Brokers, None, timeout)
+            .await
     }
 
     /// Like [`Self::propose`], for a client's command. It is appended only if `authorize` passes on
     /// metadata that has every security change of the leader's log. Otherwise its outcome is the
-    /// refusal of `authorize`, or NOT_CONTROLLER if this broker does not catch up.
+    /// refusal of `authorize`, or NOT_CONTROLLER if this broker does not catch up, or if the
+    /// party's turn does not come in time.
     pub async fn propose_authorized<A>(
         &self,
         proposal: Proposal<A>,
+        party: &Party,
         authorize: Option<Authorize<'_>>,
         timeout: Duration,
     ) -> Result<Outcome<A>, ProposeError> {
-        let outcome = self.decided(proposal.command(), authorize, timeout).await?;
+        let outcome = self
+            .decided(proposal.command(), party, authorize, timeout)
+            .await?;
         proposal.read(outcome).ok_or_else(|| {
             let why = "the metadata leader sent an unexpected response; check that all brokers run the same \
                  version";
@@ -180,6 +200,7 @@ impl Metadata {
     async fn decided(
         &self,
         command: &Command,
+        party: &Party,
         authorize: Option<Authorize<'_>>,
         timeout: Duration,
     ) -> Result<Outcome, ProposeError> {
@@ -188,6 +209,19 @@ impl Metadata {
         if let Some(refused) = self.refuse_too_large(command, command::to_bytes(command).len()) {
             return Ok(refused);
         }
+        let pool = &self.turns().of_callers;
+        let _turn = if proposer::is_for_clients(command) {
+            match tokio::time::timeout(turn_wait(timeout), pool.take(party, 1)).await {
+                Ok(turn) => Some(turn),
+                Err(_) if self.leader().is_none() => return Err(ProposeError::NoLeader(turn_wait(timeout))),
+                Err(_) => {
+                    let full = pool.full(party).refusal(ErrorCode::NotController);
+                    return Ok(self.refused(full.with_advice("retry, with fewer changes at once")));
+                }
+            }
+        } else {
+            None
+        };
         let mut leaders = self.leader_watch();
         let mut min_rest = Duration::ZERO;
         loop {
@@ -343,20 +377,45 @@ impl Metadata {
         if let Some(refused) = self.refuse_replaced(command) {
             return LocalProposal::Applied(refused);
         }
-        if self.leadership().is_resigning() || !self.is_leader() {
+        let deadline = Instant::now() + timeout;
+        let leads = || !self.leadership().is_resigning() && self.is_leader();
+        if !leads() {
             return LocalProposal::NotLeader;
         }
-        let deadline = Instant::now() + timeout;
+        let turn = if proposer::is_for_clients(command) {
+            let waiting = Arc::clone(&self.turns().in_raft).acquire_owned();
+            match tokio::time::timeout(turn_wait(timeout), waiting).await {
+                Ok(Ok(turn)) if leads() => Some(turn),
+                _ => return LocalProposal::NotLeader,
+            }
+        } else {
+            None
+        };
+        let rest = deadline.saturating_duration_since(Instant::now());
         if let Some(authorized_at) = authorized_at
-            && let Err(stale) = self.check_authorization(authorized_at, timeout).await
+            && let Err(stale) = self.check_authorization(authorized_at, rest).await
         {
             return stale;
         }
         if let Some(refused) = self.refuse_level(command) {
             return LocalProposal::Applied(refused);
         }
-        match tokio::time::timeout_at(deadline, self.raft().client_write(bytes)).await {
-            Err(_) => LocalProposal::Indeterminate(format!("timed out after {timeout:?}")),
+        // In a task of its own, the command keeps its turn even if its caller leaves.
+        let writing = tokio::spawn(Self::write(self.raft().clone(), bytes, turn));
+        match tokio::time::timeout_at(deadline, writing).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(error)) => LocalProposal::Indeterminate(error.to_string()),
+            Err(_) => LocalProposal::timed_out(timeout),
+        }
+    }
+
+    async fn write(
+        raft: Raft,
+        command: EncodedCommand,
+        _turn: Option<OwnedSemaphorePermit>,
+    ) -> LocalProposal {
+        match tokio::time::timeout(MAX_PROPOSE_TIMEOUT, raft.client_write(command)).await {
+            Err(_) => LocalProposal::timed_out(MAX_PROPOSE_TIMEOUT),
             Ok(Ok(written)) => match outcome::from_bytes(&written.data.0) {
                 Ok(outcome) => LocalProposal::Applied(outcome),
                 Err(error) => LocalProposal::Indeterminate(error.to_string()),

@@ -20,6 +20,7 @@ mod failover;
 mod leadership;
 mod replacement;
 mod rollback;
+mod turns;
 mod voters;
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -127,7 +128,9 @@ impl Group {
     async fn start_with(&mut self, config: MetadataConfig) {
         let broker = config.broker;
         let peers = PeerPool::new(broker, config.voters.clone());
-        let metadata = Metadata::start(config, peers).await.unwrap();
+        let metadata = Metadata::start(config, peers, &tidelog_fair::Resources::default())
+            .await
+            .unwrap();
         let services = tonic::transport::Server::builder()
             .add_service(metadata.raft_service())
             .add_service(metadata.propose_service());
@@ -360,7 +363,7 @@ async fn hellos_do_not_stop_a_busy_leader() {
 
 async fn refusal(config: MetadataConfig) -> DbError {
     let peers = PeerPool::new(config.broker, config.voters.clone());
-    match Metadata::start(config, peers).await {
+    match Metadata::start(config, peers, &tidelog_fair::Resources::default()).await {
         Err(StartError::Database(error)) => error,
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("it started"),

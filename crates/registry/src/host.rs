@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{ClusterImage, MetadataIndex, Outcome};
+use tidelog_fair::Party;
 use tidelog_types::{AclOperation, Refusal, Subject};
 
 /// One broker's access to the cluster's metadata.
@@ -45,6 +46,9 @@ pub enum Need<'a> {
 
 /// One caller's rights, by the broker's current metadata.
 pub trait Rights: Send + Sync {
+    /// Returns the party whose shares the caller uses.
+    fn party(&self) -> Party;
+
     /// Refuses a caller that lacks a right, and records that.
     fn require(&self, need: Need<'_>) -> Result<(), Refusal>;
 

@@ -240,7 +240,7 @@ impl Server {
         .await?;
         let addresses = bound.addresses();
         progress.set_step("opening the metadata");
-        let metadata = match start_metadata(&config, &store, certs.clone()).await {
+        let metadata = match start_metadata(&config, &store, certs.clone(), &resources).await {
             Ok(metadata) => metadata,
             Err(error) => {
                 close_store(store).await;
@@ -602,6 +602,7 @@ async fn start_metadata(
     config: &Config,
     store: &RocksStore,
     certs: Option<Arc<BrokerCerts>>,
+    resources: &Resources,
 ) -> Result<Metadata, StartError> {
     let voters = || {
         config
@@ -629,7 +630,7 @@ async fn start_metadata(
         allows_plain_text: config.security.mode == SecurityMode::Migrating,
     });
     let peers = PeerPool::with_tls(config.broker_id, voters(), tls);
-    Ok(Metadata::start(metadata, peers).await?)
+    Ok(Metadata::start(metadata, peers, resources).await?)
 }
 
 fn registration_config(

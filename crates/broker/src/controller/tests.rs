@@ -101,7 +101,9 @@ impl Cluster {
             raft: RaftConfig::default(),
         };
         let peers = PeerPool::new(id(broker), self.voters.clone());
-        let metadata = Metadata::start(config, peers).await.unwrap();
+        let metadata = Metadata::start(config, peers, &tidelog_fair::Resources::default())
+            .await
+            .unwrap();
         let controller = Controller::start(metadata.clone(), self.timings, WallClock::default());
         let services = tonic::transport::Server::builder()
             .add_service(metadata.raft_service())

@@ -29,7 +29,8 @@ pub(super) async fn change<A>(
         caller.is_restricted().then_some(again),
         within.min(MAX_CHANGE_WAIT),
     );
-    let changed = metadata.propose_authorized(proposal, again, within);
+    let party = caller.party();
+    let changed = metadata.propose_authorized(proposal, &party, again, within);
     changed.await.map_err(refused_proposal)
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{ClusterImage, MetadataIndex, Outcome, proposal};
+use tidelog_fair::Party;
 use tidelog_metadata::{Authorize, Metadata};
 use tidelog_registry::{Calls, Compiler, Host, Need, Registry, Rights};
 use tidelog_types::{ClusterId, Refusal, Subject};
@@ -79,12 +80,13 @@ impl Host for Broker {
         within: Duration,
     ) -> BoxFuture<'a, Result<Outcome<SchemaResult>, Refusal>> {
         Box::pin(async move {
+            let party = caller.map_or(Party::Brokers, |(rights, _)| rights.party());
             let caller = caller.filter(|(rights, _)| rights.is_restricted());
             let again = caller.map(|(rights, need)| move || rights.require(need));
             let again = again.as_ref().map(|again| again as Authorize<'_>);
-            let proposing = self
-                .metadata
-                .propose_authorized(proposal::alter_schemas(edit), again, within);
+            let proposing =
+                self.metadata
+                    .propose_authorized(proposal::alter_schemas(edit), &party, again, within);
             proposing.await.map_err(refused_proposal)
         })
     }
@@ -102,6 +104,10 @@ impl Host for Broker {
 struct CallerRights(Caller);
 
 impl Rights for CallerRights {
+    fn party(&self) -> Party {
+        self.0.party()
+    }
+
     fn require(&self, need: Need<'_>) -> Result<(), Refusal> {
         let Self(caller) = self;
         caller.check_login()?;

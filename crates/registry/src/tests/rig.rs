@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use parking_lot::Mutex;
 use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{Change, ClusterImage, FeatureLevel, MetadataIndex, Outcome, decide, proposal};
+use tidelog_fair::Party;
 use tidelog_types::{AclOperation, ErrorCode, Refusal, Subject};
 
 use crate::{Calls, Compiler, Draft, Host, Need, Registry, Rights};
@@ -124,6 +125,10 @@ impl Host for Broker {
 struct FixedRights(Option<(AclOperation, Subject)>);
 
 impl Rights for FixedRights {
+    fn party(&self) -> Party {
+        Party::Brokers
+    }
+
     fn require(&self, need: Need<'_>) -> Result<(), Refusal> {
         let has = self.0.as_ref().is_none_or(|(own, name)| match need {
             Need::Login => true,

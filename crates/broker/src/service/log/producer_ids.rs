@@ -93,7 +93,9 @@ mod tests {
             raft: RaftConfig::default(),
         };
         let peers = PeerPool::new(id(1), voters);
-        let metadata = Metadata::start(config, peers).await.unwrap();
+        let metadata = Metadata::start(config, peers, &tidelog_fair::Resources::default())
+            .await
+            .unwrap();
         let ids = ProducerIds::new(metadata.clone());
         let broker = BrokerIncarnation {
             broker: id(1),

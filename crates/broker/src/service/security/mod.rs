@@ -334,7 +334,7 @@ impl Editor<'_> {
                 caller.authorize_security_change(needs)
             };
             let outcome = metadata
-                .propose_authorized(proposal, (!is_open).then_some(again), within)
+                .propose_authorized(proposal, &caller.party(), (!is_open).then_some(again), within)
                 .await;
             let verdict = match &outcome {
                 Ok(outcome) if outcome.result.is_ok() => Some("security changed"),
