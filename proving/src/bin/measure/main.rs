@@ -5,6 +5,7 @@ mod console;
 mod failover;
 mod footprint;
 mod groups;
+mod growth;
 mod kafka;
 mod kills;
 mod librdkafka;
@@ -173,6 +174,8 @@ enum Measurement {
         #[arg(long, default_value_t = 20)]
         idle_seconds: u64,
     },
+    /// The brokers' CPU time for one change of a topic or queue, among 100 and among 10,000
+    Growth(growth::Options),
     /// The memory of idle TLS connections, and how floods and a throttled user affect others
     Security,
     /// How fast the console's screens load with many topics, and how a search affects producers
@@ -275,6 +278,7 @@ async fn run() -> Result<()> {
             partitions,
             idle_seconds,
         } => partitions::measure(partitions, idle_seconds).await,
+        Measurement::Growth(options) => growth::measure(&options).await,
         Measurement::Kills(options) => kills::measure(&options).await,
         Measurement::Security => security::measure().await,
         Measurement::Console(options) => console::measure(&options).await,

@@ -1,0 +1,188 @@
+//! Measures whether a change of the metadata costs more in a cluster with many topics and queues.
+//!
+//! Each queue has a topic of its own, with one partition and three replicas. The measured changes
+//! are made one at a time, so that the brokers cannot share work between them.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::StreamExt as _;
+use tidelog_client::{Admin, Client, ConfigChange, NewQueue, NewTopic, QueueChange};
+use tidelog_tests::cluster::Cluster;
+use tidelog_tests::wait;
+use tokio::time::sleep;
+
+use crate::process;
+use crate::table::Table;
+
+const BROKERS: u32 = 3;
+/// Number of topics and queues that a round creates, changes and deletes.
+const BATCH: u32 = 100;
+/// Number of calls in flight while the cluster is filled.
+const IN_FLIGHT: usize = 64;
+/// Time that the brokers get for the work that follows their responses.
+const SETTLE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_mins(5);
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of queues, and of topics, in the large cluster
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(200..=10_000))]
+    queues: u32,
+    /// How many times each change is measured, with 100 calls each time
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Also measure another `tidelog`. Use fewer queues or rounds if its changes are slow
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    CreateTopic,
+    CreateQueue,
+    AlterTopic,
+    AlterQueue,
+    DeleteQueue,
+    DeleteTopic,
+    PurgeTopic,
+}
+
+/// The steps of a round, which leaves nothing behind.
+const STEPS: [(Step, &str); 7] = [
+    (Step::CreateTopic, "create a topic"),
+    (Step::CreateQueue, "create a queue"),
+    (Step::AlterTopic, "change a topic"),
+    (Step::AlterQueue, "change a queue"),
+    (Step::DeleteQueue, "delete a queue"),
+    (Step::DeleteTopic, "delete a topic"),
+    (Step::PurgeTopic, "purge a deleted topic"),
+];
+
+impl Step {
+    async fn take(self, admin: &Admin, name: String) -> Result<()> {
+        let name = name.as_str();
+        match self {
+            Self::CreateTopic => {
+                let topic = NewTopic::new(name).partitions(1).replication_factor(BROKERS);
+                admin.create_topic(topic).await?;
+            }
+            Self::CreateQueue => {
+                admin.create_queue(NewQueue::new(name, [name])).await?;
+            }
+            Self::AlterTopic => {
+                let change = ConfigChange::default().set("retention.ms", "86400000");
+                admin.alter_topic_configs(name, change).await?;
+            }
+            Self::AlterQueue => {
+                let change = QueueChange::default().set("share.delivery.count.limit", "7");
+                admin.alter_queue(name, change).await?;
+            }
+            Self::DeleteQueue => admin.delete_queue(name).await?,
+            Self::DeleteTopic => {
+                admin.delete_topic(name).await?;
+            }
+            Self::PurgeTopic => {
+                admin.delete_topic_at_once(name).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) async fn measure(options: &Options) -> Result<()> {
+    measure_program(options, None).await?;
+    if let Some(other) = options.against.as_deref() {
+        println!("\nwith {}:", other.display());
+        measure_program(options, Some(other)).await?;
+    }
+    Ok(())
+}
+
+async fn measure_program(options: &Options, program: Option<&Path>) -> Result<()> {
+    let mut cluster = Cluster::prepare(BROKERS, false, &[])?;
+    (1..=BROKERS).for_each(|id| cluster.broker(id).run_program(program));
+    cluster.start_all()?;
+    cluster.wait_ready(TIMEOUT).await?;
+    let admin = connect(&cluster).await?;
+
+    // A round's own queues count too, and must fit below the cluster's limit.
+    let (few, many, queues) = (BATCH / 2, options.queues - BATCH, options.queues);
+    let (mut table, mut creation) = (Table::new(["many", "few"]), Duration::ZERO);
+    for (column, numbers) in [("few", 0..few), ("many", few..many)] {
+        creation += fill(&admin, numbers).await?;
+        sleep(SETTLE).await;
+        for round in 0..options.rounds {
+            for (step, line) in STEPS {
+                let prefix = format!("{column}-{round}");
+                table.note(line, column, cpu_ms(&cluster, &admin, step, &prefix).await?);
+            }
+        }
+    }
+    creation += fill(&admin, many..queues).await?;
+    println!("CPU ms of all brokers for one call, among {queues} and {BATCH}; {table}");
+    println!(
+        "{queues} queues and their topics were created in {:.1} s",
+        creation.as_secs_f64()
+    );
+    restart(&mut cluster).await
+}
+
+async fn connect(cluster: &Cluster) -> Result<Admin> {
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
+    Ok(client.admin().timeout(TIMEOUT))
+}
+
+fn resident(number: u32) -> String {
+    format!("resident-{number}")
+}
+
+/// Creates queues with their topics, and returns the time that this took.
+async fn fill(admin: &Admin, numbers: Range<u32>) -> Result<Duration> {
+    let began = Instant::now();
+    for step in [Step::CreateTopic, Step::CreateQueue] {
+        let calls = numbers.clone().map(|number| step.take(admin, resident(number)));
+        let mut results = futures::stream::iter(calls).buffer_unordered(IN_FLIGHT);
+        while let Some(result) = results.next().await {
+            result?;
+        }
+    }
+    Ok(began.elapsed())
+}
+
+/// Returns the mean CPU time of all brokers for one call.
+async fn cpu_ms(cluster: &Cluster, admin: &Admin, step: Step, prefix: &str) -> Result<f64> {
+    let before = process::cpu_time(cluster)?;
+    for number in 0..BATCH {
+        step.take(admin, format!("{prefix}-{number}")).await?;
+    }
+    sleep(SETTLE).await;
+    let used = process::cpu_time(cluster)?.saturating_sub(before);
+    Ok(1000.0 * used.as_secs_f64() / f64::from(BATCH))
+}
+
+async fn restart(cluster: &mut Cluster) -> Result<()> {
+    cluster.kill_all()?;
+    let began = Instant::now();
+    cluster.start_all()?;
+    cluster.wait_ready(TIMEOUT).await?;
+    let ready = began.elapsed();
+    let admin = connect(cluster).await?;
+    // These are enough to reach every coordinator.
+    for name in (0..BATCH).map(resident) {
+        wait::until("a queue to be served", TIMEOUT, async || {
+            let summary = admin.describe_queue(&name).await?.summary;
+            ensure!(summary.hindrance.is_none(), "{name} is held up");
+            Ok(())
+        })
+        .await?;
+    }
+    println!(
+        "all killed and started: ready after {:.2} s, queues served after {:.2} s",
+        ready.as_secs_f64(),
+        began.elapsed().as_secs_f64()
+    );
+    Ok(())
+}
