@@ -5,21 +5,25 @@
 //! so even steps that never end leave some for the others.
 //!
 //! A step cannot be interrupted. A long loop therefore calls `tokio::task::yield_now` every few
-//! milliseconds. That is also where it ends when its caller has left.
+//! milliseconds. That is also where it ends when its caller has left. Work that cannot be cut
+//! into steps runs [apart](Cpu::run_apart), so that a crowd cannot block all threads with it.
 
 mod lanes;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_task::{Builder, Runnable, ScheduleInfo, WithInfo};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::task::JoinError;
 
 use crate::party::Party;
+use crate::pool::Lease;
 use lanes::{Lanes, Urgency};
 
 /// The threads beyond those that one party may use.
@@ -38,6 +42,14 @@ struct State {
     unused_threads: usize,
 }
 
+struct SetOnDrop(Arc<AtomicBool>);
+
+impl Drop for SetOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 impl Cpu {
     /// One party may use `threads` at once.
     pub(crate) fn new(threads: usize) -> Self {
@@ -54,6 +66,24 @@ impl Cpu {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Work<T> {
         self.run_boxed(party, Box::pin(work))
+    }
+
+    /// Runs work on a thread of its own, which keeps `slot` to the end. The work gets a flag that
+    /// is set when its caller has left. Fails if it panics, or the runtime stops.
+    pub async fn run_apart<T: Send + 'static>(
+        &self,
+        slot: Lease,
+        work: impl FnOnce(&Arc<AtomicBool>) -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let (cpu, has_left) = (self.clone(), Arc::new(AtomicBool::new(false)));
+        let _caller = SetOnDrop(Arc::clone(&has_left));
+        let working = tokio::task::spawn_blocking(move || {
+            let begun = Instant::now();
+            let result = work(&has_left);
+            cpu.0.lock().lanes.count(slot.party(), begun.elapsed());
+            result
+        });
+        working.await
     }
 
     fn run_boxed<T: Send + 'static>(&self, party: &Party, work: BoxFuture<'static, T>) -> Work<T> {

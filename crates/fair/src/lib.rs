@@ -7,12 +7,14 @@
 
 mod cpu;
 mod limit;
+mod pacer;
 mod party;
 mod pool;
 mod resources;
 
 pub use cpu::{Cpu, Work};
 pub use limit::{Full, Limit, Reading};
+pub use pacer::Pacer;
 pub use party::Party;
 pub use pool::{Lease, Pool};
 pub use resources::Resources;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use tidelog_types::{GroupId, UserName};
+use tidelog_types::{GroupId, TopicName, UserName};
 
 /// The holder of a share.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,6 +14,8 @@ pub enum Party {
     Connection(SocketAddr),
     /// A queue, for the work that goes on without a caller.
     Queue(GroupId),
+    /// All queues of a topic, at its leaders, which know neither queues nor their callers.
+    Topic(TopicName),
     /// The cluster's own work.
     Brokers,
 }
@@ -24,6 +26,7 @@ impl fmt::Display for Party {
             Self::User(name) => write!(f, "user {name}"),
             Self::Connection(address) => write!(f, "the connection from {address}"),
             Self::Queue(name) => write!(f, "queue \"{name}\""),
+            Self::Topic(name) => write!(f, "topic {name}"),
             Self::Brokers => f.write_str("the cluster itself"),
         }
     }

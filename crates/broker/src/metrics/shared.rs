@@ -88,6 +88,7 @@ fn largest<T: Copy + Default + Ord + AddAssign>(
             Some(Party::User(name)) => format!("user:{name}"),
             Some(Party::Connection(address)) => format!("host:{}", address.ip()),
             Some(Party::Queue(name)) => format!("queue:{name}"),
+            Some(Party::Topic(name)) => format!("topic:{name}"),
             Some(Party::Brokers) => "cluster".to_owned(),
             None => "others".to_owned(),
         };

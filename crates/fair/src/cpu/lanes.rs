@@ -104,6 +104,11 @@ impl<S> Lanes<S> {
             lane.clock += time;
         });
         self.present += time / DRIFT;
+        self.count(party, time);
+    }
+
+    /// Adds to a party's total time.
+    pub(super) fn count(&mut self, party: &Party, time: Duration) {
         let mut name = Some(party.clone()).filter(|party| !matches!(party, Party::Connection(_)));
         if self.totals.len() >= MAX_TOTALS && !self.totals.contains_key(&name) {
             name = None;

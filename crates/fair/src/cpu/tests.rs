@@ -96,3 +96,22 @@ async fn work_ends_when_its_caller_leaves() {
     drop(work);
     assert!(ended.await.is_err());
 }
+
+#[tokio::test]
+async fn work_apart_keeps_its_slot_and_learns_that_its_caller_left() {
+    let pool = crate::Pool::new(crate::Limit {
+        name: "jobs",
+        unit: "jobs",
+        capacity: 1,
+    });
+    let (cpu, (release, released), (report, reported)) = (Cpu::new(1), mpsc::channel(), oneshot::channel());
+    let work = cpu.run_apart(pool.take(&user("eve"), 1).await, move |has_left| {
+        released
+            .recv()
+            .map(|()| report.send(has_left.load(Ordering::Relaxed)))
+    });
+    assert!(futures::FutureExt::now_or_never(work).is_none());
+    assert_eq!(pool.used(), 1);
+    release.send(()).unwrap();
+    assert!(reported.await.unwrap());
+}

@@ -21,6 +21,8 @@ pub(super) struct Ledger {
     line: BTreeMap<(usize, u64), Party>,
     /// The source of tickets and turns.
     counter: u64,
+    /// The amount that others have taken while the first of the line has waited.
+    passed: usize,
     shortages: u64,
 }
 
@@ -41,6 +43,7 @@ impl Ledger {
             accounts: HashMap::new(),
             line: BTreeMap::new(),
             counter: 0,
+            passed: 0,
             shortages: 0,
         }
     }
@@ -53,12 +56,22 @@ impl Ledger {
     pub(super) fn room(&self, party: &Party) -> usize {
         match self.accounts.get(party) {
             Some(account) if !account.waiters.is_empty() => 0,
-            account => self.room_beside(account.map_or(0, |account| account.held)),
+            account => self.room_beside(account.map_or(0, |account| account.held), u64::MAX),
         }
     }
 
-    fn room_beside(&self, held: usize) -> usize {
-        if self.line.keys().next().is_some_and(|(least, _)| *least < held) {
+    fn first_place(&self) -> Option<(usize, u64)> {
+        self.line.keys().next().copied()
+    }
+
+    fn room_beside(&self, held: usize, turn: u64) -> usize {
+        // Equal parties pass a large request only for a while, or a crowd of them would starve it.
+        let turn = if self.passed < self.limit.capacity {
+            0
+        } else {
+            turn
+        };
+        if self.first_place().is_some_and(|first| first < (held, turn)) {
             return fair::reserved_room(self.limit.capacity, self.used, held);
         }
         fair::room(self.limit.capacity, self.used, held)
@@ -120,8 +133,8 @@ impl Ledger {
     }
 
     fn next_served(&self) -> Option<Party> {
-        let fits = |((held, _), party): &(&(usize, u64), &Party)| {
-            let room = self.room_beside(*held);
+        let fits = |((held, turn), party): &(&(usize, u64), &Party)| {
+            let room = self.room_beside(*held, *turn);
             let first = || self.accounts.get(*party)?.waiters.values().next();
             room > 0 && first().is_some_and(|(amount, _)| *amount <= room)
         };
@@ -139,6 +152,7 @@ impl Ledger {
 
     /// Changes an account, and with it the sum and the line.
     fn change(&mut self, party: &Party, change: impl FnOnce(&mut Account)) {
+        let (first, used) = (self.first_place(), self.used);
         let account = self.accounts.entry(party.clone()).or_default();
         if !account.waiters.is_empty() {
             self.line.remove(&(account.held, account.turn));
@@ -150,6 +164,11 @@ impl Ledger {
             self.line.insert((account.held, account.turn), party.clone());
         } else if account.held == 0 {
             self.accounts.remove(party);
+        }
+        if first.is_some() && first == self.first_place() {
+            self.passed += self.used.saturating_sub(used);
+        } else {
+            self.passed = 0;
         }
     }
 

@@ -68,3 +68,15 @@ fn waiter_that_leaves_keeps_nothing_and_blocks_nobody() {
     drop(unread);
     assert_eq!(pool.reading().holders, []);
 }
+
+#[test]
+fn crowd_of_small_parties_does_not_starve_a_large_request() {
+    let pool = pool(1_000);
+    let mut held = pool.try_take(&user("first"), 100);
+    let large = waiter(&pool, "ada", usize::MAX);
+    for number in 0..=10 {
+        assert!(held.is_some());
+        held = pool.try_take(&user(&format!("u{number}")), 100);
+    }
+    assert!(held.is_none() && large.now_or_never().is_some());
+}
