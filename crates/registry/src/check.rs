@@ -1,12 +1,15 @@
 //! Checks the records of a produced batch against the topic's schemas (S6).
 //!
-//! A small batch is checked at once. A large one, or one whose schema is not loaded yet, is checked
-//! on the blocking pool. Either way the batch is stored unchanged.
+//! The cost of a batch shows only while it is checked, so it gets up to three passes of rising
+//! [`Effort`]. Only the last needs a slot, and so a cheap batch never waits for costly ones. The
+//! batch is stored unchanged.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidelog_cluster::TopicImage;
-use tidelog_cluster::schemas::SchemaImage;
+use tidelog_cluster::schemas::{SchemaContent, SchemaImage};
+use tidelog_fair::Party;
 use tidelog_record::{
     Batch, CheckProgress, DEFAULT_OPENED_BYTES, MAX_REPORTED_RECORDS, ProducedError, RecordView, SchemaFrame,
     SchemaKey,
@@ -17,15 +20,19 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{
     ErrorCode, RecordPart, Refusal, SchemaId, SchemaValidation, SchemaVersion, Subject, plural,
 };
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::models::Model;
-use crate::registry::{Registry, blocking, busy};
+use crate::registry::Registry;
 
 /// Maximum size and work of a batch that is checked at once. That takes well under a millisecond.
 const QUICK_BYTES: usize = 64 * 1024;
 const QUICK_STEPS: u64 = 10_000;
+/// Maximum size and work of a batch that is checked in one step of its party's CPU time.
+const SHORT_BYTES: usize = 4 * 1024 * 1024;
+const SHORT_STEPS: u64 = 1_000_000;
+/// Maximum number of such passes. Each ends at a schema that is not loaded.
+const SHORT_PASSES: usize = 4;
 /// Maximum work for one batch. Compressed, it can have millions of records that each take their
 /// full budget.
 const MAX_STEPS: u64 = 50_000_000;
@@ -58,32 +65,22 @@ impl TopicRules {
 }
 
 impl Registry {
-    /// Makes all checks of a produced batch's records, and returns the batch to store. A check on
-    /// the blocking pool takes a permit of `large`. `since` is when the request arrived.
+    /// Makes all checks of a produced batch's records, and returns the batch to store. `since` is
+    /// when the request arrived.
     pub async fn check(
         self: &Arc<Self>,
+        party: &Party,
         rules: TopicRules,
         batch: Batch,
-        large: &Arc<Semaphore>,
         since: Instant,
     ) -> Result<Batch, Refusal> {
         let mut has_caught_up = false;
         loop {
-            let image = self.schemas();
-            let mut verdict = Pass::new(self, &image, true).run(&rules, &batch);
-            if matches!(verdict, Err(Stop::TooSlow)) {
-                let turn = Arc::clone(large).acquire_owned().await.map_err(|_| busy())?;
-                let (registry, rules, batch) = (Arc::clone(self), rules.clone(), batch.clone());
-                verdict = blocking(turn, move || {
-                    Pass::new(&registry, &image, false).run(&rules, &batch)
-                })
-                .await?;
-            }
-            match verdict {
+            match self.verdict(party, &rules, &batch).await? {
                 Ok(batch) => return Ok(batch),
                 Err(Stop::Unknown(_)) if !has_caught_up => {}
                 Err(Stop::Unknown(refusal) | Stop::Refused(refusal)) => return Err(refusal),
-                Err(Stop::TooSlow) => {
+                Err(Stop::TooSlow | Stop::Unloaded(..)) => {
                     let text = "the batch takes too much work to check against its schemas";
                     return Err(
                         Refusal::new(ErrorCode::MessageTooLarge, text).with_advice("send smaller batches")
@@ -99,12 +96,56 @@ impl Registry {
             has_caught_up = true;
         }
     }
+
+    async fn verdict(
+        self: &Arc<Self>,
+        party: &Party,
+        rules: &TopicRules,
+        batch: &Batch,
+    ) -> Result<Result<Batch, Stop>, Refusal> {
+        let image = self.schemas();
+        let new_pass = || {
+            let (registry, image) = (Arc::clone(self), Arc::clone(&image));
+            let (rules, batch) = (rules.clone(), batch.clone());
+            move |effort: Effort| Pass::new(&registry, &image, effort).run(&rules, &batch)
+        };
+        let mut verdict = Pass::new(self, &image, Effort::Quick).run(rules, batch);
+        for round in 0..=SHORT_PASSES {
+            match verdict {
+                Err(Stop::Unloaded(id, content)) if round < SHORT_PASSES => {
+                    let (registry, image) = (Arc::clone(self), Arc::clone(&image));
+                    let turn = self.compilers.take(party, 1).await;
+                    self.blocking(turn, move |_| drop(registry.models.load(&image, id, &content)))
+                        .await?;
+                }
+                Err(Stop::TooSlow) if round == 0 => {}
+                Err(Stop::TooSlow | Stop::Unloaded(..)) => break,
+                verdict => return Ok(verdict),
+            }
+            let pass = new_pass();
+            verdict = self.cpu.run(party, async move { pass(Effort::Short) }).await;
+        }
+        let (pass, turn) = (new_pass(), self.costly_checks.take(party, 1).await);
+        self.blocking(turn, move |has_left| pass(Effort::Full(Arc::clone(has_left))))
+            .await
+    }
+}
+
+/// The work that a pass may take.
+enum Effort {
+    /// On an async worker.
+    Quick,
+    Short,
+    /// On a thread of its own, until the flag is set. Only this pass loads schemas.
+    Full(Arc<AtomicBool>),
 }
 
 /// The reason why a pass gave no batch.
 enum Stop {
-    /// The pass reached its limit of work, or a quick one would have to load a schema.
+    /// The pass reached its limit of work.
     TooSlow,
+    /// The pass may not load this schema.
+    Unloaded(SchemaId, Arc<SchemaContent>),
     /// The refusal holds unless this broker's metadata is old.
     Unknown(Refusal),
     Refused(Refusal),
@@ -120,7 +161,9 @@ impl From<ProducedError> for Stop {
 struct Pass<'a> {
     registry: &'a Registry,
     image: &'a SchemaImage,
-    is_quick: bool,
+    /// `None` in a full pass.
+    max_bytes: Option<usize>,
+    has_left: Option<Arc<AtomicBool>>,
     steps_left: u64,
     /// True if a record named a version that this broker does not know.
     has_missed: bool,
@@ -137,22 +180,28 @@ struct Chosen {
 }
 
 impl<'a> Pass<'a> {
-    const fn new(registry: &'a Registry, image: &'a SchemaImage, is_quick: bool) -> Self {
+    fn new(registry: &'a Registry, image: &'a SchemaImage, effort: Effort) -> Self {
+        let (max_bytes, steps_left, has_left) = match effort {
+            Effort::Quick => (Some(QUICK_BYTES), QUICK_STEPS, None),
+            Effort::Short => (Some(SHORT_BYTES), SHORT_STEPS, None),
+            Effort::Full(has_left) => (None, MAX_STEPS, Some(has_left)),
+        };
         Self {
             registry,
             image,
-            is_quick,
-            steps_left: if is_quick { QUICK_STEPS } else { MAX_STEPS },
+            max_bytes,
+            has_left,
+            steps_left,
             has_missed: false,
             last: [None, None],
         }
     }
 
     fn run(mut self, rules: &TopicRules, batch: &Batch) -> Result<Batch, Stop> {
-        let opened = match self.is_quick {
-            true if batch.bytes().len() > QUICK_BYTES => return Err(Stop::TooSlow),
-            true => batch.open(QUICK_BYTES).map_err(|_| Stop::TooSlow)?,
-            false => batch.open(DEFAULT_OPENED_BYTES).map_err(ProducedError::from)?,
+        let opened = match self.max_bytes {
+            Some(max_bytes) if batch.bytes().len() > max_bytes => return Err(Stop::TooSlow),
+            Some(max_bytes) => batch.open(max_bytes).map_err(|_| Stop::TooSlow)?,
+            None => batch.open(DEFAULT_OPENED_BYTES).map_err(ProducedError::from)?,
         };
         let mut check = batch.record_check_of(&opened);
         if rules.needs_keys {
@@ -268,13 +317,16 @@ impl<'a> Pass<'a> {
             }
             None => return Ok(None),
         };
-        let steps = &mut Steps::for_record(bytes.len()).at_most(self.steps_left);
+        let steps = &mut Steps::for_record(bytes.len())
+            .at_most(self.steps_left)
+            .until(self.has_left.clone());
         let result = match &frame {
             Some(frame) => model.check(frame, steps),
             None => model.check_json(bytes, steps),
         };
         self.steps_left -= steps.used();
-        if self.steps_left == 0 {
+        let has_left = self.has_left.as_ref();
+        if self.steps_left == 0 || has_left.is_some_and(|flag| flag.load(Ordering::Relaxed)) {
             return Err(Stop::TooSlow);
         }
         Ok(result
@@ -309,7 +361,7 @@ impl<'a> Pass<'a> {
             SchemaValidation::Id => None,
             _ => Some(match models.cached(id, content) {
                 Some(model) => model,
-                None if self.is_quick => return Err(Stop::TooSlow),
+                None if self.max_bytes.is_some() => return Err(Stop::Unloaded(id, Arc::clone(content))),
                 None => {
                     // Records can alternate between more schemas than the cache holds.
                     self.steps_left = self.steps_left.saturating_sub(LOAD_STEPS);

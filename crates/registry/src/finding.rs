@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidelog_cluster::schemas::{SchemaContent, SchemaImage};
 use tidelog_types::{ErrorCode, Refusal, SchemaFormat, Subject};
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::models;
 use crate::reads::{Calls, Version};
-use crate::registry::{blocking, busy};
+use crate::registry::busy;
 
 /// Maximum number of a subject's versions, from the newest, that are compared after a miss.
 const MAX_COMPARED: usize = 1_000;
@@ -51,9 +52,9 @@ impl Calls {
         }
         versions.sort_by_key(|version| version.is_deleted);
         let (registry, image, wanted) = (Arc::clone(&self.registry), Arc::clone(image), Arc::clone(wanted));
-        let turn = registry.turn(self.deadline()).await?;
+        let turn = self.turn().await?;
         let time_left = self.deadline().saturating_duration_since(Instant::now());
-        let compare = move || {
+        let compare = move |has_left: &Arc<AtomicBool>| {
             let began = std::time::Instant::now();
             versions.retain(|version| has_surroundings_of(&image, &version.content, &wanted, search));
             if wanted.format == SchemaFormat::Json {
@@ -72,7 +73,7 @@ impl Calls {
                     break;
                 };
                 for version in &versions {
-                    if began.elapsed() > time_left {
+                    if began.elapsed() > time_left || has_left.load(Ordering::Relaxed) {
                         return Err(busy());
                     } else if registry.models.essence(&image, version.id, &version.content) == Some(essence) {
                         if as_file && model.is_misread_as_file() {
@@ -84,7 +85,7 @@ impl Calls {
             }
             Ok(None)
         };
-        blocking(turn, compare).await?
+        self.registry.blocking(turn, compare).await?
     }
 }
 

@@ -16,7 +16,6 @@ use crate::host::Need;
 use crate::judging::versions_that_count;
 use crate::models;
 use crate::reads::{Calls, Which, version_in};
-use crate::registry::blocking;
 
 impl Calls {
     /// Refuses configs that switch on a check which the topic's latest schema cannot serve.
@@ -132,7 +131,9 @@ impl Calls {
                         .unchecked()
                         .map(str::to_owned)
                 };
-                blocking(self.registry.turn(self.deadline()).await?, reason).await?
+                self.registry
+                    .blocking(self.turn().await?, move |_| reason())
+                    .await?
             }
             (SchemaValidation::Json, format) => Some(format!("its format is {format}, not JSON")),
             (SchemaValidation::Record, _) => None,

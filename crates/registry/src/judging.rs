@@ -1,10 +1,12 @@
 //! Parses a new schema, and compares it with a subject's versions.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use sha2::{Digest, Sha256};
 use tidelog_cluster::schemas::refusals::invalid;
 use tidelog_cluster::schemas::{SchemaContent, SchemaImage};
+use tidelog_fair::Party;
 use tidelog_schema::{Direction, Schema, StoredForm, prepare};
 use tidelog_types::{
     ErrorCode, Refusal, SchemaFormat, SchemaId, SchemaReference, SchemaSettings, SchemaVersion, Subject,
@@ -14,7 +16,7 @@ use tokio::time::Instant;
 use crate::compiler::{self, Compiler};
 use crate::draft::Draft;
 use crate::models::{self, source};
-use crate::registry::{Preparation, Registry, blocking};
+use crate::registry::{Preparation, Registry};
 
 /// Maximum number of reasons in the refusal of one schema.
 const MAX_REASONS: usize = 10;
@@ -26,10 +28,13 @@ impl Registry {
         image: &Arc<SchemaImage>,
         draft: &Draft,
         keeps_flawed: bool,
-        deadline: Instant,
+        (party, deadline): (&Party, Instant),
     ) -> Result<SchemaContent, Refusal> {
         let references = draft.pinned_references(image);
-        match self.prepared(image, draft, &references, deadline).await? {
+        match self
+            .prepared(image, draft, &references, (party, deadline))
+            .await?
+        {
             Ok(stored) => draft.content(&stored, references),
             Err(flaw) if keeps_flawed => {
                 let unparsed = StoredForm {
@@ -69,7 +74,7 @@ impl Registry {
         image: &SchemaImage,
         draft: &Draft,
         references: &[SchemaReference],
-        deadline: Instant,
+        (party, deadline): (&Party, Instant),
     ) -> Result<Preparation, Refusal> {
         let (format, normalize) = (draft.format, draft.normalize);
         let mut key = Sha256::new().chain_update([format as u8, normalize.into()]);
@@ -91,7 +96,7 @@ impl Registry {
         if let Some(known) = self.prepared.lock().get(key) {
             return Ok(known);
         }
-        let turn = self.turn(deadline).await?;
+        let turn = self.turn(party, deadline).await?;
         if let Some(known) = self.prepared.lock().get(key) {
             return Ok(known);
         }
@@ -114,7 +119,7 @@ impl Registry {
                         .collect();
                     prepare(format, &text, &sources, normalize).map_err(|error| error.to_string())
                 };
-                blocking(turn, parse).await?
+                self.blocking(turn, move |_| parse()).await?
             }
         };
         let size_bytes = stored
@@ -131,20 +136,20 @@ impl Registry {
         (image, settings): (&Arc<SchemaImage>, SchemaSettings),
         content: &Arc<SchemaContent>,
         versions: Vec<(SchemaVersion, SchemaId)>,
-        deadline: Instant,
+        (party, deadline): (&Party, Instant),
     ) -> Result<Vec<String>, Refusal> {
         if versions.is_empty() {
             return Ok(Vec::new());
         }
         let (registry, image, content) = (Arc::clone(self), Arc::clone(image), Arc::clone(content));
-        let turn = self.turn(deadline).await?;
+        let turn = self.turn(party, deadline).await?;
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let compare = move || {
+        let compare = move |has_left: &Arc<AtomicBool>| {
             let began = std::time::Instant::now();
             let new = models::build(&image, &content).map_err(|flaw| invalid(&*flaw))?;
             let mut reasons = Vec::new();
             for (version, id) in versions {
-                if began.elapsed() > time_left {
+                if began.elapsed() > time_left || has_left.load(Ordering::Relaxed) {
                     let text = "comparing the schema with all versions takes too long";
                     return Err(Refusal::new(ErrorCode::PolicyViolation, text)
                         .with_advice("delete old versions, or use a level that is not transitive"));
@@ -162,7 +167,7 @@ impl Registry {
             reasons.truncate(MAX_REASONS);
             Ok(reasons)
         };
-        blocking(turn, compare).await?
+        self.blocking(turn, compare).await?
     }
 }
 

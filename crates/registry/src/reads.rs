@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidelog_cluster::schemas::refusals::{invalid, no_schema, no_subject, no_version};
 use tidelog_cluster::schemas::{SchemaContent, SchemaImage, Switches, VersionEntry};
+use tidelog_fair::{Lease, Party};
 use tidelog_record::SchemaKey;
 use tidelog_schema::Schema;
 use tidelog_types::{
@@ -15,13 +16,14 @@ use tokio::time::Instant;
 
 use crate::draft::SchemaMetadata;
 use crate::host::{Need, Rights};
-use crate::registry::{Registry, blocking};
+use crate::registry::Registry;
 
 /// Maximum time that a call waits for its turn, and judges again after conflicts.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// The registry for one request of one caller.
 pub struct Calls {
+    pub(crate) party: Party,
     pub(crate) registry: Arc<Registry>,
     pub(crate) rights: Box<dyn Rights>,
     /// The request sees every change that was acknowledged before this time.
@@ -122,8 +124,9 @@ impl Catalog<'_> {
 }
 
 impl Calls {
-    pub fn new(registry: Arc<Registry>, rights: Box<dyn Rights>) -> Self {
+    pub fn new(party: Party, registry: Arc<Registry>, rights: Box<dyn Rights>) -> Self {
         Self {
+            party,
             registry,
             rights,
             began: Instant::now(),
@@ -159,6 +162,10 @@ impl Calls {
 
     pub(crate) fn deadline(&self) -> Instant {
         self.began + MAX_WAIT
+    }
+
+    pub(crate) async fn turn(&self) -> Result<Lease, Refusal> {
+        self.registry.turn(&self.party, self.deadline()).await
     }
 
     pub(crate) fn require_read(&self, subject: &Subject) -> Result<(), Refusal> {
@@ -272,7 +279,9 @@ impl Calls {
                     Refusal::new(ErrorCode::UnknownSchema, text).with_advice("register one")
                 })
             };
-            blocking(self.registry.turn(self.deadline()).await?, search).await?
+            self.registry
+                .blocking(self.turn().await?, move |_| search())
+                .await?
         };
         if let Ok(found) = look().await {
             return Ok(found);
@@ -333,7 +342,9 @@ impl Calls {
                 .map_err(|error| invalid(format!("the request does not suit schema {id}: {error}")))?;
             Ok((model.inlined(), indexes))
         };
-        blocking(self.registry.turn(self.deadline()).await?, describe).await?
+        self.registry
+            .blocking(self.turn().await?, move |_| describe())
+            .await?
     }
 
     /// Returns the settings that a subject or the whole registry has itself, and those that hold.

@@ -1,15 +1,16 @@
 //! The state that all callers of one broker's registry share, and catching up.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::schemas::{SchemaEdit, SchemaImage};
+use tidelog_fair::{Cpu, Lease, Limit, Party, Pool, Resources};
 use tidelog_schema::StoredForm;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Refusal};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::cache::Cache;
@@ -20,8 +21,16 @@ use crate::models::Models;
 /// Minimum time between two catch-ups. Each costs a write to the metadata log.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of new schemas that are parsed or compared at once.
-const MAX_JUDGING: usize = 2;
+const COMPILERS: Limit = Limit {
+    name: "schema_compilers",
+    unit: "compilers of schemas",
+    capacity: 3,
+};
+const COSTLY_CHECKS: Limit = Limit {
+    name: "costly_checks",
+    unit: "costly checks of batches against schemas",
+    capacity: 6,
+};
 /// Maximum memory of the remembered results of parsing, in bytes.
 const MAX_PREPARED_BYTES: usize = 16 * 1024 * 1024;
 
@@ -35,19 +44,24 @@ pub struct Registry {
     pub(crate) models: Models,
     /// By a digest of the request. A starting fleet sends one schema many times.
     pub(crate) prepared: Mutex<Cache<[u8; 32], Preparation>>,
-    judging: Arc<Semaphore>,
+    pub(crate) cpu: Cpu,
+    /// Bounds the schemas that are parsed, loaded or compared at once.
+    pub(crate) compilers: Pool,
+    pub(crate) costly_checks: Pool,
     /// The start and the result of the last catch-up.
     caught_up: tokio::sync::Mutex<Option<(Instant, Result<(), Refusal>)>>,
 }
 
 impl Registry {
-    pub fn new(host: Arc<dyn Host>, compiler: Compiler) -> Arc<Self> {
+    pub fn new(host: Arc<dyn Host>, compiler: Compiler, resources: &Resources) -> Arc<Self> {
         Arc::new(Self {
             host,
             compiler,
             models: Models::new(),
             prepared: Mutex::new(Cache::new(MAX_PREPARED_BYTES)),
-            judging: Arc::new(Semaphore::new(MAX_JUDGING)),
+            cpu: resources.cpu.clone(),
+            compilers: resources.pool(COMPILERS),
+            costly_checks: resources.pool(COSTLY_CHECKS),
             caught_up: tokio::sync::Mutex::default(),
         })
     }
@@ -96,26 +110,28 @@ impl Registry {
     }
 
     /// Waits for the right to parse or compare.
-    pub(crate) async fn turn(&self, deadline: Instant) -> Result<OwnedSemaphorePermit, Refusal> {
-        let turn = timeout_at(deadline, Arc::clone(&self.judging).acquire_owned()).await;
-        turn.ok().and_then(Result::ok).ok_or_else(busy)
+    pub(crate) async fn turn(&self, party: &Party, deadline: Instant) -> Result<Lease, Refusal> {
+        let turn = timeout_at(deadline, self.compilers.take(party, 1)).await;
+        turn.map_err(|_| {
+            self.compilers
+                .full(party)
+                .refusal(ErrorCode::ThrottlingQuotaExceeded)
+                .with_advice("nothing was changed, so try again")
+        })
     }
-}
 
-/// Runs slow work on the blocking pool. It keeps its turn even if the caller leaves.
-pub(crate) async fn blocking<T: Send + 'static>(
-    turn: OwnedSemaphorePermit,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Refusal> {
-    let working = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
-        work()
-    });
-    let stopping = |_| {
-        Refusal::new(ErrorCode::NotController, "this broker is stopping")
-            .with_advice("retry at another broker")
-    };
-    working.await.map_err(stopping)
+    /// Runs slow work on a thread of its own. Its flag is set when the caller has left.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        turn: Lease,
+        work: impl FnOnce(&Arc<AtomicBool>) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let stopping = |_| {
+            Refusal::new(ErrorCode::NotController, "this broker is stopping")
+                .with_advice("retry at another broker")
+        };
+        self.cpu.run_apart(turn, work).await.map_err(stopping)
+    }
 }
 
 pub(crate) fn busy() -> Refusal {

@@ -338,7 +338,12 @@ impl Calls {
         let settings = image.settings(Some(subject));
         let reasons = self
             .registry
-            .objections((image, settings), content, versions.clone(), self.deadline())
+            .objections(
+                (image, settings),
+                content,
+                versions.clone(),
+                (&self.party, self.deadline()),
+            )
             .await?;
         let mut compared = versions.iter().filter_map(|(_, id)| image.schema(*id));
         if reasons.is_empty() || compared.all(|old| self.may_read_references(image, old)) {
@@ -394,7 +399,7 @@ impl Calls {
             self.require_read(&reference.subject)?;
         }
         self.registry
-            .parse(image, draft, keeps_flawed, self.deadline())
+            .parse(image, draft, keeps_flawed, (&self.party, self.deadline()))
             .await
             .map(Arc::new)
     }

@@ -1,5 +1,8 @@
 //! The budget of work for one record.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use crate::error::{MAX_DEPTH, Mismatch};
 
 /// Steps that every record may take.
@@ -14,6 +17,7 @@ const BYTES_PER_STEP: usize = 32;
 pub struct Steps {
     left: u64,
     total: u64,
+    stop: Option<Arc<AtomicBool>>,
 }
 
 impl Steps {
@@ -23,13 +27,23 @@ impl Steps {
     }
 
     pub const fn new(total: u64) -> Self {
-        Self { left: total, total }
+        Self {
+            left: total,
+            total,
+            stop: None,
+        }
     }
 
     /// Returns the smaller of this budget and `limit`.
     #[must_use]
     pub fn at_most(self, limit: u64) -> Self {
-        Self::new(self.left.min(limit))
+        Self::new(self.left.min(limit)).until(self.stop)
+    }
+
+    /// Makes the budget end as soon as `stop` is set.
+    #[must_use]
+    pub fn until(self, stop: Option<Arc<AtomicBool>>) -> Self {
+        Self { stop, ..self }
     }
 
     pub const fn used(&self) -> u64 {
@@ -42,7 +56,11 @@ impl Steps {
 
     #[inline]
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), Mismatch> {
-        let left = self.left.checked_sub(steps as u64);
+        let is_stopped = self
+            .stop
+            .as_ref()
+            .is_some_and(|stop| stop.load(Ordering::Relaxed));
+        let left = self.left.checked_sub(steps as u64).filter(|_| !is_stopped);
         self.left = left.unwrap_or(0);
         match left {
             Some(_) => Ok(()),

@@ -68,7 +68,7 @@ impl Fetcher {
                 .response(&keys, results.clone(), records_bytes, correlation_id)
                 .await;
             let length = response.encoded_len();
-            if self.service.hold(&mut permit, length) {
+            if self.service.hold(&self.caller, &mut permit, length) {
                 return pieces::encode(response, length, permit);
             }
             if let Ok(spare) = Arc::clone(&self.spare.0).try_acquire_many_owned(length as u32) {
@@ -78,13 +78,20 @@ impl Fetcher {
             if !may_wait {
                 break;
             }
-            match self.service.wait_for_memory(length).await {
+            match self.service.wait_for_memory(&self.caller, length).await {
                 Some(larger) => permit = larger,
                 None => break,
             }
         }
+        let no_memory = self
+            .service
+            .memory_shortage(&self.caller)
+            .refusal(ErrorCode::RequestTimedOut)
+            .with_advice("retry the fetch, and look for consumers that do not read their responses");
         let results = results.into_iter().map(|result| match result {
-            Ok(data) if !data.batches.is_empty() || data.next_offset < data.readable_end => Err(no_memory()),
+            Ok(data) if !data.batches.is_empty() || data.next_offset < data.readable_end => {
+                Err(no_memory.clone())
+            }
             other => other,
         });
         let response = self
@@ -107,7 +114,7 @@ impl Fetcher {
                 let offsets = keys.iter().map(|place| Offset(place.fetch_offset));
                 let batches = offsets.zip(results).collect();
                 self.service
-                    .open_batches(batches, max_bytes, encode::record)
+                    .open_batches(&self.caller, batches, max_bytes, encode::record)
                     .await
             }
             None => results.into_iter().map(|data| Ok((data?, Vec::new()))).collect(),
@@ -123,9 +130,4 @@ impl Fetcher {
             response
         }
     }
-}
-
-fn no_memory() -> Refusal {
-    let text = "the fetch timed out because slow consumers are holding all of the broker's fetch memory";
-    Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("retry the fetch")
 }

@@ -270,7 +270,7 @@ impl Server {
             coordinators.clone(),
         );
         progress.set_step("loading the replicas");
-        let replicas = match load_replicas(&config, &store, events, hooks).await {
+        let replicas = match load_replicas(&config, &store, events, hooks, resources.clone()).await {
             Ok(replicas) => replicas,
             Err(error) => {
                 controller.shutdown().await;
@@ -696,15 +696,15 @@ async fn load_replicas(
     store: &Arc<RocksStore>,
     events: Arc<StoreEvents>,
     hooks: Arc<dyn Hooks>,
+    resources: Resources,
 ) -> Result<Arc<ReplicaManager>, StartError> {
     let settings = Settings {
         lag_time_max: config.replication.lag_time_max,
         ..Settings::default()
     };
     let (local, store) = (config.broker_id, Arc::clone(store));
-    let loaded =
-        blocking(move || ReplicaManager::new(local, store, events, hooks, Limits::default(), settings))
-            .await?;
+    let limits = (Limits::default(), resources);
+    let loaded = blocking(move || ReplicaManager::new(local, store, events, hooks, limits, settings)).await?;
     Ok(loaded?)
 }
 

@@ -82,7 +82,7 @@ impl Components<'_> {
             Arc::clone(replicas),
             config.schema_compiler.clone(),
         );
-        let validator = schemas.validator(metrics);
+        let validator = schemas.validator(metrics, self.resources);
         let authorizer = Authorizer::new(
             config.security.clone(),
             metadata.subscribe_quietly(),
@@ -153,7 +153,12 @@ impl Components<'_> {
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
             moves: MoveService::new(metadata.clone(), Arc::clone(replicas)),
             groups,
-            security: SecurityService::new(metadata.clone(), Arc::clone(&authorizer), clock.clone()),
+            security: SecurityService::new(
+                metadata.clone(),
+                Arc::clone(&authorizer),
+                clock.clone(),
+                self.resources.cpu.clone(),
+            ),
             load,
             logins: Logins::new(
                 authorizer,

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::Party;
 use tidelog_record::Batch;
 use tidelog_replica::{Conditions, IfForgotten};
 use tidelog_types::{
@@ -109,14 +110,19 @@ impl StateLog for ReplicaLog {
     ) -> Result<ReadRecords, Refusal> {
         let replica = self.partition(partition)?;
         let start = replica
-            .list_offset(Some(epoch), OffsetQuery::Earliest, Isolation::Uncommitted)
+            .list_offset(
+                &Party::Brokers,
+                Some(epoch),
+                OffsetQuery::Earliest,
+                Isolation::Uncommitted,
+            )
             .await?
             .offset;
         let offsets = from.max(start)..Offset::MAX;
         // Consumers' memory budget is not asked: once used up, it gives empty reads, which the
         // replay would take for missing records. A shard holds one read at a time.
         let fetched = replica
-            .read_range(epoch, offsets, Isolation::Uncommitted, max_bytes)
+            .read_range(&Party::Brokers, epoch, offsets, Isolation::Uncommitted, max_bytes)
             .await?;
         Ok(ReadRecords {
             batches: fetched.batches,

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_cluster::image::TopicImage;
+use tidelog_fair::Party;
 use tidelog_log::{Replace, Replacement, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
 use tidelog_replica::AbortedBatches;
@@ -225,7 +226,9 @@ impl Partition {
         let mut noted_bytes = cleaned.outdated_bytes(&settled);
         let (mut next, mut step_bytes) = (newest.until(), STEP_BYTES);
         while next < settled.until {
-            let read = self.read_batches(next, settled.until, step_bytes).await?;
+            let read = self
+                .read_batches(&Party::Brokers, next, settled.until, step_bytes)
+                .await?;
             if read.batches.is_empty() || !policy.is_old(read.append_ms, moment) {
                 if read.batches.len() <= 1 {
                     break;
@@ -235,7 +238,7 @@ impl Partition {
                 step_bytes /= 2;
                 continue;
             }
-            let aborted = self.aborts_in(next, &read).await?;
+            let aborted = self.aborts_in(&Party::Brokers, next, &read).await?;
             next = read.next;
             let read_bytes = read.batches.iter().map(Bytes::len).sum();
             newest = self
@@ -264,7 +267,10 @@ impl Partition {
         };
         // Sync first, so that the progress this replica reports survives a crash.
         let store = Arc::clone(&self.context.store);
-        self.context.readers.run(move || store.sync()).await?;
+        self.context
+            .readers
+            .run(&Party::Brokers, move || store.sync())
+            .await?;
         cleaned.done(&settled, &keeps.newest, left);
         Ok(true)
     }
@@ -282,7 +288,7 @@ impl Partition {
             }
             Ok(newest)
         };
-        self.context.readers.run(noted).await
+        self.context.readers.run(&Party::Brokers, noted).await
     }
 
     /// Removes superseded records from the log and returns statistics of the remaining records.
@@ -296,15 +302,17 @@ impl Partition {
     ) -> Result<Option<RetainedStats>, PassError> {
         let (mut next, mut all, until) = (settled.log_start, RetainedStats::default(), keeps.newest.until());
         while next < until {
-            let read = self.read_batches(next, until, STEP_BYTES).await?;
+            let read = self
+                .read_batches(&Party::Brokers, next, until, STEP_BYTES)
+                .await?;
             if read.batches.is_empty() {
                 break;
             }
-            let aborted = self.aborts_in(next, &read).await?;
+            let aborted = self.aborts_in(&Party::Brokers, next, &read).await?;
             next = read.next;
             let keeps = Arc::clone(keeps);
             let compacted = move || Ok(Step::of(read.batches, &keeps, &aborted));
-            let step = self.context.readers.run(compacted).await?;
+            let step = self.context.readers.run(&Party::Brokers, compacted).await?;
             all.add(&step.left);
             let bytes = step.rewritten_bytes();
             if bytes > 0 {
@@ -356,7 +364,10 @@ impl Partition {
     /// back.
     async fn wait_written(&self) -> Result<(), StoreError> {
         let (store, local) = (Arc::clone(&self.context.store), self.local);
-        let requested = self.context.readers.run(move || store.intervals(local, 0));
+        let requested = self
+            .context
+            .readers
+            .run(&Party::Brokers, move || store.intervals(local, 0));
         requested.await.map(drop)
     }
 }
@@ -432,7 +443,7 @@ mod tests {
             acks: Acks::None,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(1).await,
+            permit: rig.manager.reserve(&Party::Brokers, 1).await,
             conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
@@ -449,7 +460,9 @@ mod tests {
         settle(rig);
         let partition = rig.partition(id);
         let end = partition.status().log_end;
-        let read = partition.read_batches(Offset::ZERO, end, usize::MAX).await;
+        let read = partition
+            .read_batches(&Party::Brokers, Offset::ZERO, end, usize::MAX)
+            .await;
         let read = read.unwrap();
         assert_eq!(read.next, end);
         let records = read.batches.into_iter().flat_map(|bytes| {
@@ -535,13 +548,16 @@ mod tests {
             fetch_offset: Offset::ZERO,
             max_bytes: 1,
         };
-        let fetched = rig.manager.fetch(FetchRequest {
-            partitions: vec![Ok(fetch)],
-            max_wait: Duration::ZERO,
-            min_bytes: 1,
-            max_bytes: 1,
-            isolation: Isolation::Uncommitted,
-        });
+        let fetched = rig.manager.fetch(
+            &Party::Brokers,
+            FetchRequest {
+                partitions: vec![Ok(fetch)],
+                max_wait: Duration::ZERO,
+                min_bytes: 1,
+                max_bytes: 1,
+                isolation: Isolation::Uncommitted,
+            },
+        );
         let read = fetched.await.partitions.remove(0).unwrap();
         let counts = read
             .batches

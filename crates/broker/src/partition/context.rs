@@ -22,12 +22,13 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
+use tidelog_fair::{Pool, Resources};
 use tidelog_log::LogStore;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal, Settings};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::copy_pace::CopyPace;
@@ -145,7 +146,7 @@ pub enum Role {
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Limit on the bytes that have been produced but not yet written, over all partitions.
-    /// Producers wait at the limit. The size of one store write is enough to keep the disk busy. A
+    /// Producers wait at the limit. One alone gets a store write, which keeps the disk busy. A
     /// higher limit would only make low-traffic partitions wait longer behind busy ones.
     pub unwritten_produce_bytes: u32,
     /// Limit on replicated bytes queued but not yet written. Followers stop fetching at the limit.
@@ -165,11 +166,11 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            unwritten_produce_bytes: 4 * 1024 * 1024,
+            unwritten_produce_bytes: 6 * 1024 * 1024,
             unwritten_fetched_bytes: 4 * 1024 * 1024,
-            fetch_response_bytes: 256 * 1024 * 1024,
+            fetch_response_bytes: 288 * 1024 * 1024,
             message_ids: 1_000_000,
-            concurrent_disk_reads: 4,
+            concurrent_disk_reads: 6,
             checkpoint_interval: Duration::from_secs(5),
             tick_interval: Duration::from_millis(500),
         }
@@ -193,11 +194,14 @@ pub(crate) struct Context {
     pub(crate) runtime: Handle,
     pub(crate) tasks: TaskTracker,
     pub(crate) readers: Readers,
+    pub(crate) resources: Resources,
+    /// Bounds the calls that hold batches which no budget counts.
+    pub(crate) open_reads: Pool,
     pub(crate) links: OnceLock<Arc<dyn FollowerLinks>>,
-    /// Remaining budget for produced bytes that are not yet written.
-    pub(crate) budget: Arc<Semaphore>,
-    /// Remaining budget for coordinators' records that are not yet written.
-    pub(crate) coordinator_budget: Arc<Semaphore>,
+    /// Budget for produced bytes that are not yet written.
+    pub(crate) budget: Pool,
+    /// Budget for coordinators' records that are not yet written.
+    pub(crate) coordinator_budget: Pool,
     /// Memory budget for consumers' fetch responses.
     pub(crate) fetch_budget: FetchBudget,
     /// Partitions whose high watermark has moved since the last checkpoint.

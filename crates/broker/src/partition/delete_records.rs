@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_fair::Party;
 use tidelog_record::BatchView;
 use tidelog_types::advice::Explanation;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
@@ -84,7 +85,7 @@ impl Partition {
     /// Returns the base offset of the batch that contains `offset`, or `offset` itself if there is
     /// no such batch.
     async fn batch_start(&self, offset: Offset) -> Result<Offset, Refusal> {
-        let read = self.read_batches(offset, Offset::MAX, 1).await;
+        let read = self.read_batches(&Party::Brokers, offset, Offset::MAX, 1).await;
         let read = read.map_err(|error| self.unreadable(&error))?;
         let Some(first) = read.batches.first() else {
             return Ok(offset);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_fair::Party;
 use tidelog_log::{LogStore, ResetLog, StoreError, Truncate};
 use tidelog_record::BatchView;
 use tidelog_replica::link::LinkWork;
@@ -193,7 +194,7 @@ impl Partition {
             let scanned = partition
                 .context
                 .readers
-                .run(move || scan(&*store, local, from, until))
+                .run(&Party::Brokers, move || scan(&*store, local, from, until))
                 .await;
             match scanned {
                 Ok(producers) => {

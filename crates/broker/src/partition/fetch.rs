@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_fair::Party;
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_record::HEADER_BYTES;
 use tidelog_replica::ConsumerRead;
@@ -116,7 +117,11 @@ pub struct FetchResponse {
 }
 
 /// Reads the partitions, waiting until enough data is available. Results are in request order.
-pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -> FetchResponse {
+pub(crate) async fn fetch(
+    party: &Party,
+    request: FetchRequest<Target>,
+    budget: &FetchBudget,
+) -> FetchResponse {
     if request.partitions.is_empty() {
         // There is nothing to wait for. The Java consumer closes its fetch session with an empty
         // fetch.
@@ -124,14 +129,14 @@ pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -
     }
     let began = Instant::now();
     let deadline = began + request.max_wait;
-    if let Some(fetched) = read_all(&request, budget, false).await {
+    if let Some(fetched) = read_all(party, &request, budget, false).await {
         return fetched;
     }
     let waiting = ChangeWaiter::at(served(&request));
     loop {
         // The waiter is registered before this read, so an append between the read and the wait is
         // not missed.
-        if let Some(fetched) = read_all(&request, budget, false).await {
+        if let Some(fetched) = read_all(party, &request, budget, false).await {
             return fetched;
         }
         let woken = async {
@@ -143,7 +148,7 @@ pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -
             waiting.woken().await;
         };
         if timeout_at(deadline, woken).await.is_err() {
-            return read_all(&request, budget, true).await.unwrap_or_default();
+            return read_all(party, &request, budget, true).await.unwrap_or_default();
         }
     }
 }
@@ -155,6 +160,7 @@ fn served(request: &FetchRequest<Target>) -> impl Iterator<Item = &Partition> + 
 /// Reads all partitions. Returns `None` if the fetch should keep waiting for more data, which never
 /// happens if `force` is set.
 async fn read_all(
+    party: &Party,
     request: &FetchRequest<Target>,
     budget: &FetchBudget,
     force: bool,
@@ -170,16 +176,16 @@ async fn read_all(
         return None;
     }
     let permit = if readable {
-        budget.reserve(wanted(request, &bounds)).await
+        budget.reserve(party, wanted(request, &bounds)).await
     } else {
         FetchPermit::none()
     };
-    let mut read = read_within(request, bounds.clone(), budget, permit).await;
+    let mut read = read_within(party, request, bounds.clone(), budget, permit).await;
     // The batch is read again afterwards, so that a waiting fetch holds no memory.
     if let Some(bytes) = read.missing_bytes
-        && let Some(permit) = budget.wait_for(bytes).await
+        && let Some(permit) = budget.wait_for(party, bytes).await
     {
-        read = read_within(request, bounds, budget, permit).await;
+        read = read_within(party, request, bounds, budget, permit).await;
     }
     if !(force || refused || read.is_enough) {
         return None;
@@ -207,6 +213,7 @@ struct ReadPass {
 }
 
 async fn read_within(
+    party: &Party,
     request: &FetchRequest<Target>,
     bounds: Vec<Result<ConsumerRead, Refusal>>,
     budget: &FetchBudget,
@@ -224,12 +231,12 @@ async fn read_within(
         };
         let answer = match (bounds, fetch) {
             (Ok(read), Ok(fetch)) => {
-                let data = fetch.partition.read(read, fetch.max_bytes.min(room)).await;
+                let data = fetch.partition.read(party, read, fetch.max_bytes.min(room)).await;
                 data.map(|mut data| {
                     let bytes = data.size_bytes();
                     if total > 0 {
                         data = data.within(room, fetch.fetch_offset);
-                    } else if bytes > 0 && bytes >= max_bytes && !budget.admits(&mut permit, bytes) {
+                    } else if bytes > 0 && bytes >= max_bytes && !budget.admits(party, &mut permit, bytes) {
                         missing_bytes = Some(bytes);
                         data = data.within(0, fetch.fetch_offset);
                     }
@@ -309,6 +316,7 @@ impl Partition {
     /// `offsets`. The caller must account for their memory.
     pub(crate) async fn read_range(
         self: &Arc<Self>,
+        party: &Party,
         epoch: LeaderEpoch,
         offsets: Range<Offset>,
         isolation: Isolation,
@@ -322,10 +330,15 @@ impl Partition {
                 .consumer_read(Some(epoch), offsets.start, isolation)?
         };
         read.until = read.until.min(offsets.end);
-        self.read(read, max_bytes).await
+        self.read(party, read, max_bytes).await
     }
 
-    async fn read(self: &Arc<Self>, read: ConsumerRead, max_bytes: usize) -> Result<PartitionData, Refusal> {
+    async fn read(
+        self: &Arc<Self>,
+        party: &Party,
+        read: ConsumerRead,
+        max_bytes: usize,
+    ) -> Result<PartitionData, Refusal> {
         let found = if max_bytes == 0 || read.until <= read.from {
             ReadBatches {
                 batches: Vec::new(),
@@ -333,7 +346,7 @@ impl Partition {
                 append_ms: None,
             }
         } else {
-            self.read_records(read, max_bytes)
+            self.read_records(party, read, max_bytes)
                 .await
                 .map_err(|error| self.unreadable(&error))?
         };
@@ -359,13 +372,18 @@ impl Partition {
 
     /// Reads batches. If all of them were emptied by compaction or are aborted, skips ahead to
     /// later batches, because some Kafka clients would fetch the same empty batches forever.
-    async fn read_records(&self, range: ConsumerRead, max_bytes: usize) -> Result<ReadBatches, StoreError> {
+    async fn read_records(
+        &self,
+        party: &Party,
+        range: ConsumerRead,
+        max_bytes: usize,
+    ) -> Result<ReadBatches, StoreError> {
         let read_from = async |from| {
             if range.has_aborts {
                 // Boxed, so that the future of every other fetch stays small.
-                Box::pin(self.read_committed(from, range.until, max_bytes)).await
+                Box::pin(self.read_committed(party, from, range.until, max_bytes)).await
             } else {
-                self.read_batches(from, range.until, max_bytes).await
+                self.read_batches(party, from, range.until, max_bytes).await
             }
         };
         let mut read = read_from(range.from).await?;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use tidelog_fair::Party;
 use tidelog_log::{Append, BatchToAppend, ReadBatches};
 use tidelog_record::Batch;
 use tidelog_replica::compaction::emptied;
@@ -128,7 +129,9 @@ impl Partition {
         range: LogRange,
         max_bytes: usize,
     ) -> Result<CopiedBatches, Refusal> {
-        let read = self.read_batches(range.from, range.until, max_bytes).await;
+        let read = self
+            .read_batches(&Party::Brokers, range.from, range.until, max_bytes)
+            .await;
         read.map(|read| CopiedBatches::read(read, range.from))
             .map_err(|error| self.unreadable(&error))
     }

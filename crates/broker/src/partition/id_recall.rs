@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_fair::Party;
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_record::BatchView;
 use tidelog_replica::ids::{IdRead, IdReadResult, LoggedId};
@@ -92,7 +93,7 @@ impl Partition {
                 ids: logged_ids(&found, &hasher),
             })
         };
-        self.context.readers.run(reading).await
+        self.context.readers.run(&Party::Brokers, reading).await
     }
 
     /// Fails until this broker has checked its clock, because a wrong one would lose ids.

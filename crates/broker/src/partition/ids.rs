@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::Party;
 use tidelog_record::{Batch, BatchBuilder, DEFAULT_OPENED_BYTES, HeaderRef, NewRecord, Records};
 use tidelog_replica::Conditions;
 use tidelog_replica::IfForgotten;
@@ -53,6 +54,7 @@ impl ReplicaManager {
     /// After an error, this call has appended nothing.
     pub async fn append_once(
         &self,
+        party: &Party,
         id: TopicIdPartition,
         produce: ProduceOnce,
     ) -> Result<ProduceCompletion, Refusal> {
@@ -60,7 +62,7 @@ impl ReplicaManager {
         let records = produce.batch.open(DEFAULT_OPENED_BYTES)?;
         let ids = ids_of(&records, &self.context.ids.hasher, produce.needs_ids)?;
         loop {
-            let permit = self.reserve(records.payload().len()).await;
+            let permit = self.reserve(party, records.payload().len()).await;
             if let Some(completion) = partition.append_new(&produce, &records, &ids, permit)? {
                 return Ok(completion);
             }

@@ -8,12 +8,12 @@ use std::time::Instant;
 use parking_lot::{Mutex, RwLock};
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::plan::{AppliedImage, PartitionRange, ServingState};
+use tidelog_fair::{Lease, Limit, Party, Resources};
 use tidelog_log::{LogStore, PendingErasure, StoreError};
 use tidelog_replica::{Replica, Settings};
-use tidelog_types::advice::Explanation;
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, ProducerId, Refusal, TopicIdPartition};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::context::{Context, FollowerLinks, Hooks, Limits};
@@ -30,6 +30,12 @@ use super::retention_schedule::Retention;
 use super::stage_times::ProduceStages;
 use super::store_events::StoreEvents;
 use super::traffic::TopicTraffic;
+
+const OPEN_READS: Limit = Limit {
+    name: "open_reads",
+    unit: "reads of records for queues and for lookups by time",
+    capacity: 24,
+};
 
 /// The partition replicas of a broker. See the module documentation for how they work.
 pub struct ReplicaManager {
@@ -57,10 +63,17 @@ impl ReplicaManager {
         store: Arc<dyn LogStore>,
         events: Arc<StoreEvents>,
         hooks: Arc<dyn Hooks>,
-        limits: Limits,
+        (limits, resources): (Limits, Resources),
         settings: Settings,
     ) -> Result<Arc<Self>, StoreError> {
         events.set_hooks(&hooks)?;
+        let unwritten = |name| {
+            resources.pool(Limit {
+                name,
+                unit: "bytes of unwritten batches",
+                capacity: limits.unwritten_produce_bytes as usize,
+            })
+        };
         let context = Arc::new(Context {
             local,
             store,
@@ -69,11 +82,13 @@ impl ReplicaManager {
             settings,
             runtime: Handle::current(),
             tasks: TaskTracker::new(),
-            readers: Readers::new(limits.concurrent_disk_reads),
+            readers: Readers::new(&resources, limits.concurrent_disk_reads),
             links: OnceLock::new(),
-            budget: Arc::new(Semaphore::new(limits.unwritten_produce_bytes as usize)),
-            coordinator_budget: Arc::new(Semaphore::new(limits.unwritten_produce_bytes as usize)),
-            fetch_budget: FetchBudget::new(limits.fetch_response_bytes),
+            budget: unwritten("unwritten_bytes"),
+            coordinator_budget: unwritten("unwritten_state_bytes"),
+            fetch_budget: FetchBudget::new(&resources, limits.fetch_response_bytes as usize),
+            open_reads: resources.pool(OPEN_READS),
+            resources,
             to_checkpoint: Mutex::default(),
             ticking: Mutex::default(),
             events: Mutex::default(),
@@ -225,22 +240,15 @@ impl ReplicaManager {
     }
 
     /// Waits until the write buffer has space for a batch of `bytes`. This applies backpressure to
-    /// producers. A batch larger than the whole buffer reserves the whole buffer.
-    pub async fn reserve(&self, bytes: usize) -> AppendPermit {
-        self.acquire(&self.context.budget, bytes).await
+    /// producers. A batch larger than the largest share reserves that share.
+    pub async fn reserve(&self, party: &Party, bytes: usize) -> AppendPermit {
+        AppendPermit(self.context.budget.take(party, bytes).await)
     }
 
     /// Like [`Self::reserve`], but from a separate budget. A coordinator appends one batch at a
     /// time, so waiting behind producers would delay all its commits and heartbeats.
     pub async fn reserve_for_coordinator(&self, bytes: usize) -> AppendPermit {
-        self.acquire(&self.context.coordinator_budget, bytes).await
-    }
-
-    async fn acquire(&self, budget: &Arc<Semaphore>, bytes: usize) -> AppendPermit {
-        let max = self.context.limits.unwritten_produce_bytes;
-        let bytes = u32::try_from(bytes).unwrap_or(max).min(max);
-        let permit = Arc::clone(budget).acquire_many_owned(bytes).await;
-        AppendPermit(permit.expect("the semaphore is never closed"))
+        AppendPermit(self.context.coordinator_budget.take(&Party::Brokers, bytes).await)
     }
 
     /// True if the partition has state for this idempotent producer.
@@ -258,8 +266,13 @@ impl ReplicaManager {
 
     /// Reads the partitions, waiting until enough data is available. Results are in request order.
     /// Cancel-safe.
-    pub async fn fetch(&self, request: FetchRequest<TopicIdPartition>) -> FetchResponse {
-        fetch::fetch(request.resolve(|id| self.target(id)), &self.context.fetch_budget).await
+    pub async fn fetch(&self, party: &Party, request: FetchRequest<TopicIdPartition>) -> FetchResponse {
+        fetch::fetch(
+            party,
+            request.resolve(|id| self.target(id)),
+            &self.context.fetch_budget,
+        )
+        .await
     }
 
     /// Returns the memory budget of all fetch responses.
@@ -267,13 +280,13 @@ impl ReplicaManager {
         &self.context.fetch_budget
     }
 
-    /// Runs slow work on the blocking pool. It shares the concurrency limit of disk reads.
-    pub async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
-        let done = self.context.readers.run(move || Ok(work())).await;
-        done.map_err(|error| Refusal::explained(ErrorCode::UnknownServerError, Explanation::of(&error)))
+    pub(crate) fn resources(&self) -> &Resources {
+        &self.context.resources
+    }
+
+    /// Returns a lease, which must be held from a read until its batches are dropped.
+    pub(crate) async fn admit_read(&self, party: &Party) -> Lease {
+        self.context.open_reads.take(party, 1).await
     }
 
     /// Returns this broker's replica of a partition, or a NOT_LEADER_OR_FOLLOWER error for the

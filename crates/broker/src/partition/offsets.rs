@@ -4,6 +4,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_fair::{Pacer, Party};
 use tidelog_log::{LogStore, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, LocalPartition, Offset, Refusal};
@@ -74,6 +75,7 @@ impl Partition {
     /// Looks up an offset. For a committed reader, the stable offset stands for the high watermark.
     pub async fn list_offset(
         self: &Arc<Self>,
+        party: &Party,
         leader_epoch: Option<LeaderEpoch>,
         query: OffsetQuery,
         isolation: Isolation,
@@ -90,8 +92,8 @@ impl Partition {
             }
         };
         let found = match query {
-            OffsetQuery::Timestamp(timestamp_ms) => self.first_since(timestamp_ms, offset).await?,
-            OffsetQuery::Newest => self.newest(offset).await?,
+            OffsetQuery::Timestamp(timestamp_ms) => self.first_since(party, timestamp_ms, offset).await?,
+            OffsetQuery::Newest => self.newest(party, offset).await?,
             OffsetQuery::Earliest | OffsetQuery::Latest => None,
         };
         if let Some((found, at)) = found {
@@ -114,12 +116,17 @@ impl Partition {
         })
     }
 
-    async fn first_since(&self, timestamp_ms: i64, until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
+    async fn first_since(
+        &self,
+        party: &Party,
+        timestamp_ms: i64,
+        until: Offset,
+    ) -> Result<Option<(Offset, i64)>, Refusal> {
         let (store, local) = (Arc::clone(&self.context.store), self.local);
         let lookup = self
             .context
             .readers
-            .run(move || store.offset_for_timestamp(local, timestamp_ms))
+            .run(party, move || store.offset_for_timestamp(local, timestamp_ms))
             .await;
         let Some(from) = lookup.map_err(|error| self.unreadable(&error))? else {
             return Ok(None);
@@ -133,18 +140,18 @@ impl Partition {
                 Continue(None)
             })
         };
-        self.scan_batches(from, until, None, visit).await
+        self.scan_batches(party, from, until, None, visit).await
     }
 
     /// Finds the first record with the largest timestamp below `until`.
-    async fn newest(&self, mut until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
+    async fn newest(&self, party: &Party, mut until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
         let mut newest: Option<(Offset, i64)> = None;
         loop {
             let (store, local) = (Arc::clone(&self.context.store), self.local);
             let lookup = self
                 .context
                 .readers
-                .run(move || newest_batch(&*store, local, until))
+                .run(party, move || newest_batch(&*store, local, until))
                 .await;
             let batch = lookup.map_err(|error| self.unreadable(&error))?;
             let may_be_newer = |batch: &(Offset, i64)| newest.is_none_or(|newest| newest.1 <= batch.1);
@@ -153,7 +160,7 @@ impl Partition {
             };
             let log_start = self.log_start()?;
             let visit = move |newest, batch| newest_in(batch, log_start, newest).map(Continue);
-            let found = self.scan_batches(from, until, None, visit).await?;
+            let found = self.scan_batches(party, from, until, None, visit).await?;
             newest = match (found, newest) {
                 (Some(found), Some(later)) if found.1 < later.1 => Some(later),
                 (found, later) => found.or(later),
@@ -168,29 +175,33 @@ impl Partition {
     /// early if `visit` returns `Break`.
     async fn scan_batches<T: Send + 'static>(
         &self,
+        party: &Party,
         mut next: Offset,
         until: Offset,
         mut seen: T,
         visit: impl Fn(T, Bytes) -> Result<ControlFlow<T, T>, Refusal> + Copy + Send + 'static,
     ) -> Result<T, Refusal> {
         while next < until {
-            let read = self.read_batches(next, until, LOOKUP_BYTES).await;
+            let _reader = self.context.open_reads.take(party, 1).await;
+            let read = self.read_batches(party, next, until, LOOKUP_BYTES).await;
             let read = read.map_err(|error| self.unreadable(&error))?;
             if read.next <= next {
                 break;
             }
             next = read.next;
-            let mut batches = read.batches.into_iter();
-            // Decompression may be slow, so run it on the blocking pool.
-            let visit = move || {
-                Ok(batches.try_fold(seen, |seen, batch| match visit(seen, batch) {
-                    Ok(Continue(seen)) => Continue(seen),
-                    Ok(Break(seen)) => Break(Ok(seen)),
-                    Err(refused) => Break(Err(refused)),
-                }))
-            };
-            let scanned = self.context.readers.run(visit).await;
-            seen = match scanned.map_err(|error| self.unreadable(&error))? {
+            let scanning = self.context.resources.cpu.run(party, async move {
+                let mut pacer = Pacer::start();
+                for batch in read.batches {
+                    pacer.pause().await;
+                    seen = match visit(seen, batch) {
+                        Ok(Continue(seen)) => seen,
+                        Ok(Break(seen)) => return Break(Ok(seen)),
+                        Err(refused) => return Break(Err(refused)),
+                    };
+                }
+                Continue(seen)
+            });
+            seen = match scanning.await {
                 Continue(seen) => seen,
                 Break(ended) => return ended,
             };
@@ -312,7 +323,7 @@ mod tests {
         let partition = rig.partition(id);
         let newest = async || {
             let found = partition
-                .list_offset(None, OffsetQuery::Newest, Isolation::Uncommitted)
+                .list_offset(&Party::Brokers, None, OffsetQuery::Newest, Isolation::Uncommitted)
                 .await
                 .unwrap();
             (found.offset, found.timestamp_ms)
@@ -333,7 +344,7 @@ mod tests {
                 acks: Acks::None,
                 if_forgotten: IfForgotten::BumpsEpoch,
                 purpose: DiskUse::Produce,
-                permit: rig.manager.reserve(100).await,
+                permit: rig.manager.reserve(&Party::Brokers, 100).await,
                 conditions: Conditions::default(),
             };
             let _appended = rig.manager.append(id, produce).unwrap();

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_fair::Lease;
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::Batch;
 use tidelog_replica::{AppendOutcome, AppendRequest, Conditions, IfForgotten};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, RecordOffset, Refusal};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use super::context::DiskUse;
@@ -17,7 +17,7 @@ use super::state::{Acknowledgement, Acks, State, indeterminate};
 /// Buffer space for produced bytes that are not yet written, from
 /// [`super::ReplicaManager::reserve`].
 #[derive(Debug)]
-pub struct AppendPermit(pub(crate) OwnedSemaphorePermit);
+pub struct AppendPermit(pub(crate) Lease);
 
 /// A batch to append.
 #[derive(Debug)]

@@ -1,32 +1,31 @@
 //! Runs reads that may touch the disk on the blocking pool, with limited concurrency.
 
-use std::sync::Arc;
-
+use tidelog_fair::{Limit, Party, Pool, Resources};
 use tidelog_log::StoreError;
-use tokio::sync::Semaphore;
 
 #[derive(Clone)]
 pub(crate) struct Readers {
-    permits: Arc<Semaphore>,
+    permits: Pool,
 }
 
 impl Readers {
-    pub(crate) fn new(concurrent: usize) -> Self {
+    pub(crate) fn new(resources: &Resources, capacity: usize) -> Self {
         Self {
-            permits: Arc::new(Semaphore::new(concurrent)),
+            permits: resources.pool(Limit {
+                name: "disk_reads",
+                unit: "reads from the disk",
+                capacity,
+            }),
         }
     }
 
     /// Runs a read. Dropping the future before the read has started cancels it.
-    pub(crate) async fn run<T, F>(&self, read: F) -> Result<T, StoreError>
+    pub(crate) async fn run<T, F>(&self, party: &Party, read: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce() -> Result<T, StoreError> + Send + 'static,
     {
-        let permit = Arc::clone(&self.permits)
-            .acquire_owned()
-            .await
-            .expect("the semaphore is never closed");
+        let permit = self.permits.take(party, 1).await;
         let task = tokio::task::spawn_blocking(move || {
             let result = read();
             drop(permit);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_fair::Party;
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_record::{Batch, BatchHeader};
 use tidelog_replica::AbortedBatches;
@@ -14,6 +15,7 @@ impl Partition {
     /// Reads batches directly from the cache, or from disk on another thread.
     pub(crate) async fn read_batches(
         &self,
+        party: &Party,
         from: Offset,
         until: Offset,
         max_bytes: usize,
@@ -25,13 +27,14 @@ impl Partition {
         let (store, local) = (Arc::clone(store), self.local);
         self.context
             .readers
-            .run(move || store.read(local, from, until, max_bytes))
+            .run(party, move || store.read(local, from, until, max_bytes))
             .await
     }
 
     /// Returns the aborts among the batches that were read from `from` on, below the stable offset.
     pub(super) async fn aborts_in(
         &self,
+        party: &Party,
         from: Offset,
         read: &ReadBatches,
     ) -> Result<AbortedBatches, StoreError> {
@@ -43,21 +46,25 @@ impl Partition {
             return Ok(AbortedBatches::default());
         }
         let (store, local, until) = (Arc::clone(&self.context.store), self.local, read.next);
-        let notes = self.context.readers.run(move || store.aborts(local, from, until));
+        let notes = self
+            .context
+            .readers
+            .run(party, move || store.aborts(local, from, until));
         Ok(AbortedBatches::new(notes.await?))
     }
 
     /// Like [`Self::read_batches`], but an aborted batch comes as a bare header.
     pub(super) async fn read_committed(
         &self,
+        party: &Party,
         from: Offset,
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadBatches, StoreError> {
         loop {
             let horizon = self.state.lock().replica().cleanable_range().delete_horizon;
-            let mut read = self.read_batches(from, until, max_bytes).await?;
-            let aborted = self.aborts_in(from, &read).await?;
+            let mut read = self.read_batches(party, from, until, max_bytes).await?;
+            let aborted = self.aborts_in(party, from, &read).await?;
             // Otherwise compaction may have removed a note after its batches were read.
             if self.state.lock().replica().cleanable_range().delete_horizon == horizon {
                 empty_aborted(&mut read.batches, |batch| aborted.covers(&batch.info()));

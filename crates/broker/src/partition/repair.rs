@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use tidelog_fair::Party;
 use tidelog_log::{BatchToAppend, Damage, Repair, StoreError, Verification};
 use tidelog_record::Batch;
 use tidelog_replica::compaction::CleanableRange;
@@ -51,7 +52,7 @@ impl Partition {
     pub(crate) async fn verify(&self, from: Offset, max_bytes: usize) -> Result<Verification, StoreError> {
         let (store, local) = (Arc::clone(&self.context.store), self.local);
         let read = move || store.verify(local, from, max_bytes);
-        self.context.readers.run(read).await
+        self.context.readers.run(&Party::Brokers, read).await
     }
 
     /// Reads committed batches for another replica's hole, in any role.
@@ -61,7 +62,10 @@ impl Partition {
         max_bytes: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         let until = hole.end.min(self.settled().until);
-        Ok(self.read_batches(hole.start, until, max_bytes).await?.batches)
+        Ok(self
+            .read_batches(&Party::Brokers, hole.start, until, max_bytes)
+            .await?
+            .batches)
     }
 
     /// Writes those of another replica's batches that fit the start of `hole`, and reads them back.
@@ -79,7 +83,7 @@ impl Partition {
         let unread = |error: StoreError| error.fact();
         self.context
             .readers
-            .run(move || store.sync())
+            .run(&Party::Brokers, move || store.sync())
             .await
             .map_err(unread)?;
         let bytes = repair.batches.iter().map(|new| new.bytes.len()).sum();

@@ -16,6 +16,7 @@ use tidelog_cluster::decide::decide;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
 use tidelog_cluster::{Change, FeatureLevel};
+use tidelog_fair::Resources;
 use tidelog_log::{LogStore as _, MemoryStore};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
 use tidelog_replica::{FollowerDurable, FollowerFetch, IsrChangeOutcome, IsrProposal, Settings};
@@ -143,7 +144,7 @@ impl Rig {
             Arc::clone(&store) as _,
             events,
             hooks,
-            Limits::default(),
+            (Limits::default(), Resources::default()),
             Settings::default(),
         )
         .unwrap();

@@ -5,6 +5,7 @@ use std::thread::{self, ThreadId};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidelog_fair::Party;
 use tidelog_replica::link::{LinkQuery, LinkWork};
 use tidelog_replica::{Conditions, FetchPosition, FetchResult, IfForgotten, LeaderProgress};
 use tidelog_types::{
@@ -23,8 +24,8 @@ use crate::coordinator::{ReplicaLog, StateLog};
 async fn coordinator_does_not_wait_behind_producers() {
     use futures::FutureExt as _;
     let rig = Rig::new();
-    let _everything = rig.manager.reserve(usize::MAX).await;
-    let producer = tokio::task::unconstrained(rig.manager.reserve(1));
+    let _everything = rig.manager.reserve(&Party::Brokers, usize::MAX).await;
+    let producer = tokio::task::unconstrained(rig.manager.reserve(&Party::Brokers, 1));
     assert!(producer.now_or_never().is_none());
     let coordinator = tokio::task::unconstrained(rig.manager.reserve_for_coordinator(1));
     assert!(coordinator.now_or_never().is_some());
@@ -42,7 +43,7 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
             acks: Acks::All,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(bytes).await,
+            permit: rig.manager.reserve(&Party::Brokers, bytes).await,
             conditions: Conditions::default(),
         };
         let waiting = rig.manager.append(id, produce).unwrap();
@@ -64,7 +65,7 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
             max_bytes: 1,
             isolation: Isolation::Uncommitted,
         };
-        let response = rig.manager.fetch(request).await;
+        let response = rig.manager.fetch(&Party::Brokers, request).await;
         let next = response.partitions[0].as_ref().unwrap().next_offset;
         (next, response.is_out_of_memory, response.permit)
     };
@@ -72,7 +73,11 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
     assert!(next == Offset(1) && permit.granted_bytes > LARGE, "{permit:?}");
     drop(permit);
 
-    let stalled = rig.manager.fetch_budget().reserve(usize::MAX).await;
+    let stalled = rig
+        .manager
+        .fetch_budget()
+        .reserve(&Party::Brokers, usize::MAX)
+        .await;
     assert!(matches!(fetch(large).await, (Offset(0), true, _)));
     assert!(matches!(fetch(small).await, (Offset(1), false, _)));
     // A coordinator that loads its state would take an empty read for missing records.
@@ -99,22 +104,21 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
 async fn deletion_under_load_releases_produce_budget() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
-    let room = rig.manager.context.budget.available_permits();
     let produce = Produce {
         leader_epoch: None,
         batch: batch(1000),
         acks: Acks::All,
         if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
-        permit: rig.manager.reserve(1000).await,
+        permit: rig.manager.reserve(&Party::Brokers, 1000).await,
         conditions: Conditions::default(),
     };
     let waiting = rig.manager.append(id, produce).unwrap();
-    assert_eq!(rig.manager.context.budget.available_permits(), room - 1000);
+    assert_eq!(rig.manager.context.budget.used(), 1000);
     // Keep a reference, as a running fetch might.
     let partition = rig.partition(id);
     rig.delete(id);
-    assert_eq!(rig.manager.context.budget.available_permits(), room);
+    assert_eq!(rig.manager.context.budget.used(), 0);
     assert!(waiting.wait(TIMEOUT).await.is_err());
     drop(partition);
 }
@@ -143,7 +147,7 @@ async fn deleted_topic_keeps_log_and_leads_after_restore() {
             acks: Acks::None,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(10).await,
+            permit: rig.manager.reserve(&Party::Brokers, 10).await,
             conditions: Conditions::default(),
         };
         rig.manager
@@ -188,7 +192,7 @@ async fn full_disk_refuses_only_affected_uses() {
             acks: Acks::None,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose,
-            permit: rig.manager.reserve(1000).await,
+            permit: rig.manager.reserve(&Party::Brokers, 1000).await,
             conditions: Conditions::default(),
         };
         rig.manager.append(id, produce)
@@ -219,7 +223,7 @@ async fn retention_checks_after_config_change_and_growth() {
             acks: Acks::None,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(1000).await,
+            permit: rig.manager.reserve(&Party::Brokers, 1000).await,
             conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
@@ -467,7 +471,7 @@ async fn dropping_manager_drops_store() {
             acks: Acks::None,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(10).await,
+            permit: rig.manager.reserve(&Party::Brokers, 10).await,
             conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();
@@ -546,7 +550,7 @@ async fn store_is_never_dropped_on_its_own_thread() {
 async fn serving_watch_fires_when_latest_offset_is_known() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 2);
-    let permit = rig.manager.reserve(10).await;
+    let permit = rig.manager.reserve(&Party::Brokers, 10).await;
     let produce = Produce {
         leader_epoch: None,
         batch: batch(10),
@@ -567,7 +571,7 @@ async fn serving_watch_fires_when_latest_offset_is_known() {
     while store.step_write() || store.step_sync() {}
     rig.lead_again(id);
     let partition = rig.partition(id);
-    let latest = || partition.list_offset(None, OffsetQuery::Latest, Isolation::Uncommitted);
+    let latest = || partition.list_offset(&Party::Brokers, None, OffsetQuery::Latest, Isolation::Uncommitted);
     let refused = latest().await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::OffsetNotAvailable);
     let mut serving = rig.manager.watch_serving();
@@ -591,7 +595,7 @@ async fn delete_records_returns_once_deletion_is_irreversible() {
             acks: Acks::None,
             if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(10).await,
+            permit: rig.manager.reserve(&Party::Brokers, 10).await,
             conditions: Conditions::default(),
         };
         let _appended = rig.manager.append(id, produce).unwrap();

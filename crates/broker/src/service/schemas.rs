@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{ClusterImage, MetadataIndex, Outcome, proposal};
-use tidelog_fair::Party;
+use tidelog_fair::{Party, Resources};
 use tidelog_metadata::{Authorize, Metadata};
 use tidelog_registry::{Calls, Compiler, Host, Need, Registry, Rights};
 use tidelog_types::{ClusterId, Refusal, Subject};
@@ -31,24 +31,33 @@ pub struct SchemaService {
 impl SchemaService {
     /// Creates the service of one broker.
     pub fn new(metadata: Metadata, replicas: Arc<ReplicaManager>, compiler: Compiler) -> Self {
+        let resources = replicas.resources().clone();
         let host = Broker {
             metadata: metadata.clone(),
             replicas,
         };
         Self {
-            registry: Registry::new(Arc::new(host), compiler),
+            registry: Registry::new(Arc::new(host), compiler, &resources),
             metadata,
         }
     }
 
     /// Returns the calls of one request.
     pub fn calls(&self, caller: &Caller) -> Calls {
-        Calls::new(Arc::clone(&self.registry), Box::new(CallerRights(caller.clone())))
+        Calls::new(
+            caller.party(),
+            Arc::clone(&self.registry),
+            Box::new(CallerRights(caller.clone())),
+        )
     }
 
     /// Creates the validator that checks produced batches against this registry.
-    pub fn validator(&self, metrics: &Metrics) -> Arc<BatchValidator> {
-        Arc::new(BatchValidator::new(Arc::clone(&self.registry), metrics))
+    pub fn validator(&self, metrics: &Metrics, resources: &Resources) -> Arc<BatchValidator> {
+        Arc::new(BatchValidator::new(
+            Arc::clone(&self.registry),
+            metrics,
+            resources,
+        ))
     }
 
     /// Returns the cluster's id, which every user may know.

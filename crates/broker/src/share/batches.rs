@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_fair::{Lease, Party};
 use tidelog_record::{Batch, Compression, DEFAULT_OPENED_BYTES, IntoRecords, Record};
 use tidelog_types::{LeaderEpoch, Offset, Refusal, TopicIdPartition};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::partition::ReplicaManager;
 
 /// Size of one read from the log, in bytes.
 pub(super) const STEP_BYTES: usize = 1024 * 1024;
-/// Maximum number of calls that hold batches which no budget counts.
-const MAX_READERS: usize = 16;
+/// Decompressed size after which no further batch of a read is opened, in bytes.
+const MAX_OPENED_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum size of the batches that stay open, in bytes.
 const MAX_KEPT_BYTES: usize = 32 * 1024 * 1024;
 /// Time for which a batch stays open.
@@ -34,18 +34,16 @@ const QUICK_BYTES: usize = 128 * 1024;
 /// Bounds the memory and the threads that opening batches takes.
 pub(super) struct Opener {
     replicas: Arc<ReplicaManager>,
-    readers: Semaphore,
 }
 
 impl Opener {
     pub(super) fn new(replicas: Arc<ReplicaManager>) -> Self {
-        let readers = Semaphore::new(MAX_READERS);
-        Self { replicas, readers }
+        Self { replicas }
     }
 
     /// Returns a permit, which must be held from a read until its batches are dropped.
-    pub(super) async fn admit(&self) -> impl Sized {
-        self.readers.acquire().await
+    pub(super) async fn admit(&self, party: &Party) -> Lease {
+        self.replicas.admit_read(party).await
     }
 
     /// Returns the time by which delays end. It errs towards an earlier time (Q6).
@@ -56,13 +54,15 @@ impl Opener {
 
     pub(super) async fn run<T: Send + 'static>(
         &self,
+        party: &Party,
         is_quick: bool,
         work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         if is_quick {
             return work();
         }
-        self.replicas.run_blocking(work).await?
+        let cpu = &self.replicas.resources().cpu;
+        cpu.run(party, async move { work() }).await
     }
 }
 
@@ -119,6 +119,27 @@ impl OpenBatch {
         let records = reader.map(|record| Ok(record?));
         records.skip_while(move |record| record.as_ref().is_ok_and(|record| record.offset < from))
     }
+}
+
+/// Opens batches until `visit` returns false. A read can have a thousand that each take long to
+/// decompress. It then ends early, and returns the offset from which to read again.
+pub(super) fn open_each(
+    batches: Vec<Bytes>,
+    mut visit: impl FnMut(OpenBatch) -> Result<bool, Refusal>,
+) -> Result<Option<Offset>, Refusal> {
+    let mut opened_bytes = 0;
+    for bytes in batches {
+        let batch = OpenBatch::new(bytes)?;
+        let end_offset = batch.end_offset;
+        opened_bytes += batch.size_bytes;
+        if !visit(batch)? {
+            break;
+        }
+        if opened_bytes >= MAX_OPENED_BYTES {
+            return Ok(Some(end_offset));
+        }
+    }
+    Ok(None)
 }
 
 /// True if these batches can be opened and read without holding up a tokio thread.
@@ -221,6 +242,21 @@ mod tests {
         let mut open = OpenBatch::new(batch.into_bytes()).unwrap();
         open.mark();
         open
+    }
+
+    #[test]
+    fn read_of_large_batches_ends_early_at_a_boundary() {
+        let mut builder = BatchBuilder::new(Compression::Zstd);
+        builder
+            .append(NewRecord::new(0, None, Some(&vec![0; MAX_OPENED_BYTES / 2])))
+            .unwrap();
+        let large = builder.build(None).unwrap();
+        let at = |base| large.clone().assign(Offset(base), LeaderEpoch(0)).into_bytes();
+        assert_eq!(
+            open_each((0..100).map(at).collect(), |_| Ok(true)),
+            Ok(Some(Offset(2)))
+        );
+        assert_eq!(open_each(vec![at(0)], |_| Ok(true)), Ok(None));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tidelog_fair::Party;
 use tidelog_share::command::{Acknowledgement, Acquire, Handout, Outcome};
 use tidelog_share::dispatch::{self, Coverage};
 use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, RESUME_WINDOW};
@@ -293,7 +294,7 @@ impl Session {
     }
 
     /// Reads the records of the last hand-out, and gives back those that it cannot return.
-    pub async fn read(&mut self, handout: &Handout, max_bytes: usize) -> Messages {
+    pub async fn read(&mut self, party: &Party, handout: &Handout, max_bytes: usize) -> Messages {
         let (dispatcher, locked_until) = (self.dispatcher.clone(), Instant::now() + handout.lock);
         let budget = dispatcher.0.replicas.fetch_budget();
         let mut result = Messages {
@@ -306,7 +307,7 @@ impl Session {
         let Some(grant) = self.open_grant else {
             return result;
         };
-        result.permit = budget.reserve(max_bytes).await;
+        result.permit = budget.reserve(party, max_bytes).await;
         let room_bytes = max_bytes.min(result.permit.granted_bytes.max(SMALL_BYTES));
         let mut reads = dispatcher.read_all(handout, room_bytes).await;
         let records = reads
@@ -316,7 +317,8 @@ impl Session {
         let (count, size_bytes) =
             records.fold((0, 0), |(count, sum), one| (count + 1, sum + one.size_bytes()));
         self.record_bytes = size_bytes.checked_div(count).unwrap_or(self.record_bytes);
-        result.is_out_of_memory = !budget.resize(&mut result.permit, size_bytes) && size_bytes > SMALL_BYTES;
+        result.is_out_of_memory =
+            !budget.resize(party, &mut result.permit, size_bytes) && size_bytes > SMALL_BYTES;
         let mut requests = Vec::new();
         for (partition, mut found) in reads.drain(..) {
             if result.is_out_of_memory {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidelog_fair::Party;
 use tidelog_metadata::Metadata;
 use tidelog_record::Batch;
 use tidelog_replica::{Conditions, IfForgotten};
@@ -18,7 +19,7 @@ use tidelog_types::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::batches::{OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
+use super::batches::{OpenBatch, Opener, STEP_BYTES, Shelf, are_quick, open_each};
 use super::calls::{Read, ReadResult};
 use super::scans::{Scans, log_of};
 use super::selection::Selection;
@@ -50,13 +51,20 @@ impl Leader {
     ) -> Self {
         let opener = Arc::new(Opener::new(Arc::clone(&replicas)));
         Self {
+            scans: Scans::new(Arc::clone(&opener), replicas.resources()),
             replicas,
             metadata,
             kept: Mutex::default(),
-            scans: Scans::new(Arc::clone(&opener)),
             opener,
             validator,
         }
+    }
+
+    fn party(&self, partition: TopicIdPartition) -> Party {
+        let image = self.metadata.image();
+        image
+            .topic(partition.topic_id)
+            .map_or(Party::Brokers, |topic| Party::Topic(topic.name.clone()))
     }
 
     /// Closes the batches that have been open for long enough.
@@ -81,15 +89,18 @@ impl Leader {
             let _ = timeout(METADATA_WAIT, self.replicas.await_image(scan.metadata_index)).await;
         }
         let (partition, epoch) = (self.replicas.target(scan.partition)?, scan.leader_epoch);
+        let party = &self.party(scan.partition);
         let query = match scan.start {
-            ScanStart::Offset(from, since) => return self.scans.serve(&partition, scan, (from, since)).await,
+            ScanStart::Offset(from, since) => {
+                return self.scans.serve(party, &partition, scan, (from, since)).await;
+            }
             ScanStart::Earliest => OffsetQuery::Earliest,
             ScanStart::Latest => OffsetQuery::Latest,
             ScanStart::Time(at_ms) => OffsetQuery::Timestamp(at_ms),
         };
         self.replicas.discard_holds(scan.partition);
         let start = partition
-            .list_offset(Some(epoch), query, Isolation::Committed)
+            .list_offset(party, Some(epoch), query, Isolation::Committed)
             .await?
             .offset;
         Ok(ScanResult::empty(start, log_of(&partition, epoch, None)?))
@@ -98,13 +109,13 @@ impl Leader {
     /// Returns records by their offsets.
     pub(super) async fn read(&self, read: Read) -> Result<ReadResult, Refusal> {
         let (id, epoch) = (read.partition, read.leader_epoch);
-        let partition = self.replicas.target(id)?;
+        let (partition, party) = (self.replicas.target(id)?, &self.party(id));
         if read.discards_holds {
             self.replicas.discard_holds(id);
         }
         let log = log_of(&partition, epoch, None)?;
         if let Some(span) = read.spans.first().filter(|_| read.seeks_committed) {
-            let is_full = self.may_have_committed(&partition, epoch, *span).await?;
+            let is_full = self.may_have_committed(party, &partition, epoch, *span).await?;
             let coverage = Coverage {
                 log_start: log.log_start,
                 until: span.first,
@@ -123,10 +134,11 @@ impl Leader {
                 selection.take(&batch)?;
                 continue;
             }
-            let _reader = self.opener.admit().await;
+            let _reader = self.opener.admit(party).await;
             let max_bytes = selection.room_bytes().clamp(1, STEP_BYTES);
             let data = partition
                 .read_range(
+                    party,
                     epoch,
                     span.first..span.last.next(),
                     Isolation::Committed,
@@ -140,7 +152,7 @@ impl Leader {
             let partly_read;
             (selection, partly_read) = self
                 .opener
-                .run(are_quick(&batches), move || select(rest, batches))
+                .run(party, are_quick(&batches), move || select(rest, batches))
                 .await?;
             if let Some(batch) = partly_read {
                 self.kept.lock().keep(id, epoch, batch);
@@ -155,15 +167,22 @@ impl Leader {
     /// False if these offsets have neither a plain batch nor a commit. A long search gives true.
     async fn may_have_committed(
         &self,
+        party: &Party,
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
         span: Span,
     ) -> Result<bool, Refusal> {
         let (mut next, began) = (span.first, Instant::now());
         while next <= span.last && began.elapsed() < LONG_READ {
-            let _reader = self.opener.admit().await;
+            let _reader = self.opener.admit(party).await;
             let data = partition
-                .read_range(epoch, next..span.last.next(), Isolation::Uncommitted, STEP_BYTES)
+                .read_range(
+                    party,
+                    epoch,
+                    next..span.last.next(),
+                    Isolation::Uncommitted,
+                    STEP_BYTES,
+                )
                 .await?;
             if data.next_offset <= next {
                 break;
@@ -182,9 +201,10 @@ impl Leader {
 
     /// Appends a batch that a broker has built, and returns its base offset once it is replicated.
     pub(super) async fn publish(&self, partition: TopicIdPartition, batch: Bytes) -> Result<Offset, Refusal> {
-        let batch = self.checked(partition, batch).await?;
+        let party = &self.party(partition);
+        let batch = self.checked(party, partition, batch).await?;
         let produce = Produce {
-            permit: self.replicas.reserve(batch.bytes().len()).await,
+            permit: self.replicas.reserve(party, batch.bytes().len()).await,
             leader_epoch: None,
             batch,
             acks: Acks::All,
@@ -197,13 +217,20 @@ impl Leader {
     }
 
     /// Applies the topic's checks of records. The sender has applied its limit of size.
-    async fn checked(&self, partition: TopicIdPartition, batch: Bytes) -> Result<Batch, Refusal> {
+    async fn checked(
+        &self,
+        party: &Party,
+        partition: TopicIdPartition,
+        batch: Bytes,
+    ) -> Result<Batch, Refusal> {
         let batch = Batch::from_producer(batch, MAX_MAX_MESSAGE_BYTES)?;
         let Some(topic) = self.metadata.image().topic(partition.topic_id).cloned() else {
             let text = "the partition's leader does not know the topic yet, or it was deleted";
             return Err(Refusal::new(ErrorCode::UnknownTopicId, text).with_advice("retry"));
         };
-        self.validator.check_built(&topic, batch, Instant::now()).await
+        self.validator
+            .check_built(party, &topic, batch, Instant::now())
+            .await
     }
 
     /// Like [`Self::publish`], but leaves out duplicates. Returns the place of each record.
@@ -212,15 +239,16 @@ impl Leader {
         partition: TopicIdPartition,
         batch: Bytes,
     ) -> Result<Vec<RecordOffset>, Refusal> {
+        let party = &self.party(partition);
         let produce = ProduceOnce {
             leader_epoch: None,
-            batch: self.checked(partition, batch).await?,
+            batch: self.checked(party, partition, batch).await?,
             acks: Acks::All,
             window: id_window(&self.metadata.image(), partition.topic_id),
             needs_ids: true,
             began: Instant::now(),
         };
-        let completion = self.replicas.append_once(partition, produce).await?;
+        let completion = self.replicas.append_once(party, partition, produce).await?;
         Ok(completion.wait(PUBLISH_TIMEOUT).await?.records)
     }
 }
@@ -228,15 +256,13 @@ impl Leader {
 /// Takes the wanted records of consecutive batches. Also returns the last batch if it is to stay
 /// open.
 fn select(mut selection: Selection, batches: Vec<Bytes>) -> Result<(Selection, Option<OpenBatch>), Refusal> {
-    for bytes in batches {
-        let mut batch = OpenBatch::new(bytes)?;
+    let mut partly_read = None;
+    open_each(batches, |mut batch| {
         if selection.take(&batch)? && batch.is_worth_keeping() {
             batch.mark();
-            return Ok((selection, Some(batch)));
+            partly_read = Some(batch);
         }
-        if selection.wanted().is_none() {
-            break;
-        }
-    }
-    Ok((selection, None))
+        Ok(partly_read.is_none() && selection.wanted().is_some())
+    })?;
+    Ok((selection, partly_read))
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use tidelog_fair::{Limit, Party, Pool, Resources};
 use tokio::time::{Instant, sleep_until};
 
 /// Work that may be done at once after a quiet time.
@@ -25,20 +26,24 @@ pub(super) const KIB: Duration = Duration::from_micros(6);
 pub(super) struct Pace {
     /// The time at which all work so far is paid for.
     paid_at: parking_lot::Mutex<Instant>,
-    turns: tokio::sync::Mutex<()>,
+    turns: Pool,
 }
 
 impl Pace {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(resources: &Resources) -> Self {
         Self {
             paid_at: Instant::now().into(),
-            turns: ().into(),
+            turns: resources.pool(Limit {
+                name: "scan_turns",
+                unit: "turns of scans",
+                capacity: 1,
+            }),
         }
     }
 
-    /// Waits until the budget allows more work. Callers take turns.
-    pub(super) async fn turn(&self) {
-        let _turn = self.turns.lock().await;
+    /// Waits until the budget allows more work. Parties take turns.
+    pub(super) async fn turn(&self, party: &Party) {
+        let _turn = self.turns.take(party, 1).await;
         let paid_at = *self.paid_at.lock();
         if paid_at > Instant::now() + BURST {
             sleep_until(paid_at - BURST).await;
@@ -58,13 +63,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_waits_only_beyond_a_burst() {
-        let (pace, began) = (Pace::new(), Instant::now());
+        let (pace, began) = (Pace::new(&Resources::default()), Instant::now());
         for _ in 0..1000 {
-            pace.turn().await;
+            pace.turn(&Party::Brokers).await;
         }
         assert_eq!(began.elapsed(), Duration::ZERO);
         pace.charge(RESULT, 2500);
-        pace.turn().await;
+        pace.turn(&Party::Brokers).await;
         assert_eq!(began.elapsed(), Duration::from_millis(1445));
     }
 }

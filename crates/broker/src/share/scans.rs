@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidelog_fair::{Party, Resources};
 use tidelog_record::Record;
 use tidelog_share::digest::Digest;
 use tidelog_share::labels::hash;
@@ -16,7 +17,7 @@ use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult};
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, timeout_at};
 
-use super::batches::{Extent, OpenBatch, Opener, STEP_BYTES, Shelf, are_quick};
+use super::batches::{Extent, Opener, STEP_BYTES, Shelf, are_quick, open_each};
 use super::pace::{self, Pace};
 use crate::partition::Partition;
 
@@ -32,6 +33,8 @@ const READS: usize = 8;
 const DIGESTS: usize = 256;
 /// Number of records up to which a digest is searched without a pause for other tasks.
 const QUICK_RECORDS: usize = 2000;
+/// Size up to which a digest is searched on a tokio thread, in bytes.
+const QUICK_BYTES: usize = 256 * 1024;
 
 /// A digest, and whether it ended at the high watermark of its time.
 struct Part(Digest, bool);
@@ -55,12 +58,12 @@ pub(super) struct Scans {
 }
 
 impl Scans {
-    pub(super) fn new(opener: Arc<Opener>) -> Self {
+    pub(super) fn new(opener: Arc<Opener>, resources: &Resources) -> Self {
         Self {
             opener,
             digests: Mutex::default(),
             makers: Default::default(),
-            pace: Pace::new(),
+            pace: Pace::new(resources),
         }
     }
 
@@ -72,6 +75,7 @@ impl Scans {
     /// leader that reported the offset.
     pub(super) async fn serve(
         &self,
+        party: &Party,
         partition: &Arc<Partition>,
         scan: Scan,
         (from, since): (Offset, Option<LeaderEpoch>),
@@ -87,14 +91,15 @@ impl Scans {
             }
         };
         if scan.filter.is_empty() {
-            self.read(partition, scan, from, log).await
+            self.read(party, partition, scan, from, log).await
         } else {
-            self.filter(partition, &scan, from).await
+            self.filter(party, partition, &scan, from).await
         }
     }
 
     async fn read(
         &self,
+        party: &Party,
         partition: &Arc<Partition>,
         scan: Scan,
         from: Offset,
@@ -103,33 +108,33 @@ impl Scans {
         // A queue that lets records overtake reads to the log's end, with or without workers.
         let is_paced = scan.ranking.lets_overtake();
         if is_paced {
-            self.pace.turn().await;
+            self.pace.turn(party).await;
         }
         let mut runs = Runs::new(scan, from, log, self.opener.now_ms());
         for _ in 0..READS {
             if runs.is_full() || runs.next() >= log.high_watermark {
                 break;
             }
-            let _reader = self.opener.admit().await;
+            let _reader = self.opener.admit(party).await;
             let wanted = runs.next()..log.high_watermark;
             let data = partition
-                .read_range(log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
+                .read_range(party, log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
                 .await?;
             if is_paced {
                 self.pace.charge(pace::KIB, kib(&data.batches));
             }
-            let batches = data.batches;
+            let (batches, until) = (data.batches, data.next_offset);
             runs = self
                 .opener
-                .run(are_quick(&batches), move || describe(runs, batches))
+                .run(party, are_quick(&batches), move || describe(runs, batches, until))
                 .await?;
-            runs.skip_to(data.next_offset);
         }
         Ok(runs.finish(from))
     }
 
     async fn filter(
         &self,
+        party: &Party,
         partition: &Arc<Partition>,
         scan: &Scan,
         from: Offset,
@@ -137,7 +142,7 @@ impl Scans {
         let deadline = Instant::now() + Duration::from_millis(rand::random_range(LINGER_MS));
         let mut next = from;
         loop {
-            self.pace.turn().await;
+            self.pace.turn(party).await;
             let mut log = log_of(partition, scan.leader_epoch, None)?;
             let is_trimmed = log.log_start > next;
             // The records that were passed over are not lost, even if they are deleted by now.
@@ -145,7 +150,7 @@ impl Scans {
             let mut runs = Runs::new(scan.clone(), from, log, self.opener.now_ms());
             runs.skip_to(next);
             if !is_trimmed {
-                self.look(partition, &mut runs, log).await?;
+                runs = self.look(party, partition, runs, log).await?;
             }
             let has_moved = std::mem::replace(&mut next, runs.next()) < next;
             let is_empty = runs.run_count() == 0 && !runs.is_full();
@@ -159,7 +164,13 @@ impl Scans {
     }
 
     /// Goes through the digests from the scan's position on, and makes those that are missing.
-    async fn look(&self, partition: &Arc<Partition>, runs: &mut Runs, log: LeaderLog) -> Result<(), Refusal> {
+    async fn look(
+        &self,
+        party: &Party,
+        partition: &Arc<Partition>,
+        mut runs: Runs,
+        log: LeaderLog,
+    ) -> Result<Runs, Refusal> {
         let (id, epoch) = (partition.id(), log.leader_epoch);
         let kept = |offset| self.digests.lock().get(id, epoch, offset);
         let (mut reads, mut was_newest) = (0, false);
@@ -179,40 +190,44 @@ impl Scans {
                     match kept(next) {
                         Some(part) => part,
                         None => {
-                            let part = self.digest(partition, next, log).await?;
+                            let part = self.digest(party, partition, next, log).await?;
                             self.digests.lock().keep(id, epoch, part)
                         }
                     }
                 }
             };
-            let tested = part.0.scan(runs);
+            was_newest = part.1;
+            let is_quick = part.size_bytes() <= QUICK_BYTES;
+            let search = move || Ok((part.0.scan(&mut runs), runs));
+            let tested;
+            (tested, runs) = self.opener.run(party, is_quick, search).await?;
             self.pace.charge(pace::TEST, tested + 1);
             if tested > QUICK_RECORDS {
                 tokio::task::yield_now().await;
             }
-            was_newest = part.1;
         }
-        Ok(())
+        Ok(runs)
     }
 
     async fn digest(
         &self,
+        party: &Party,
         partition: &Arc<Partition>,
         from: Offset,
         log: LeaderLog,
     ) -> Result<Part, Refusal> {
-        let _reader = self.opener.admit().await;
+        let _reader = self.opener.admit(party).await;
         let wanted = from..log.high_watermark;
         let data = partition
-            .read_range(log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
+            .read_range(party, log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
             .await?;
         self.pace.charge(pace::KIB, kib(&data.batches));
         let (batches, until) = (data.batches, data.next_offset);
         let is_quick = are_quick(&batches);
         let make = move || {
             let mut digest = Digest::new(from);
-            for bytes in batches {
-                for record in OpenBatch::new(bytes)?.records(from) {
+            let early_end = open_each(batches, |batch| {
+                for record in batch.records(from) {
                     let record = record?;
                     digest.add(
                         (record.offset, record.timestamp_ms),
@@ -220,10 +235,12 @@ impl Scans {
                         headers(&record),
                     );
                 }
-            }
+                Ok(true)
+            })?;
+            let until = early_end.unwrap_or(until);
             Ok(Part(digest.finish(until), until >= log.high_watermark))
         };
-        self.opener.run(is_quick, make).await
+        self.opener.run(party, is_quick, make).await
     }
 }
 
@@ -242,17 +259,19 @@ fn headers(record: &Record) -> impl Iterator<Item = (&str, Option<&[u8]>)> + Clo
     headers.filter_map(|header| Some((str::from_utf8(header.key).ok()?, header.value)))
 }
 
-fn describe(mut runs: Runs, batches: Vec<Bytes>) -> Result<Runs, Refusal> {
-    for bytes in batches {
-        for record in OpenBatch::new(bytes)?.records(runs.next()) {
+fn describe(mut runs: Runs, batches: Vec<Bytes>, until: Offset) -> Result<Runs, Refusal> {
+    let early_end = open_each(batches, |batch| {
+        for record in batch.records(runs.next()) {
             let record = record?;
             let key = || record.key.as_deref().map(hash);
             runs.add((record.offset, record.timestamp_ms), key, headers(&record));
             if runs.is_full() {
-                return Ok(runs);
+                return Ok(false);
             }
         }
-    }
+        Ok(true)
+    })?;
+    runs.skip_to(early_end.unwrap_or(until));
     Ok(runs)
 }
 

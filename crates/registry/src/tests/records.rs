@@ -1,11 +1,10 @@
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use tidelog_cluster::{TopicConfigs, TopicImage};
+use tidelog_fair::Party;
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::{ErrorCode, Refusal, SchemaFormat, TopicId};
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, timeout};
 
 use super::rig::{Node, cluster, record, subject};
 use crate::{Draft, TopicRules};
@@ -40,7 +39,7 @@ async fn produce_as(
     let batch = builder.build(None).unwrap();
     let stored = node
         .registry
-        .check(rules, batch.clone(), &Arc::new(Semaphore::new(1)), Instant::now())
+        .check(&Party::Brokers, rules, batch.clone(), Instant::now())
         .await?;
     assert_eq!(stored.bytes(), batch.bytes());
     Ok(())
@@ -173,4 +172,33 @@ async fn bare_json_is_checked_by_the_latest_version() {
         .await
         .unwrap();
     assert_eq!(produce(&one, "json", &[Some(b"1.5")]).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_costly_batches_wait_for_a_crowd() {
+    let [one] = with_orders().await;
+    let hog = |port: u16| Party::Connection(([127, 0, 0, 1], port).into());
+    let slots = &one.registry.costly_checks;
+    let all: Vec<_> = (0..64).map(|port| slots.try_take(&hog(port), 1)).collect();
+    let (wait, cheap, large) = (Duration::from_secs(1), vec![GOOD; 6_000], vec![1; 5 << 20]);
+    assert_eq!(timeout(wait, produce(&one, "record", &cheap)).await, Ok(Ok(())));
+    let costly = [GOOD, Some(&large[..])];
+    assert!(timeout(wait, produce(&one, "record", &costly)).await.is_err());
+    drop(all);
+    assert_eq!(produce(&one, "record", &costly).await.unwrap_err().records, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_user_leaves_a_compiler_to_others_and_is_named() {
+    let [one] = cluster();
+    let take_all = |name: &str| {
+        one.registry
+            .compilers
+            .take_up_to(&Party::User(name.parse().unwrap()), 100)
+    };
+    let _eve = take_all("eve");
+    one.register("a", &record(&[])).await.unwrap();
+    let _bob = take_all("bob");
+    let refusal = one.register("b", &record(&["id:int"])).await.unwrap_err();
+    assert!(refusal.message.contains("user eve holds 2"), "{refusal}");
 }

@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use parking_lot::Mutex;
 use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{Change, ClusterImage, FeatureLevel, MetadataIndex, Outcome, decide, proposal};
-use tidelog_fair::Party;
+use tidelog_fair::{Party, Resources};
 use tidelog_types::{AclOperation, ErrorCode, Refusal, Subject};
 
 use crate::{Calls, Compiler, Draft, Host, Need, Registry, Rights};
@@ -37,7 +37,11 @@ pub(super) fn cluster_at<const N: usize>(level: FeatureLevel) -> [Node; N] {
             is_cut_off: false.into(),
             proposals: 0.into(),
         });
-        let registry = Registry::new(Arc::clone(&broker) as _, Compiler::InProcess);
+        let registry = Registry::new(
+            Arc::clone(&broker) as _,
+            Compiler::InProcess,
+            &Resources::default(),
+        );
         Node { broker, registry }
     })
 }
@@ -48,12 +52,17 @@ pub(super) fn cluster<const N: usize>() -> [Node; N] {
 
 impl Node {
     pub(super) fn calls(&self) -> Calls {
-        Calls::new(Arc::clone(&self.registry), Box::new(FixedRights(None)))
+        Calls::new(
+            Party::Brokers,
+            Arc::clone(&self.registry),
+            Box::new(FixedRights(None)),
+        )
     }
 
     /// Returns the calls of a user who may describe and do only this, on only this subject.
     pub(super) fn calls_with(&self, operation: AclOperation, name: &str) -> Calls {
         Calls::new(
+            Party::Brokers,
             Arc::clone(&self.registry),
             Box::new(FixedRights(Some((operation, subject(name))))),
         )

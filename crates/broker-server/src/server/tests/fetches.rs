@@ -249,7 +249,7 @@ async fn unread_responses_are_bounded_and_stop_no_other_consumer() {
     assert_eq!(
         codes,
         [0, 0, 0, 0, 0, 0, 0, 0, 7, 7],
-        "256 MiB hold eight responses"
+        "the budget holds eight responses"
     );
     let mut log = LogClient::new(channel).max_decoding_message_size(2 * LARGE);
     let response = log.fetch(request("large")).await.unwrap().into_inner();

@@ -38,7 +38,7 @@ async fn send(rig: &Rig, id: TopicIdPartition, ids: &[&str]) -> Result<ProduceCo
         // A busy machine must not end the wait for a recall.
         began: Instant::now() + TIMEOUT,
     };
-    let completion = rig.manager.append_once(id, produce).await;
+    let completion = rig.manager.append_once(&Party::Brokers, id, produce).await;
     let store = rig.store.upgrade().unwrap();
     while store.step_write() || store.step_sync() {}
     completion.map_err(|error| error.code)
@@ -69,7 +69,7 @@ async fn log_has_the_new_records_unchanged() {
     );
     let read = rig
         .partition(id)
-        .read_batches(Offset(0), Offset(9), 1000)
+        .read_batches(&Party::Brokers, Offset(0), Offset(9), 1000)
         .await
         .unwrap();
     let batches = read
@@ -110,7 +110,7 @@ async fn new_leader_recalls_checked_ids_whatever_their_timestamps() {
         acks: Acks::None,
         if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
-        permit: rig.manager.reserve(1).await,
+        permit: rig.manager.reserve(&Party::Brokers, 1).await,
         conditions: Conditions::default(),
     };
     drop(rig.manager.append(id, unchecked).unwrap());

@@ -10,9 +10,10 @@ mod waiters;
 
 use std::sync::{Arc, Weak};
 
+use tidelog_fair::Lease;
 use tidelog_replica::{LostProduces, Replica};
 use tidelog_types::{BrokerId, ErrorCode, Offset, Refusal, TopicIdPartition};
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::context::DiskUse;
@@ -127,7 +128,7 @@ impl State {
     }
 
     /// Records an enqueued batch that ends at `end`. Its permit is held until the batch is written.
-    pub(crate) fn enqueued(&mut self, end: Offset, room: OwnedSemaphorePermit) {
+    pub(crate) fn enqueued(&mut self, end: Offset, room: Lease) {
         self.produces.enqueued(end, room);
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use tidelog_fair::Lease;
 use tidelog_types::{ErrorCode, Offset, Refusal};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::waiters::{Acknowledgement, Waiters};
 
@@ -26,11 +26,11 @@ pub(crate) struct Produces {
     /// Requests with `acks=1`, which wait for the leader's own sync.
     unsynced: Waiters,
     /// Buffer permits of unwritten batches, with each batch's end offset.
-    unwritten: VecDeque<(Offset, OwnedSemaphorePermit)>,
+    unwritten: VecDeque<(Offset, Lease)>,
 }
 
 impl Produces {
-    pub(crate) fn enqueued(&mut self, end: Offset, room: OwnedSemaphorePermit) {
+    pub(crate) fn enqueued(&mut self, end: Offset, room: Lease) {
         self.unwritten.push_back((end, room));
     }
 
@@ -89,9 +89,7 @@ pub(crate) fn indeterminate(what: &str) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use tokio::sync::Semaphore;
+    use tidelog_fair::{Limit, Party, Resources};
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
@@ -128,18 +126,22 @@ mod tests {
 
     #[test]
     fn permits_are_released_on_write_or_truncation() {
-        let budget = Arc::new(Semaphore::new(10));
+        let budget = Resources::default().pool(Limit {
+            name: "bytes",
+            unit: "bytes",
+            capacity: 100,
+        });
         let mut produces = Produces::default();
         for end in 1..=4 {
-            let room = Arc::clone(&budget).try_acquire_many_owned(2).unwrap();
+            let room = budget.try_take(&Party::Brokers, 2).unwrap();
             produces.enqueued(Offset(end), room);
         }
-        assert_eq!(budget.available_permits(), 2);
+        assert_eq!(budget.used(), 8);
         produces.written(Offset(1));
-        assert_eq!(budget.available_permits(), 4);
+        assert_eq!(budget.used(), 6);
         produces.truncated(Offset(3));
-        assert_eq!(budget.available_permits(), 6);
+        assert_eq!(budget.used(), 4);
         produces.free_room();
-        assert_eq!(budget.available_permits(), 10);
+        assert_eq!(budget.used(), 0);
     }
 }

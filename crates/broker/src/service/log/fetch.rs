@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidelog_fair::{Full, Party};
 use tidelog_record::Record;
 use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
 use tidelog_types::mutant::{self, Mutant};
@@ -16,6 +17,10 @@ use crate::service::{Caller, TopicRef};
 
 /// Upper limit of a fetch's `max_wait`.
 pub const MAX_WAIT: Duration = Duration::from_millis(MAX_FETCH_WAIT_MS as u64);
+
+/// Time after which a fetch of plain records decodes no further partition. Batches that do not fit
+/// take time, but no room.
+const MAX_DECODING: Duration = Duration::from_millis(200);
 
 /// A partition as identified in a request: a topic reference and a partition index.
 pub type PartitionRef = (TopicRef, PartitionIndex);
@@ -48,9 +53,10 @@ impl LogService {
         for fetch in request.partitions.iter_mut().flatten() {
             fetch.max_bytes = limited(fetch.max_bytes);
         }
+        let party = &caller.party();
         let mut response = match meter {
-            Some(meter) => self.fetch_within(&meter, request).await,
-            None => self.shared.replicas.fetch(request).await,
+            Some(meter) => self.fetch_within(party, &meter, request).await,
+            None => self.shared.replicas.fetch(party, request).await,
         };
         // The right may have been taken away while the fetch waited.
         let results = response.partitions.iter_mut().zip(resolved);
@@ -71,6 +77,7 @@ impl LogService {
     /// them in time.
     async fn fetch_within(
         &self,
+        party: &Party,
         meter: &Meter<'_>,
         request: FetchRequest<TopicIdPartition>,
     ) -> FetchResponse {
@@ -79,7 +86,7 @@ impl LogService {
         let offsets: Vec<_> = offsets
             .map(|fetch| fetch.as_ref().ok().map(|fetch| fetch.fetch_offset))
             .collect();
-        let mut response = self.shared.replicas.fetch(request).await;
+        let mut response = self.shared.replicas.fetch(party, request).await;
         let (bytes, wait_left) = (
             size_bytes(&response),
             deadline.saturating_duration_since(Instant::now()),
@@ -96,30 +103,42 @@ impl LogService {
     }
 
     /// Makes `permit` cover a response of `bytes`. Returns false if that much memory is not free.
-    pub fn hold(&self, permit: &mut FetchPermit, bytes: usize) -> bool {
-        self.shared.replicas.fetch_budget().resize(permit, bytes)
+    pub fn hold(&self, caller: &Caller, permit: &mut FetchPermit, bytes: usize) -> bool {
+        self.shared
+            .replicas
+            .fetch_budget()
+            .resize(&caller.party(), permit, bytes)
     }
 
     /// Waits briefly for memory for a response of `bytes`. Returns `None` if it stays in use.
-    pub async fn wait_for_memory(&self, bytes: usize) -> Option<FetchPermit> {
-        let permit = self.shared.replicas.fetch_budget().reserve(bytes).await;
-        (permit.granted_bytes >= bytes).then_some(permit)
+    pub async fn wait_for_memory(&self, caller: &Caller, bytes: usize) -> Option<FetchPermit> {
+        let budget = self.shared.replicas.fetch_budget();
+        budget.reserve_all(&caller.party(), bytes).await
+    }
+
+    /// Explains why a caller gets no memory for a response.
+    pub fn memory_shortage(&self, caller: &Caller) -> Full {
+        self.shared.replicas.fetch_budget().full(&caller.party())
     }
 
     /// Decodes fetched batches into individual records, starting at each partition's fetch offset.
-    /// Runs on the blocking pool.
+    /// It is one step, so that the number of threads bounds its memory.
     ///
     /// `encode` converts a record and returns its size in the response. The total size of the
     /// records stays within `max_bytes`, except that the first record is always returned.
     pub async fn open_batches<R: Send + 'static>(
         &self,
+        caller: &Caller,
         partitions: Vec<(Offset, Result<PartitionData, Refusal>)>,
         max_bytes: usize,
         encode: fn(Record) -> (R, usize),
     ) -> Vec<Result<(PartitionData, Vec<R>), Refusal>> {
-        let (count, mut total, mut items) = (partitions.len(), 0, 0);
+        let (mut began, mut total, mut items) = (None, 0, 0);
         let open = move |(from, data): (Offset, Result<PartitionData, Refusal>)| {
             let mut data = data?;
+            if !data.batches.is_empty() && began.get_or_insert_with(Instant::now).elapsed() > MAX_DECODING {
+                data.batches.clear();
+            }
             let room = plain::Room {
                 max_bytes: limited(max_bytes).saturating_sub(total),
                 max_items: plain::MAX_ITEMS.saturating_sub(items),
@@ -132,9 +151,8 @@ impl LogService {
             data.next_offset = opened.next;
             Ok((data, opened.records))
         };
-        let open_all = move || partitions.into_iter().map(open).collect();
-        let opened = self.shared.replicas.run_blocking(open_all).await;
-        opened.unwrap_or_else(|error| (0..count).map(|_| Err(error.clone())).collect())
+        let open_all = async move { partitions.into_iter().map(open).collect::<Vec<_>>() };
+        self.cpu().run(&caller.party(), open_all).await
     }
 }
 

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_fair::Cpu;
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
@@ -80,6 +81,11 @@ impl LogService {
     /// Returns the latest local metadata, for locating leaders.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.shared.metadata.image()
+    }
+
+    /// Returns the threads for long work.
+    pub fn cpu(&self) -> &Cpu {
+        &self.shared.replicas.resources().cpu
     }
 
     /// Returns the log size of each replica on this broker's disk, in bytes. Topics that the

@@ -128,7 +128,7 @@ impl LogService {
         let target = self.resolve(caller, Operation::Describe, &query.topic, query.partition)?;
         let partition = self.shared.replicas.target(target.id)?;
         partition
-            .list_offset(query.leader_epoch, query.at, query.isolation)
+            .list_offset(&caller.party(), query.leader_epoch, query.at, query.isolation)
             .await
     }
 }

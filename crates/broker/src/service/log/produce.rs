@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use tidelog_cluster::level;
+use tidelog_fair::{Pacer, Party};
 use tidelog_record::Batch;
 use tidelog_replica::{Conditions, IfForgotten, Permit};
 use tidelog_transaction::Join;
@@ -27,6 +28,7 @@ use crate::partition::{
 use crate::service::access::Operation;
 use crate::service::access::authorizer::Direction;
 use crate::service::{Caller, DecodeResult, TopicRef};
+use crate::validator::INLINE_BYTES;
 
 /// Default and maximum time that a produce waits for replicas.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
@@ -96,6 +98,18 @@ impl ProduceData {
             Self::Records(records) | Self::Once(records) => records.size_bytes(),
         }
     }
+
+    fn into_batch(self, max_bytes: u32, is_in_transaction: bool) -> Result<Batch, Refusal> {
+        let records = match self {
+            Self::Batch(bytes) => return Ok(Batch::from_producer(bytes, max_bytes)?),
+            Self::Records(records) | Self::Once(records) => records,
+        };
+        let batch = plain::build(&records, max_bytes, machine_ms())?;
+        if is_in_transaction {
+            return Ok(batch.stamped_in_transaction(records.producer.ok_or_else(without_producer)?));
+        }
+        Ok(batch)
+    }
 }
 
 /// A request whose batches have been appended or refused. Dropping it does not undo the appends.
@@ -138,16 +152,18 @@ impl LogService {
         let acks = request.acks;
         let timeout = request.timeout.unwrap_or(MAX_TIMEOUT).min(MAX_TIMEOUT);
         let mut partitions = Vec::with_capacity(request.partitions.len());
+        let (party, mut pacer) = (&caller.party(), Pacer::start());
         if let Some(transaction) = request.transaction {
             // Boxed, so that the future of every other produce stays small.
             let joined = self.join(caller, &transaction, request.partitions, (acks, timeout, began));
             for checked in Box::pin(joined).await {
-                partitions.push(self.append_one(checked, acks, began).await);
+                partitions.push(self.append_one(party, checked, acks, began).await);
             }
         } else {
             for produce in request.partitions {
+                pacer.pause().await;
                 let checked = self.check(caller, produce, (acks, began), false).await;
-                partitions.push(self.append_one(checked, acks, began).await);
+                partitions.push(self.append_one(party, checked, acks, began).await);
             }
         }
         PendingProduce {
@@ -177,7 +193,9 @@ impl LogService {
             .and_then(|()| self.unless_fenced(level::check_transactions(&self.image())));
         let mut batches = Vec::with_capacity(partitions.len());
         let mut unjoined: BTreeMap<ProducerIdentity, Vec<_>> = BTreeMap::new();
+        let mut pacer = Pacer::start();
         for produce in partitions {
+            pacer.pause().await;
             let checked = self
                 .check(caller, allowed.clone().and(produce), (acks, began), true)
                 .await;
@@ -230,18 +248,20 @@ impl LogService {
         let checks_ids = needs_ids
             || matches!(&produce.data, ProduceData::Records(records)
                 if !target.topic.configs.message_id_window().is_zero() && records.has_ids());
-        let batch = match produce.data {
-            ProduceData::Batch(bytes) => {
-                let batch = Batch::from_producer(bytes, max_bytes)?;
-                validator.check(&target.topic, batch, began.into()).await?
-            }
-            ProduceData::Records(records) | ProduceData::Once(records) => {
-                let mut batch = plain::build(&records, max_bytes, machine_ms())?;
-                if is_in_transaction {
-                    batch = batch.stamped_in_transaction(records.producer.ok_or_else(without_producer)?);
-                }
-                validator.check_built(&target.topic, batch, began.into()).await?
-            }
+        let (party, data) = (&caller.party(), produce.data);
+        let is_built = !matches!(data, ProduceData::Batch(_));
+        let batch = if data.size_bytes() <= INLINE_BYTES {
+            data.into_batch(max_bytes, is_in_transaction)?
+        } else {
+            let building = async move { data.into_batch(max_bytes, is_in_transaction) };
+            self.cpu().run(party, building).await?
+        };
+        let batch = if is_built {
+            validator
+                .check_built(party, &target.topic, batch, began.into())
+                .await?
+        } else {
+            validator.check(party, &target.topic, batch, began.into()).await?
         };
         if batch.info().kind == BatchKind::Transactional {
             check_transactional(is_in_transaction, acks)?;
@@ -271,6 +291,7 @@ impl LogService {
 
     async fn append_one(
         &self,
+        party: &Party,
         checked: Result<CheckedBatch, Refusal>,
         acks: Acks,
         began: Instant,
@@ -296,7 +317,7 @@ impl LogService {
                     began: began.into(),
                 };
                 // Boxed, so that the future of every other produce stays small.
-                return Box::pin(replicas.append_once(target.id, once)).await;
+                return Box::pin(replicas.append_once(party, target.id, once)).await;
             }
             let produce = Produce {
                 leader_epoch,
@@ -305,7 +326,7 @@ impl LogService {
                 if_forgotten,
                 conditions,
                 purpose: DiskUse::Produce,
-                permit: replicas.reserve(size_bytes).await,
+                permit: replicas.reserve(party, size_bytes).await,
             };
             replicas.append(target.id, produce)
         };

@@ -42,11 +42,12 @@ use parking_lot::Mutex;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::level;
 use tidelog_cluster::queue::QueueImage;
+use tidelog_fair::{Limit, Pool};
 use tidelog_metadata::Metadata;
 use tidelog_share::report::Hindrance;
 use tidelog_share::{Place, Reply, Request};
 use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition};
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
@@ -61,8 +62,16 @@ use crate::share::dead_letters::letter_queue as dead_letter_queue;
 use crate::share::dispatcher::Dispatcher;
 pub use crate::share::dispatcher::{Demand, Failures, Message};
 
-/// Maximum number of polls and streams at one broker.
-pub const MAX_SESSIONS: usize = 10_000;
+const POLLS: Limit = Limit {
+    name: "polls",
+    unit: "polls and streams of queues",
+    capacity: 15_000,
+};
+const MOVES: Limit = Limit {
+    name: "move_tasks",
+    unit: "move tasks",
+    capacity: 150,
+};
 /// Time for which an operator's request is repeated. It covers the election of a new coordinator.
 const PATIENCE: Duration = Duration::from_secs(8);
 
@@ -78,8 +87,8 @@ struct Shared {
     dispatcher: Dispatcher,
     leaders: Leaders,
     topics: TopicService,
-    sessions: Arc<Semaphore>,
-    moves: Arc<Semaphore>,
+    polls: Pool,
+    moves: Pool,
     metrics: Arc<Metrics>,
     /// The timestamps of partitions' oldest open records, and when they were read.
     oldest: Mutex<HashMap<Place, (Instant, Option<i64>)>>,
@@ -101,13 +110,13 @@ impl QueueService {
         metrics: Arc<Metrics>,
     ) -> Self {
         let shared = Shared {
+            polls: replicas.resources().pool(POLLS),
+            moves: replicas.resources().pool(MOVES),
             metadata,
             replicas,
             dispatcher,
             leaders,
             topics,
-            sessions: Arc::new(Semaphore::new(MAX_SESSIONS)),
-            moves: Arc::new(Semaphore::new(moves::MAX_MOVES)),
             metrics,
             oldest: Mutex::default(),
             readers: Mutex::default(),

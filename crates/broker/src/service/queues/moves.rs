@@ -12,10 +12,10 @@ use std::time::Duration;
 use tidelog_cluster::command::{AlterQueue, ExtrasChange};
 use tidelog_cluster::proposal;
 use tidelog_cluster::queue::{MoveState, MoveTask, QueueImage};
+use tidelog_fair::Lease;
 use tidelog_share::command::Outcome;
 use tidelog_share::moves::{MoveProgress, check_unhindered};
 use tidelog_types::{ErrorCode, GroupId, Refusal};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::move_step::MoveStep;
@@ -25,8 +25,6 @@ use super::{Demand, PATIENCE, QueueService, authorize_topics, invalid};
 use crate::service::Caller;
 use crate::service::access::Operation;
 
-/// Maximum number of tasks that one broker runs.
-pub(super) const MAX_MOVES: usize = 100;
 /// Maximum size of the records in one step, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
 /// Time for which a step locks its records.
@@ -45,7 +43,7 @@ pub struct Mover {
     source: Arc<QueueImage>,
     progress: MoveProgress,
     has_copied_in_order: AtomicBool,
-    _slot: OwnedSemaphorePermit,
+    _slot: Lease,
 }
 
 impl QueueService {
@@ -75,9 +73,12 @@ impl QueueService {
                 self.check_copy(caller, &image, &queue).await?;
             }
         }
-        let slot = Arc::clone(&self.shared.moves).try_acquire_owned().map_err(|_| {
-            let text = format!("this broker already runs {MAX_MOVES} move tasks");
-            Refusal::new(ErrorCode::GroupMaxSizeReached, text).with_advice("wait for one to end")
+        let (moves, party) = (&self.shared.moves, caller.party());
+        let slot = moves.try_take(&party, 1).ok_or_else(|| {
+            moves
+                .full(&party)
+                .refusal(ErrorCode::GroupMaxSizeReached)
+                .with_advice("wait for one to end")
         })?;
         let readable = self.all_readable(&image, &source).await?;
         let task = MoveTask {

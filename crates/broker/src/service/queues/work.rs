@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::queue::QueueImage;
+use tidelog_fair::Lease;
 use tidelog_share::limits::{MAX_ACQUIRED_RECORDS, MAX_HELD_RECEIPTS, MAX_LOCK};
 use tidelog_share::report::Hindrance;
 use tidelog_share::{Receipt, SessionId};
 use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Offset, QueueId, Refusal, TopicId, TopicIdPartition};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::describe::unanswered;
@@ -65,7 +65,7 @@ pub struct Worker {
     caller: Caller,
     queue: (QueueId, GroupId),
     session: Session,
-    _slot: OwnedSemaphorePermit,
+    slot: Lease,
 }
 
 /// Refuses a lock that is too long.
@@ -168,16 +168,13 @@ impl QueueService {
     fn worker(&self, caller: &Caller, options: WorkerOptions) -> Result<Worker, Refusal> {
         let (_, queue) = self.find(caller, Operation::Read, &options.queue)?;
         check_lock(options.lock)?;
-        let slot = Arc::clone(&self.shared.sessions)
-            .try_acquire_owned()
-            .map_err(|_| {
-                let text = format!(
-                    "this broker has reached its limit of {} connected queue workers",
-                    super::MAX_SESSIONS
-                );
-                Refusal::new(ErrorCode::CoordinatorNotAvailable, text)
-                    .with_advice("use another broker, or fewer workers")
-            })?;
+        let (polls, party) = (&self.shared.polls, caller.party());
+        let slot = polls.try_take(&party, 1).ok_or_else(|| {
+            polls
+                .full(&party)
+                .refusal(ErrorCode::CoordinatorNotAvailable)
+                .with_advice("use another broker, or fewer workers")
+        })?;
         let name = match (options.name.as_str(), caller.host()) {
             ("", host) if caller.client_id.is_empty() => host,
             ("", host) => format!("{}@{host}", caller.client_id),
@@ -189,7 +186,7 @@ impl QueueService {
             service: self.clone(),
             caller: caller.clone(),
             queue: (queue.id, options.queue),
-            _slot: slot,
+            slot,
         })
     }
 }
@@ -261,7 +258,7 @@ impl Worker {
             let hindrance = hindrance.or_else(|| lost_topic(&image, queue));
             return Ok((nothing(image, hindrance), false));
         }
-        let read = self.session.read(&handout, max_bytes).await;
+        let read = self.session.read(self.slot.party(), &handout, max_bytes).await;
         let size_bytes = read
             .messages
             .iter()
@@ -282,8 +279,13 @@ impl Worker {
         }
         if read.is_out_of_memory {
             sleep(MEMORY_PAUSE).await;
-            let text = "the broker cannot deliver messages now, because slow consumers are holding all of \
-                        its fetch memory; retry";
+            let full = self
+                .service
+                .shared
+                .replicas
+                .fetch_budget()
+                .full(self.slot.party());
+            let text = format!("the broker cannot deliver messages now, because {full}; retry");
             delivery.hindrance = Some(Hindrance::Unavailable(text.into()));
         }
         Ok((delivery, true))

@@ -12,9 +12,9 @@ use std::time::Duration;
 use tidelog_cluster::command::AlterSecurity;
 use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Operation, SecurityImage, Token, User};
 use tidelog_cluster::{MetadataIndex, proposal};
+use tidelog_fair::Cpu;
 use tidelog_metadata::{Authorize, Metadata, ProposeError};
 use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::change::MAX_SPREAD_WAIT;
@@ -42,8 +42,7 @@ pub struct SecurityService {
     metadata: Metadata,
     authorizer: Arc<Authorizer>,
     clock: WallClock,
-    /// Lets one new password be hashed at a time.
-    hashing: Arc<Semaphore>,
+    cpu: Cpu,
 }
 
 /// A part of the security metadata that has its own rights.
@@ -73,12 +72,12 @@ pub struct Receipt {
 
 impl SecurityService {
     /// Creates the service of one broker.
-    pub fn new(metadata: Metadata, authorizer: Arc<Authorizer>, clock: WallClock) -> Self {
+    pub fn new(metadata: Metadata, authorizer: Arc<Authorizer>, clock: WallClock, cpu: Cpu) -> Self {
         Self {
             metadata,
             authorizer,
             clock,
-            hashing: Arc::new(Semaphore::new(1)),
+            cpu,
         }
     }
 
@@ -251,14 +250,10 @@ impl Editor<'_> {
         self.service.authorizer.settings.super_users.contains(user)
     }
 
-    /// Derives a password's verifiers on the blocking pool.
-    pub(super) async fn hash(&self, password: Secret) -> Result<User, Refusal> {
-        let permit = Arc::clone(&self.service.hashing).acquire_owned().await;
-        let hashing = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            credentials::derive_user(&password)
-        });
-        hashing.await.map_err(|_| stopping())
+    /// Derives a password's verifiers, as a step of its own.
+    pub(super) async fn hash(&self, password: Secret) -> User {
+        let hashing = async move { credentials::derive_user(&password) };
+        self.service.cpu.run(&self.caller.party(), hashing).await
     }
 
     /// Applies all edits or none, and waits for the other brokers.

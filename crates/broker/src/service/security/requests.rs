@@ -235,7 +235,7 @@ impl Plan<'_> {
                 password
             }
         };
-        self.editor.hash(password).await
+        Ok(self.editor.hash(password).await)
     }
 
     /// Returns the terms of a new credential. `kind` names it in a refusal.
