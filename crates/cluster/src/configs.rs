@@ -360,6 +360,11 @@ impl TopicConfigs {
         self.value(DELETE_RETENTION_MS)
     }
 
+    /// True if the records of a deleted replica must leave every file.
+    pub fn erases_on_delete(&self) -> bool {
+        self.value(ERASE_ON_DELETE)
+    }
+
     fn cleanup_policy(&self) -> &str {
         self.text(CLEANUP_POLICY)
     }

@@ -54,6 +54,11 @@ pub trait LogStore: Send + Sync + 'static {
     /// *erased* in the background: it leaves every file, even if the store is reopened meanwhile.
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError>;
 
+    /// Like [`Self::delete`], but the data may stay in the files until its space is needed.
+    fn discard(&self, partition: LocalPartition) -> Result<(), StoreError> {
+        self.delete(partition)
+    }
+
     /// Returns the state of a partition's log after all previously enqueued operations. Blocks.
     fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError>;
 

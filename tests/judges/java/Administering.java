@@ -93,9 +93,10 @@ final class Administering extends Program {
 
     private void configs() {
         outcome("config-names", () -> config(TOPIC).entries().stream().map(ConfigEntry::name)
-            // The first three are Tidelog's own, and the others are those of Kafka before 4.0.
+            // The first four are Tidelog's own, and the others are those of Kafka before 4.0.
             .filter(name -> !name.matches(
-                "delete.delay.ms|message.id.window.ms|.*schema.validation|.*downconversion.*|.*difference.*"))
+                "delete.delay.ms|erase.on.delete|message.id.window.ms|.*schema.validation|"
+                    + ".*downconversion.*|.*difference.*"))
             .sorted().toList());
         outcome("config-set", () -> changed(OpType.SET, "segment.ms", "3600000"));
         outcome("config-append", () -> changed(OpType.APPEND, "cleanup.policy", "compact"));

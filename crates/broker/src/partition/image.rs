@@ -62,13 +62,22 @@ impl ReplicaManager {
         }
         gone.extend(self.retire(&plan.removed, Removal::Move));
         self.note_retention(applied.image().map(AsRef::as_ref), image);
+        // Configs from before this broker's registration may have changed while it was away.
+        let before = applied
+            .image()
+            .filter(|before| before.index.0 >= plan.broker_epoch.0)
+            .cloned();
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
         self.applied_index.send_replace(image.index);
         // Delete the logs last, because no client waits for that. If the process exits first, the
         // metadata still lists them, so the logs are deleted after the restart.
         for partition in gone {
-            self.context.store.delete(partition.local)?;
+            if must_erase(partition.id(), image, before.as_deref()) {
+                context.store.delete(partition.local)?;
+            } else {
+                context.store.discard(partition.local)?;
+            }
         }
         let leaving = moves::leaving(image, context.local).filter_map(|id| self.partition(id));
         let leaving: Vec<_> = leaving.map(|partition| partition.local).collect();
@@ -163,6 +172,17 @@ impl ReplicaManager {
         }
         gone
     }
+}
+
+/// True unless the newest known configs of the partition's topic do without erasure.
+fn must_erase(id: TopicIdPartition, image: &ClusterImage, before: Option<&ClusterImage>) -> bool {
+    let mut images = std::iter::once(image).chain(before);
+    let topic = images.find_map(|image| {
+        image
+            .topic(id.topic_id)
+            .or_else(|| image.deleted_topic(id.topic_id))
+    });
+    topic.is_none_or(|topic| topic.configs.erases_on_delete())
 }
 
 /// Applies the partition's state in `image` (leader, ISR and epochs) to the local replica, if the

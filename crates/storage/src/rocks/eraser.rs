@@ -38,9 +38,8 @@ const PARTS_OF_TIME: u32 = 10;
 const BUSY_PARTS_OF_TIME: u32 = 50;
 /// Resting never makes the eraser slower than this, in bytes per second.
 const MIN_BYTES_PER_S: f64 = 8.0 * 1024.0 * 1024.0;
-/// A round begins at the earliest this part of the interval after its first request, so that it
-/// serves all partitions of a topic.
-const DELAY_PART: u32 = 10;
+/// Maximum number of key ranges that a round compacts one by one.
+const MAX_RUNS: usize = 4;
 /// Size of the blob files that one compaction rewrites, as a multiple of the memtable size.
 const MEMTABLES_PER_PASS: u64 = 2;
 /// Interval between checks of whether deleted files are gone.
@@ -50,9 +49,7 @@ const MAX_FREEING: Duration = Duration::from_mins(10);
 
 /// Runs until stopped. Rounds begin at least `interval` apart.
 pub(crate) fn run(shared: &SharedState, interval: Duration) {
-    let mut not_before = Instant::now();
-    while let Some(round) = shared.erasures.next(not_before, interval / DELAY_PART) {
-        not_before = Instant::now() + interval;
+    while let Some(round) = shared.erasures.next(interval) {
         let mut eraser = Eraser {
             shared,
             round: &round,
@@ -62,7 +59,7 @@ pub(crate) fn run(shared: &SharedState, interval: Duration) {
             unflushed_bytes: 0,
         };
         match eraser.erase() {
-            Ok(()) => shared.erasures.finish(),
+            Ok(()) => shared.erasures.finish(eraser.pace.bytes),
             Err(_) if shared.upkeep.wait(Duration::ZERO) || shared.health.check().is_err() => return,
             Err(error) => tracing::warn!(
                 error = error.fact(),
@@ -312,11 +309,16 @@ impl Pace {
     }
 }
 
-/// Groups consecutive partitions. They share SST files, so they are compacted together.
+/// Groups consecutive partitions. They share SST files, so they are compacted together. Many
+/// groups become one, because each of their compactions could rewrite the same files.
 fn runs(partitions: &BTreeSet<LocalPartition>) -> Vec<RangeInclusive<LocalPartition>> {
     let sorted: Vec<_> = partitions.iter().copied().collect();
     let runs = sorted.chunk_by(|one, next| one.0 + 1 == next.0);
-    runs.map(|run| run[0]..=run[run.len() - 1]).collect()
+    let runs: Vec<_> = runs.map(|run| run[0]..=run[run.len() - 1]).collect();
+    if runs.len() > MAX_RUNS {
+        return vec![sorted[0]..=sorted[sorted.len() - 1]];
+    }
+    runs
 }
 
 fn no_room() -> StoreError {
@@ -328,6 +330,12 @@ fn no_room() -> StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scattered_partitions_share_one_compaction() {
+        let count = |end: u32| runs(&(0..end).step_by(2).map(LocalPartition).collect()).len();
+        assert_eq!([4, 2000].map(count), [2, 1]);
+    }
 
     #[test]
     fn eraser_rests_more_beside_writes_but_keeps_its_minimum() {

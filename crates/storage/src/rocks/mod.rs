@@ -605,6 +605,10 @@ impl LogStore for RocksStore {
         self.shared.call(|reply| Command::Delete(partition, reply))
     }
 
+    fn discard(&self, partition: LocalPartition) -> Result<(), StoreError> {
+        self.shared.call(|reply| Command::Discard(partition, reply))
+    }
+
     fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError> {
         self.shared.call(Command::Barrier)?;
         let bounds = self.shared.tails.get(partition)?.bounds();

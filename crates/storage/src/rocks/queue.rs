@@ -30,6 +30,8 @@ pub(crate) enum Command {
     Repair(Repair),
     Create(Vec<TopicIdPartition>, Reply<Vec<LocalPartition>>),
     Delete(LocalPartition, Reply<()>),
+    /// Deletes a partition without erasing it.
+    Discard(LocalPartition, Reply<()>),
     /// Deletes the data below the given log starts.
     Reclaim(Vec<(LocalPartition, Offset)>, Reply<()>),
     /// Replies once all earlier commands are written.

@@ -26,6 +26,10 @@ use super::queue::Command;
 use super::reclaim_queue::Work;
 use super::shared::SharedState;
 
+/// Size of deleted partitions from which their keys are compacted at once, in bytes. That rewrites
+/// their neighbours' keys too, so smaller ones wait like trimmed data.
+const URGENT_BYTES: u64 = 1024 * 1024;
+
 /// State of the reclaim thread.
 pub(crate) struct Reclaimer {
     pub(crate) interval: Duration,
@@ -58,7 +62,7 @@ impl Reclaimer {
 
     fn round(&mut self, shared: &SharedState, work: Work, is_requested: bool) {
         let db = &shared.engine.db;
-        let is_urgent = is_requested || !work.deleted.is_empty();
+        let is_urgent = is_requested || work.deleted_bytes >= URGENT_BYTES;
         if !work.trimmed.is_empty() {
             delete(shared, work.trimmed, &mut self.deleted_ranges);
         }
@@ -70,7 +74,7 @@ impl Reclaimer {
             // Returns when the cleaner drops the sender.
             let _ = cleaned.recv();
         }
-        self.deleted_ranges.gone_bytes += work.gone_bytes;
+        self.deleted_ranges.gone_bytes += work.gone_bytes + work.deleted_bytes;
         let deleted = work
             .deleted
             .into_iter()

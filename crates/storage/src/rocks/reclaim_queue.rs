@@ -44,6 +44,8 @@ pub(crate) struct Work {
     /// their sizes.
     pub(crate) gone_bytes: u64,
     pub(crate) deleted: Vec<LocalPartition>,
+    /// Size of the logs of `deleted`, in bytes.
+    pub(crate) deleted_bytes: u64,
 }
 
 impl State {
@@ -87,10 +89,11 @@ impl ReclaimQueue {
     }
 
     /// Records that a partition's keys were deleted, so that its space gets freed.
-    pub(crate) fn deleted(&self, local: LocalPartition) {
+    pub(crate) fn deleted(&self, local: LocalPartition, size_bytes: u64) {
         let mut state = self.state.lock();
         state.work.trimmed.remove(&local);
         state.work.deleted.push(local);
+        state.work.deleted_bytes += size_bytes;
         self.changed.notify_all();
     }
 

@@ -160,7 +160,8 @@ impl Writer {
             Command::Replace(replace) => self.replace(&replace),
             Command::Repair(repair) => self.repair(&repair),
             Command::Create(partitions, reply) => respond(&reply, self.create(&partitions)),
-            Command::Delete(local, reply) => respond(&reply, self.delete(local)),
+            Command::Delete(local, reply) => respond(&reply, self.delete(local, true)),
+            Command::Discard(local, reply) => respond(&reply, self.delete(local, false)),
             Command::Reclaim(trimmed, reply) => respond(&reply, self.reclaim(&trimmed)),
             Command::Barrier(reply) => respond(&reply, Ok(())),
             Command::AdoptCluster(cluster, reply) => respond(&reply, self.adopt_cluster(cluster)),
@@ -362,6 +363,7 @@ impl Writer {
         let (Some(log), Ok(tail)) = (self.logs.get_mut(&local), shared.tails.get(local)) else {
             return Ok(());
         };
+        let size_bytes = log.times.end().size_bytes;
         tail.reset(start);
         shared.cache.remove(local);
         let mut changes = Changes::default();
@@ -387,7 +389,7 @@ impl Writer {
             progress,
         };
         self.commit(stage, true)?;
-        shared.to_reclaim.deleted(local);
+        shared.to_reclaim.deleted(local, size_bytes);
         Ok(())
     }
 
@@ -432,7 +434,7 @@ impl Writer {
         log.times.replace(db, &mut changes, local, &replace.batches)?;
         let index = log.times.end();
         if replace.erases {
-            shared.erasures.request(&mut changes, local);
+            shared.erasures.request(&mut changes, local, erasures::URGENT);
         }
         let stage = Stage {
             changes,
@@ -491,17 +493,21 @@ impl Writer {
         Ok(locals)
     }
 
-    fn delete(&mut self, local: LocalPartition) -> Result<(), StoreError> {
-        if self.logs.remove(&local).is_none() {
-            return Err(StoreError::UnknownPartition(local));
-        }
+    fn delete(&mut self, local: LocalPartition, erases: bool) -> Result<(), StoreError> {
+        let log = self
+            .logs
+            .remove(&local)
+            .ok_or(StoreError::UnknownPartition(local))?;
+        let size_bytes = log.times.end().size_bytes;
         self.shared.tails.remove(local);
         self.shared.cache.remove(local);
         let mut changes = Changes::default();
         for family in [Family::Records, Family::Times, Family::State] {
             changes.delete_range(family, &keys::partition_start(local), &keys::partition_end(local));
         }
-        self.shared.erasures.request(&mut changes, local);
+        if erases {
+            self.shared.erasures.request(&mut changes, local, size_bytes);
+        }
         self.commit(
             Stage {
                 changes,
@@ -509,7 +515,7 @@ impl Writer {
             },
             true,
         )?;
-        self.shared.to_reclaim.deleted(local);
+        self.shared.to_reclaim.deleted(local, size_bytes);
         Ok(())
     }
 

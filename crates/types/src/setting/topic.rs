@@ -28,6 +28,10 @@ settings! {
         level: 2, kind: Kind::Time(MAX_WAIT), default: "86400000",
         meaning: "Time for which compaction keeps a record whose value is null.",
     }
+    ERASE_ON_DELETE = "erase.on.delete" {
+        level: 5, kind: Kind::OneOf(&["true", "false"]), default: "true",
+        meaning: "If false, the deleted topic's records may stay in files until their space is needed.",
+    }
     KEY_SCHEMA_VALIDATION = "key.schema.validation" {
         level: 4, kind: Kind::OneOf(VALIDATIONS), default: "none",
         meaning: "Like value.schema.validation, for keys.",

@@ -193,3 +193,30 @@ fn unreadable_live_batch_keeps_its_file_and_erasure_pending() {
     assert_erased(&store, dir.path(), &samples);
     assert_eq!(readable(&store, kept), 6);
 }
+
+#[test]
+fn gathered_partitions_rewrite_their_neighbour_once_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let kept = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, kept, 0, 8, 64 * KIB);
+    for index in 1..=20 {
+        let local = store.create(partition(index)).unwrap();
+        fill(&store, &recorder, local, 0, 1, 200);
+        match index % 2 {
+            0 => store.delete(local).unwrap(),
+            _ => store.discard(local).unwrap(),
+        }
+    }
+    assert_eq!(store.pending_erasure().partitions, 10);
+    let copy = killed(&store, dir.path());
+
+    let (store, _) = open_erasing(copy.path(), Format::LogFiles);
+    wait_until("nothing is pending", || store.pending_erasure().partitions == 0);
+    let rewritten_kib = store.shared.erasures.rewritten_bytes() / 1024;
+    assert!((512..1024).contains(&rewritten_kib), "{rewritten_kib}");
+    assert_eq!(
+        (store.partitions().unwrap().len(), readable(&store, kept)),
+        (1, 8)
+    );
+}
