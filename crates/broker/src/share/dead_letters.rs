@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_cluster::queue::QueueImage;
 use tidelog_record::{Batch, BatchBuilder, Compression, HeaderRef, NewRecord, ORIGIN_HEADER};
@@ -12,7 +13,7 @@ use tidelog_share::scan::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER};
 use tidelog_share::{Command, Labels, Place, Span, dispatch};
 use tidelog_types::{
     ErrorCode, MESSAGE_ID_HEADER, ORIGINAL_MESSAGE_ID_HEADER, Offset, PartitionIndex, QueueId, Refusal,
-    TopicId, TopicIdPartition, TopicName,
+    TopicId, TopicIdPartition, TopicName, UserName,
 };
 
 use super::calls::{Content, QueueRecord, Read};
@@ -274,18 +275,23 @@ where
     }
 }
 
-/// Decides by this broker's present rules whether a queue may copy dead records.
+/// Decides by this broker's present rules and quotas whether a queue may copy dead records.
 pub trait CopyRights: Send + Sync {
     /// Refuses copies from this topic to the queue's dead-letter topic, if its owner could not make
     /// them itself.
     fn check(&self, queue: &QueueImage, from: &TopicName) -> Result<(), Refusal>;
+
+    /// If the owner has a produce quota, waits for it, and returns the bytes to copy now.
+    fn admit<'a>(&'a self, owner: &'a UserName) -> BoxFuture<'a, Result<Option<usize>, Refusal>>;
+
+    /// Counts copies against the owner's produce quota.
+    fn charge(&self, owner: &UserName, bytes: usize);
 }
 
 /// Copies dead records, and returns the command that reports the result.
 pub(super) async fn copy(leaders: &PartitionLeaders, rights: &dyn CopyRights, job: DeadLetters) -> Command {
     let mut progress = Progress::default();
-    let image = leaders.brokers.metadata.image();
-    if let Err(error) = progress.copy_all(leaders, rights, &image, &job).await {
+    if let Err(error) = progress.copy_all(leaders, rights, &job).await {
         let tried: BTreeSet<_> = progress.copies.iter().map(|(offset, _)| *offset).collect();
         let rest = job.letters.iter().map(|letter| letter.offset);
         progress.fail(rest.filter(|offset| !tried.contains(offset)), error);
@@ -318,9 +324,20 @@ impl Progress {
         &mut self,
         leaders: &PartitionLeaders,
         rights: &dyn CopyRights,
-        image: &ClusterImage,
         job: &DeadLetters,
     ) -> Result<(), Refusal> {
+        let metadata = &leaders.brokers.metadata;
+        let owner = metadata
+            .image()
+            .queues
+            .get(&job.place.queue)
+            .and_then(|queue| queue.extras.owner.clone());
+        let quota_bytes = match &owner {
+            Some(owner) => rights.admit(&owner.user).await?,
+            None => None,
+        };
+        let step_bytes = quota_bytes.unwrap_or(STEP_BYTES).min(STEP_BYTES);
+        let image = metadata.image();
         let from = job.place.partition;
         let Some(source) = image.queues.get(&job.place.queue).zip(image.topic(from.topic_id)) else {
             let text = "the queue or its topic has been deleted";
@@ -342,11 +359,11 @@ impl Progress {
                 Refusal::new(ErrorCode::InvalidConfig, text).with_advice("choose another dead-letter topic")
             );
         }
-        let (reader, mut letters) = (letter_queue(image, source.0), &job.letters[..]);
+        let (reader, mut letters) = (letter_queue(&image, source.0), &job.letters[..]);
         while !letters.is_empty() {
             rights.check(source.0, &source.1.name)?;
             let spans = letters.iter().map(|letter| Span::of(letter.offset));
-            let mut read = Read::new(from, spans.collect(), STEP_BYTES);
+            let mut read = Read::new(from, spans.collect(), step_bytes);
             if !source.0.settings.copies_content {
                 read.content = Content::Nothing;
             }
@@ -377,6 +394,11 @@ impl Progress {
             }
             let index = PartitionIndex(from.partition.0 % target.partitions.len() as u32);
             self.write(leaders, (target, index), &copies).await?;
+            if let (Some(owner), Some(_)) = (&owner, quota_bytes) {
+                rights.charge(&owner.user, copies.iter().map(QueueRecord::content_bytes).sum());
+                // The next job takes the rest, so that these copies are noted before the next wait.
+                break;
+            }
             letters = later;
         }
         Ok(())

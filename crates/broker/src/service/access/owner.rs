@@ -1,10 +1,11 @@
-//! The rights with which a queue copies dead letters after its owner has left.
+//! The rights and the quota with which a queue copies dead letters after its owner has left.
 
+use futures::future::BoxFuture;
 use tidelog_cluster::queue::{QueueImage, QueueOwner};
 use tidelog_cluster::security::Operation;
-use tidelog_types::{ErrorCode, Refusal, TopicName};
+use tidelog_types::{ErrorCode, Refusal, TopicName, UserName};
 
-use super::authorizer::{Authorizer, Right, SecurityMode};
+use super::authorizer::{Authorizer, Direction, Right, SecurityMode};
 use super::caller::Caller;
 use crate::share::dead_letters::CopyRights;
 
@@ -47,5 +48,20 @@ impl CopyRights for Authorizer {
             }
         }
         Ok(())
+    }
+
+    fn admit<'a>(&'a self, owner: &'a UserName) -> BoxFuture<'a, Result<Option<usize>, Refusal>> {
+        Box::pin(async move {
+            match self.meter(owner, Direction::Produce) {
+                Some(meter) => meter.admit_step().await.map(Some),
+                None => Ok(None),
+            }
+        })
+    }
+
+    fn charge(&self, owner: &UserName, bytes: usize) {
+        if let Some(meter) = self.meter(owner, Direction::Produce) {
+            meter.pay_delivery(bytes);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidelog_types::UserName;
+use tidelog_types::{ErrorCode, Refusal, UserName};
 use tokio::time::{Instant, sleep};
 
 use super::authorizer::{Authorizer, BURST, Direction};
@@ -36,15 +36,23 @@ impl Caller {
 
     /// Returns the caller's quota, or `None` if it has none.
     pub(in crate::service) fn meter(&self, direction: Direction) -> Option<Meter<'_>> {
-        let user = self.user()?;
-        let authorizer = self.listener.authorizer.as_deref()?;
-        let quota = authorizer.images.borrow().security.quota(user);
+        self.listener
+            .authorizer
+            .as_deref()?
+            .meter(self.user()?, direction)
+    }
+}
+
+impl Authorizer {
+    /// Returns a user's quota, or `None` if it has none.
+    pub(super) fn meter<'a>(&'a self, user: &'a UserName, direction: Direction) -> Option<Meter<'a>> {
+        let quota = self.images.borrow().security.quota(user);
         let rate = match direction {
             Direction::Produce => quota.produce_bytes_per_second,
             Direction::Fetch => quota.fetch_bytes_per_second,
         };
         Some(Meter {
-            authorizer,
+            authorizer: self,
             user,
             direction,
             rate: rate?.max(1),
@@ -114,7 +122,22 @@ impl Meter<'_> {
         debt <= delay
     }
 
-    /// Charges the records of a queue's hand-out. It does not wait, because their locks run.
+    /// Admits one step of work that has no wait of its own, and returns the size of a burst in
+    /// bytes. Fails with a retriable error if the user's debt outlasts [`MAX_DELAY`].
+    pub(in crate::service) async fn admit_step(&self) -> Result<usize, Refusal> {
+        let (mut wait, mut max_bytes) = (MAX_DELAY, usize::MAX);
+        if self.admit_delivery(&mut wait, &mut max_bytes).await {
+            return Ok(max_bytes);
+        }
+        let traffic = match self.direction {
+            Direction::Produce => "produce",
+            Direction::Fetch => "fetch",
+        };
+        let text = format!("user {} has exceeded its {traffic} quota", self.user);
+        Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, text).with_advice("wait, or raise the quota"))
+    }
+
+    /// Charges the records of an admitted hand-out or step. It does not wait, as locks may run.
     pub(in crate::service) fn pay_delivery(&self, bytes: usize) {
         self.charge(bytes, Duration::MAX);
     }
@@ -155,6 +178,7 @@ mod tests {
     use crate::partition::PartitionFetch;
     use crate::service::access::authorizer::SecurityMode;
     use crate::service::access::tests::{Rig, user};
+    use crate::share::dead_letters::CopyRights;
 
     const RATE: usize = 100_000;
     const SECOND: Duration = Duration::from_secs(1);
@@ -259,6 +283,38 @@ mod tests {
         meter.admit_fetch(&mut request).await;
         assert_eq!((began.elapsed(), request.max_wait), (SECOND, Duration::ZERO));
         assert_eq!(readable_bytes(&request), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn steps_of_many_connections_keep_to_the_rate() {
+        let (caller, moved, refused) = (rig().caller("billing"), Cell::new(0), Cell::new(false));
+        let meter = caller.meter(Direction::Fetch).unwrap();
+        let connections = (0..64).map(async |_| {
+            loop {
+                match meter.admit_step().await {
+                    Ok(bytes) => {
+                        sleep(Duration::from_millis(1)).await;
+                        meter.pay_delivery(bytes);
+                        moved.set(moved.get() + bytes);
+                    }
+                    Err(error) => refused.set(error.code.is_retriable()),
+                }
+            }
+        });
+        let _ = timeout(600 * SECOND, join_all(connections)).await;
+        assert!((590 * RATE..=660 * RATE).contains(&moved.get()), "{moved:?}");
+        assert!(refused.get());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn dead_letters_wait_only_for_their_own_owner() {
+        let (rig, began) = (rig(), Instant::now());
+        let rights: &dyn CopyRights = &*rig.authorizer;
+        rights.charge(&user("billing"), 5 * RATE + RATE / 2);
+        assert_eq!(rights.admit(&user("admin")).await, Ok(None));
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        assert_eq!(rights.admit(&user("billing")).await, Ok(Some(RATE / 2)));
+        assert_eq!(began.elapsed(), 5 * SECOND);
     }
 
     #[test]

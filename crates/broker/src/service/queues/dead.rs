@@ -11,11 +11,16 @@ use tidelog_share::{Reply, Request, Span};
 use tidelog_types::{ErrorCode, Offset, PartitionIndex, QueueId, Refusal, TopicId, TopicIdPartition};
 
 use super::{QueueRecord, QueueService, dead_letter_queue, invalid};
+use crate::service::Caller;
+use crate::service::access::authorizer::Direction;
 use crate::share::calls::{Content, Read, unexpected};
 use crate::share::dead_letters::Origin;
 
 /// Size of one read of previews, in bytes.
 const READ_BYTES: usize = 4 * 1024 * 1024;
+/// Under a quota, a page has one record for this many bytes of a burst. The largest previews are
+/// then paid for within about five seconds.
+const BURST_BYTES_PER_RECORD: usize = 8 * 1024;
 
 /// The position of the next page. Its text is a page token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,10 +122,12 @@ impl QueueService {
     /// Returns up to `limit` dead records, and the position after them if there may be more.
     pub(super) async fn dead_page(
         &self,
+        caller: &Caller,
         (image, queue): (&ClusterImage, &QueueImage),
         cursor: Cursor,
         limit: u32,
     ) -> Result<(Page, Option<Cursor>), Refusal> {
+        let limit = admit_previews(caller, limit).await?;
         let letters = dead_letter_queue(image, queue);
         let letter_topic = queue
             .settings
@@ -186,7 +193,9 @@ impl QueueService {
                 .filter(|next| (*next as usize) < topic.partitions.len())
                 .map(Cursor::letters),
         };
-        let previews = self.previews(at, open.iter().map(|report| report.offset)).await?;
+        let previews = self
+            .previews(caller, at, open.iter().map(|report| report.offset))
+            .await?;
         let own = previews.into_iter().filter_map(|preview| {
             let origin = Origin::of(&preview).filter(|origin| origin.belongs_to(queue))?;
             let report = open
@@ -215,9 +224,10 @@ impl QueueService {
         }
     }
 
-    /// Reads the previews of records, whose offsets must ascend.
+    /// Reads the previews of records, whose offsets must ascend. They count as fetched.
     pub(super) async fn previews(
         &self,
+        caller: &Caller,
         partition: TopicIdPartition,
         offsets: impl Iterator<Item = Offset>,
     ) -> Result<Vec<QueueRecord>, Refusal> {
@@ -225,7 +235,16 @@ impl QueueService {
             content: Content::Preview,
             ..Read::new(partition, spans(offsets), READ_BYTES)
         };
-        self.shared.dispatcher.leaders().read_all(read).await
+        self.read_for(caller, read).await
+    }
+
+    /// Reads records, and counts them against the caller's fetch quota.
+    pub(super) async fn read_for(&self, caller: &Caller, read: Read) -> Result<Vec<QueueRecord>, Refusal> {
+        let records = self.shared.dispatcher.leaders().read_all(read).await?;
+        if let Some(meter) = caller.meter(Direction::Fetch) {
+            meter.pay_delivery(records.iter().map(QueueRecord::content_bytes).sum());
+        }
+        Ok(records)
     }
 
     /// Returns the offsets that a partition's leader can return.
@@ -247,6 +266,15 @@ impl QueueService {
         })?;
         Ok(found.log_start..found.high_watermark)
     }
+}
+
+/// Waits for the caller's fetch quota, and returns how many of `wanted` previews it may read now.
+pub(super) async fn admit_previews(caller: &Caller, wanted: u32) -> Result<u32, Refusal> {
+    let Some(meter) = caller.meter(Direction::Fetch) else {
+        return Ok(wanted);
+    };
+    let records = meter.admit_step().await?.div_ceil(BURST_BYTES_PER_RECORD);
+    Ok(records.min(wanted as usize) as u32)
 }
 
 /// Joins ascending offsets into ranges.

@@ -13,7 +13,7 @@ use tidelog_types::{
 };
 
 pub use super::dead::Cursor;
-use super::dead::Page;
+use super::dead::{Page, admit_previews};
 use super::{
     PATIENCE, QueueRecord, QueueService, authorize_topics, dead_letter_queue, invalid, kept_topic, topics_of,
 };
@@ -112,6 +112,7 @@ impl QueueService {
     ) -> Result<RecordStatus, Refusal> {
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         let ((topic, partition), offset) = (position.resolve(caller, (&image, &queue))?, position.offset);
+        admit_previews(caller, 1).await?;
         if !queue.settings.filter.is_empty() {
             self.catch_up(&queue, &self.readable(&image, &[&queue], PATIENCE / 8).await)
                 .await;
@@ -133,11 +134,14 @@ impl QueueService {
         };
         let mut status = status_of(caller, &queue, &topic, report);
         status.absence = absence;
-        if !self.is_copy_in_place((&image, &queue), &status.report).await {
+        if !self
+            .is_copy_in_place(caller, (&image, &queue), &status.report)
+            .await
+        {
             status.dead_letter_topic = None;
         }
         if absence.is_none() && caller.may(Operation::Read, &topic.name) {
-            let previews = self.previews(partition, [offset].into_iter()).await;
+            let previews = self.previews(caller, partition, [offset].into_iter()).await;
             status.preview = previews.unwrap_or_default().pop();
             let (filter, mut preview) = (&queue.settings.filter, status.preview.iter());
             if matches!(status.report.phase, Phase::Done(None))
@@ -152,6 +156,7 @@ impl QueueService {
     /// False if a record's copy is known not to be in the queue's present dead-letter topic.
     async fn is_copy_in_place(
         &self,
+        caller: &Caller,
         (image, queue): (&ClusterImage, &QueueImage),
         report: &RecordReport,
     ) -> bool {
@@ -175,7 +180,7 @@ impl QueueService {
             topic_id: topic.id,
             partition,
         };
-        let Ok(copies) = self.previews(at, [offset].into_iter()).await else {
+        let Ok(copies) = self.previews(caller, at, [offset].into_iter()).await else {
             return true;
         };
         let mut origins = copies.iter().filter_map(Origin::of);
@@ -198,7 +203,7 @@ impl QueueService {
             caller.authorize_by_id(Operation::Describe, topic)?;
         }
         let (page, next) = self
-            .dead_page((&image, &queue), cursor, size.clamp(1, MAX_LISTED))
+            .dead_page(caller, (&image, &queue), cursor, size.clamp(1, MAX_LISTED))
             .await?;
         let mut all = Vec::new();
         match page {
@@ -210,7 +215,7 @@ impl QueueService {
                     let offsets = reports.iter().map(|report| report.offset);
                     let offsets = offsets.filter(|_| caller.may(Operation::Read, &topic.name));
                     let previews = self
-                        .previews(reports[0].partition, offsets)
+                        .previews(caller, reports[0].partition, offsets)
                         .await
                         .unwrap_or_default();
                     all.extend(reports.iter().map(|report| RecordStatus {

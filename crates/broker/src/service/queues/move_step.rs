@@ -127,7 +127,7 @@ impl MoveStep<'_> {
             return Ok(());
         }
         self.authorize_reopening(image, queue)?;
-        let mut originals = self.service.originals(image, &letters).await?;
+        let mut originals = self.service.originals(self.caller, image, &letters).await?;
         let returning: Vec<_> = originals
             .iter()
             .map(|original| self.letter_of(original))
@@ -149,7 +149,7 @@ impl MoveStep<'_> {
         let rest: Vec<_> = (0..letters.len()).filter(|index| !done.contains(index)).collect();
         let lookups: Vec<_> = rest
             .iter()
-            .map(|index| self.service.is_accepted(queue.id, letters[*index]))
+            .map(|index| self.service.is_accepted(self.caller, queue.id, letters[*index]))
             .collect();
         let accepted = try_join_all(lookups).await?;
         done.extend(

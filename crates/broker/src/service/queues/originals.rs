@@ -13,6 +13,7 @@ use tidelog_share::{Reply, Request};
 use tidelog_types::{ErrorCode, QueueId, Refusal};
 
 use super::{Origin, QueueRecord, QueueService};
+use crate::service::Caller;
 use crate::share::calls::unexpected;
 use crate::share::dead_letters::is_copy_of;
 
@@ -28,6 +29,7 @@ impl QueueService {
     /// Returns the originals that their leaders have.
     pub(super) async fn originals<'a>(
         &self,
+        caller: &Caller,
         image: &ClusterImage,
         letters: &[(&'a Origin, &QueueRecord)],
     ) -> Result<Vec<Original<'a>>, Refusal> {
@@ -45,7 +47,7 @@ impl QueueService {
             };
             let log = self.log_of(image, topic, id.partition).await?;
             offsets.retain(|offset| log.contains(offset));
-            for record in self.previews(id, offsets.into_iter()).await? {
+            for record in self.previews(caller, id, offsets.into_iter()).await? {
                 records.insert((id, record.offset), record);
             }
         }
@@ -67,6 +69,7 @@ impl QueueService {
     /// then not be published, even if its original is deleted.
     pub(super) async fn is_accepted(
         &self,
+        caller: &Caller,
         queue: QueueId,
         (origin, letter): (&Origin, &QueueRecord),
     ) -> Result<bool, Refusal> {
@@ -78,7 +81,7 @@ impl QueueService {
         {
             return Ok(false);
         }
-        let stored = self.previews(partition, [offset].into_iter()).await?;
+        let stored = self.previews(caller, partition, [offset].into_iter()).await?;
         Ok(stored.iter().all(|record| is_copy_of(letter, record)))
     }
 

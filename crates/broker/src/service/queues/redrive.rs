@@ -95,7 +95,7 @@ impl QueueService {
             .collect::<Result<BTreeSet<_>, Refusal>>()?;
         let is_chosen = |one| only.is_empty() || only.contains(&one);
         let (page, next) = self
-            .dead_page((&image, &queue), request.cursor, STEP_RECORDS)
+            .dead_page(caller, (&image, &queue), request.cursor, STEP_RECORDS)
             .await?;
         if request.cursor == Cursor::START && next.is_none() && page.is_empty() {
             self.check_not_mistaken(caller, &image, &queue).await?;
@@ -310,7 +310,7 @@ impl Run<'_> {
             .iter()
             .map(|letter| (&letter.origin, &letter.preview))
             .collect();
-        self.service.originals(self.image, &letters).await
+        self.service.originals(self.caller, self.image, &letters).await
     }
 
     /// On a compacted topic, the copy would replace a newer value of its key, or undo a deletion.
@@ -327,15 +327,16 @@ impl Run<'_> {
     async fn republish(&self, letter: &Letter) -> Result<bool, Refusal> {
         if self
             .service
-            .is_accepted(self.queue.id, (&letter.origin, &letter.preview))
+            .is_accepted(self.caller, self.queue.id, (&letter.origin, &letter.preview))
             .await?
         {
             return Ok(true);
         }
         let (leaders, to) = (self.service.shared.dispatcher.leaders(), original(letter).0);
         let read = Read::new(letter.report.partition, vec![Span::of(letter.report.offset)], 0);
-        let record = leaders
-            .read_all(read)
+        let record = self
+            .service
+            .read_for(self.caller, read)
             .await?
             .pop()
             .filter(|record| !record.is_cut);
