@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use tidelog_types::fair::Holdings;
 use tidelog_types::{ErrorCode, Refusal};
 
 use crate::party::Party;
@@ -23,6 +24,21 @@ pub struct Reading {
     pub holders: Vec<(Party, usize)>,
     /// How often a party has found no room.
     pub shortages: u64,
+}
+
+impl Reading {
+    /// Reads a stored count. The cluster itself holds what has no known user.
+    pub fn of_users(limit: Limit, holdings: &Holdings, shortages: u64) -> Self {
+        let users = holdings
+            .holders()
+            .map(|(user, held)| (Party::User(user.clone()), held));
+        let unknown = (Party::Brokers, holdings.held(None));
+        Self {
+            limit,
+            holders: users.chain([unknown]).filter(|(_, held)| *held > 0).collect(),
+            shortages,
+        }
+    }
 }
 
 /// A party has no room within a limit.

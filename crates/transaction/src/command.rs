@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidelog_types::{
     Actor, Marker, ProducerId, ProducerIdentity, Refusal, TopicIdPartition, TransactionNumber,
-    TransactionOutcome, TransactionalId,
+    TransactionOutcome, TransactionalId, UserName,
 };
 
 use crate::record::IdState;
@@ -48,8 +48,10 @@ pub enum Request {
 }
 
 /// Begins an instance, or gives it a new epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Init {
+    /// The user to whose share a new id counts.
+    pub user: Option<UserName>,
     pub timeout: Duration,
     /// The producer that the client has. `None` for a new instance.
     pub has: Option<ProducerIdentity>,

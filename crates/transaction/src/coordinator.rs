@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
+use tidelog_types::fair::{self, Holdings};
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{Offset, ProducerIdentity, Refusal, TransactionNumber, TransactionalId};
+use tidelog_types::{Offset, ProducerIdentity, Refusal, TransactionNumber, TransactionalId, UserName};
 
 use crate::command::{Command, Effect, End, EndCause, IdQuery, Reply, Request, RequestId};
 use crate::errors;
@@ -43,8 +44,11 @@ pub struct Coordinator {
     ids: BTreeMap<TransactionalId, Arc<IdState>>,
     /// The ids with something open or owed.
     unfinished: BTreeSet<TransactionalId>,
-    /// The [one-off](IdState::is_one_off) ids, by the time of their last use.
-    one_offs: BTreeSet<(i64, TransactionalId)>,
+    /// The [one-off](IdState::is_one_off) ids, by creator and by the time of their last use.
+    one_offs: BTreeMap<Option<UserName>, BTreeSet<(i64, TransactionalId)>>,
+    creators: Holdings,
+    /// Number of new ids that found no room.
+    shortages: u64,
     end: Offset,
     high_watermark: Offset,
     /// Effects, each with the offset that the high watermark must reach first.
@@ -82,6 +86,7 @@ pub struct Decision {
     released: Vec<RequestId>,
     /// True if the command reports written markers.
     are_markers_written: bool,
+    lacks_room: bool,
     connection: Option<(TransactionalId, (ProducerIdentity, u64))>,
 }
 
@@ -92,7 +97,9 @@ impl Coordinator {
             view,
             ids: BTreeMap::new(),
             unfinished: BTreeSet::new(),
-            one_offs: BTreeSet::new(),
+            one_offs: BTreeMap::new(),
+            creators: Holdings::default(),
+            shortages: 0,
             end: Offset::ZERO,
             high_watermark: Offset::ZERO,
             pending: VecDeque::new(),
@@ -120,6 +127,11 @@ impl Coordinator {
     /// Returns every id's state, with the records that are not replicated yet.
     pub const fn ids(&self) -> &BTreeMap<TransactionalId, Arc<IdState>> {
         &self.ids
+    }
+
+    /// Returns the maximum number of ids, their creators, and how many new ids found no room.
+    pub const fn shares(&self) -> (usize, &Holdings, u64) {
+        (self.settings.max_ids, &self.creators, self.shortages)
     }
 
     /// Iterates over the states with something open or owed.
@@ -177,9 +189,13 @@ impl Coordinator {
 
     fn request(&self, request: RequestId, id: &TransactionalId, body: &Request, now: Now) -> Decision {
         let mut draft = self.draft(id, now);
-        let displaced = self.to_displace(now).filter(|_| draft.state.is_none());
+        let room = match body {
+            Request::Init(init) if draft.state.is_none() => self.make_room(id, init.user.as_ref(), now),
+            _ => Ok(None),
+        };
+        let (lacks_room, displaced) = (room.is_err(), room.clone().unwrap_or_default());
         let reply = match body {
-            Request::Init(init) => draft.init(init, self.ids.len() - usize::from(displaced.is_some())),
+            Request::Init(init) => draft.init(init, room.map(drop)),
             Request::Join(join) => draft.join(join),
             Request::End(end) if self.is_late(id, end) => Ok(Reply::Late),
             Request::End(end) => draft.end(end),
@@ -192,7 +208,8 @@ impl Coordinator {
         let ended = draft.state.as_ref().map(|state| state.ended);
         let owed = ended.filter(|ended| draft.owed().any(|(number, _)| number == *ended));
         let mut decision = self.finish(draft);
-        if let (Some(id), Ok(Reply::Producer(_))) = (displaced.cloned(), &reply) {
+        decision.lacks_room = lacks_room;
+        if let (Some(id), Ok(Reply::Producer(_))) = (displaced, &reply) {
             decision.records.insert(0, Record { id, state: None });
         }
         if let (Request::End(end), Ok(Reply::Producer(_))) = (body, &reply) {
@@ -213,11 +230,28 @@ impl Coordinator {
         decision
     }
 
-    /// If the coordinator is full, returns the id that it forgets for a new one.
-    fn to_displace(&self, now: Now) -> Option<&TransactionalId> {
-        let (used_ms, id) = self.one_offs.first()?;
-        let is_idle = now.wall_ms.saturating_sub(*used_ms) >= MIN_IDLE.as_millis() as i64;
-        (is_idle && self.ids.len() >= self.settings.max_ids).then_some(id)
+    /// If the user has no room for a new id, returns the idle id to forget for it. That is never
+    /// the id of a user that has fewer.
+    fn make_room(
+        &self,
+        new: &TransactionalId,
+        user: Option<&UserName>,
+        now: Now,
+    ) -> Result<Option<TransactionalId>, Refusal> {
+        let (max, creators) = (self.settings.max_ids, &self.creators);
+        if creators.room(max, user) > 0 {
+            return Ok(None);
+        }
+        let idle_of = |creator: Option<&UserName>| {
+            let (used_ms, id) = self.one_offs.get(&creator.cloned())?.first()?;
+            (now.wall_ms.saturating_sub(*used_ms) >= MIN_IDLE.as_millis() as i64).then(|| id.clone())
+        };
+        idle_of(None)
+            .filter(|_| user.is_none() || creators.held(user) < fair::most(max))
+            .or_else(|| idle_of(Some(creators.largest()?.0)))
+            .or_else(|| idle_of(user))
+            .map(Some)
+            .ok_or_else(|| errors::too_many_ids(new, max, creators, user))
     }
 
     fn is_late(&self, id: &TransactionalId, end: &End) -> bool {
@@ -338,10 +372,20 @@ impl Machine for Coordinator {
             None => self.ids.remove(id),
         };
         if let Some(before) = before {
-            self.one_offs.remove(&(before.used_ms, id.clone()));
+            self.creators.change(before.creator.as_ref(), 1, 0);
+            if let Some(own) = self.one_offs.get_mut(&before.creator) {
+                own.remove(&(before.used_ms, id.clone()));
+                if own.is_empty() {
+                    self.one_offs.remove(&before.creator);
+                }
+            }
         }
-        if let Some(state) = state.as_ref().filter(|state| state.is_one_off()) {
-            self.one_offs.insert((state.used_ms, id.clone()));
+        if let Some(state) = state {
+            self.creators.change(state.creator.as_ref(), 0, 1);
+            if state.is_one_off() {
+                let own = self.one_offs.entry(state.creator.clone()).or_default();
+                own.insert((state.used_ms, id.clone()));
+            }
         }
     }
 
@@ -414,6 +458,7 @@ impl Machine for Coordinator {
             self.replay(record);
             self.set_timers(&record.id, before.as_deref(), now);
         }
+        self.shortages += u64::from(decision.lacks_room);
         self.connections.extend(decision.connection);
         if let Some((request, wait)) = decision.wait {
             self.waiters.entry(wait.id.clone()).or_default().push(request);

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use tidelog_coordinator::NotServed;
-use tidelog_types::{ErrorCode, Printable, Refusal, TopicIdPartition, TransactionalId};
+use tidelog_types::fair::Holdings;
+use tidelog_types::{ErrorCode, Printable, Refusal, TopicIdPartition, TransactionalId, UserName};
 
 /// Returns `what` as a sentence about the id.
 fn about(id: &TransactionalId, code: ErrorCode, what: &str) -> Refusal {
@@ -66,8 +67,17 @@ pub(crate) fn too_wide(id: &TransactionalId, max: usize) -> Refusal {
     about(id, ErrorCode::PolicyViolation, &what).with_advice("abort it, and use smaller ones")
 }
 
-pub(crate) fn too_many_ids(id: &TransactionalId, max: usize) -> Refusal {
-    let what = format!("is new, but its coordinator has reached its limit of {max} ids");
+pub(crate) fn too_many_ids(
+    id: &TransactionalId,
+    max: usize,
+    creators: &Holdings,
+    user: Option<&UserName>,
+) -> Refusal {
+    let why = match user {
+        Some(user) => creators.shortage(user, &format!("the coordinator's {max} ids")),
+        None => format!("its coordinator has reached its limit of {max} ids"),
+    };
+    let what = format!("is new, but {why}");
     about(id, ErrorCode::PolicyViolation, &what)
         .with_advice("reuse ids, or lower the brokers' transactions.id_expiration_ms")
 }

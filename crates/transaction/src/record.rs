@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidelog_types::{
     Actor, ClusterId, Marker, ProducerIdentity, TopicIdPartition, TransactionNumber, TransactionOutcome,
-    TransactionalId,
+    TransactionalId, UserName,
 };
 
 /// An id with its newest state, or with `None` if it is unknown from here on.
@@ -26,7 +26,9 @@ impl Record {
             .state
             .as_ref()
             .and_then(|state| state.open.as_ref()?.actor.as_ref());
-        let user_bytes = actor.map_or(0, |actor| actor.user.as_str().len());
+        let creator = self.state.as_ref().and_then(|state| state.creator.as_ref());
+        let users = creator.into_iter().chain(actor.map(|actor| &actor.user));
+        let user_bytes: usize = users.map(|user| user.as_str().len()).sum();
         STATE_BYTES + self.id.as_str().len() + user_bytes + PARTITION_BYTES * partitions
     }
 }
@@ -34,6 +36,8 @@ impl Record {
 /// The state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdState {
+    /// The user to whose share the id counts.
+    pub creator: Option<UserName>,
     /// The producer that may write now.
     pub producer: ProducerIdentity,
     /// The newest end, so that a repeated request gets the same response.

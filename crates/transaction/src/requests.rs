@@ -39,14 +39,14 @@ impl Draft<'_> {
         (state.last, state.cluster) = (None, cluster);
     }
 
-    /// `id_count` is the number of ids that the coordinator has.
-    pub(crate) fn init(&mut self, init: &Init, id_count: usize) -> Result<Reply, Refusal> {
+    /// `room` is the refusal for a new id, if the coordinator has no room for it.
+    pub(crate) fn init(&mut self, init: &Init, room: Result<(), Refusal>) -> Result<Reply, Refusal> {
         if init.timeout.is_zero() || init.timeout > self.settings.max_timeout {
             return Err(errors::timeout(self.id, init.timeout, self.settings.max_timeout));
         }
         let is_ending = self.owed().next().is_some() && !mutant::is_on(Mutant::StartBeforeEnded);
         let Some(state) = &mut self.state else {
-            return self.create(init, id_count);
+            return self.create(init, room);
         };
         let is_present = init.has.is_none_or(|has| has == state.producer);
         let is_last = state.open.is_none() && state.last.is_some_and(|last| Some(last.producer) == init.has);
@@ -77,14 +77,13 @@ impl Draft<'_> {
         Ok(self.hand_out(next, init.fresh))
     }
 
-    fn create(&mut self, init: &Init, id_count: usize) -> Result<Reply, Refusal> {
-        if id_count >= self.settings.max_ids {
-            return Err(errors::too_many_ids(self.id, self.settings.max_ids));
-        }
+    fn create(&mut self, init: &Init, room: Result<(), Refusal>) -> Result<Reply, Refusal> {
+        room?;
         let Some(producer) = init.fresh.map(first_epoch) else {
             return Ok(Reply::NeedsProducerId);
         };
         self.state = Some(IdState {
+            creator: init.user.clone(),
             producer,
             last: None,
             ended: TransactionNumber(0),

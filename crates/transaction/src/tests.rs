@@ -185,6 +185,7 @@ impl Rig {
     fn init(&mut self, has: Option<ProducerIdentity>) -> Result<ProducerIdentity, ErrorCode> {
         let init = |fresh| {
             Request::Init(Init {
+                user: None,
                 timeout: TIMEOUT,
                 has,
                 fresh,
@@ -455,6 +456,7 @@ fn limits_refuse_only_their_request() {
     let first = rig.init(None).unwrap();
     let init = |timeout| {
         Request::Init(Init {
+            user: None,
             timeout,
             has: None,
             fresh: None,
@@ -533,6 +535,7 @@ fn mutants_of_the_coordinator_are_caught() {
 /// Begins an instance of another id than the rig's own.
 fn init_other(rig: &mut Rig, name: &str) -> Result<(), ErrorCode> {
     let init = Request::Init(Init {
+        user: None,
         timeout: TIMEOUT,
         has: None,
         fresh: Some(ProducerId(1_000 + rig.next_id)),
@@ -606,4 +609,38 @@ fn deleting_its_user_aborts_an_open_transaction() {
             assert_eq!(rig.phase(), Some(phase));
         }
     }
+}
+
+#[test]
+fn user_at_its_share_leaves_ids_to_others() {
+    let mut rig = Rig::with(Settings {
+        max_ids: 80,
+        ..Settings::default()
+    });
+    let create = |rig: &mut Rig, user: &str, numbers: std::ops::Range<u32>| {
+        let created = numbers.filter(|number| {
+            let id = format!("{user}-{number}").parse().unwrap();
+            let init = Request::Init(Init {
+                user: user.parse().ok(),
+                timeout: TIMEOUT,
+                has: None,
+                fresh: Some(ProducerId(1_000 + rig.next_id)),
+            });
+            rig.submit(|request| Command::Request(request, id, init))
+                .unwrap()
+                .is_ok()
+        });
+        created.count()
+    };
+    assert_eq!(create(&mut rig, "ada", 0..80), 56);
+    rig.fail_over();
+    assert_eq!(create(&mut rig, "ada", 0..80), 56, "known ids need no room");
+    assert_eq!(create(&mut rig, "bob", 0..80), 11);
+    rig.pass(MIN_IDLE);
+    assert_eq!(create(&mut rig, "bob", 80..90), 10);
+    let (_, creators, _) = rig.executor.machine_mut().shares();
+    assert_eq!(
+        creators.holders().map(|(_, held)| held).collect::<Vec<_>>(),
+        [46, 21]
+    );
 }

@@ -8,7 +8,7 @@ use prost::Message as _;
 use tidelog_proto::storage::v1 as stored;
 use tidelog_transaction::{Debt, IdState, LastEnd, OpenState, Record};
 use tidelog_types::{
-    ClusterId, Marker, ProducerIdentity, TransactionNumber, TransactionOutcome, TransactionalId,
+    ClusterId, Marker, ProducerIdentity, TransactionNumber, TransactionOutcome, TransactionalId, UserName,
 };
 
 use crate::coordinator::{actors, partition_sets};
@@ -55,6 +55,7 @@ pub(super) fn state_to(state: &IdState) -> stored::TransactionalIdValue {
     let open = state.open.as_ref();
     stored::TransactionalIdValue {
         version: VERSION,
+        creator: state.creator.as_ref().map(UserName::to_string),
         producer: Some(producer_to(state.producer)),
         last: state.last.map(|last| producer_to(last.producer)),
         last_committed: state.last.is_some_and(|last| last.outcome.is_commit()),
@@ -86,7 +87,9 @@ pub(super) fn state_from(value: stored::TransactionalIdValue) -> Result<IdState,
         .map(|open| partition_sets::decode(Some(open)))
         .transpose()?;
     let actor = actors::decode(value.open_actor)?;
+    let creator = value.creator.as_deref().map(str::parse::<UserName>).transpose();
     Ok(IdState {
+        creator: creator.map_err(|error| error.to_string())?,
         producer: producer_from(value.producer)?,
         last: last.map(|producer| LastEnd {
             producer,
@@ -159,6 +162,7 @@ mod tests {
         };
         let (outcome, number) = (TransactionOutcome::Commit, TransactionNumber(9));
         let state = IdState {
+            creator: None,
             producer: producer(3),
             last: Some(LastEnd {
                 producer: producer(2),
@@ -211,6 +215,15 @@ mod tests {
             known_at: 5,
         }));
         let stored = hex::decode(format!("{}62070a036164611005", STORED.trim())).unwrap();
+        assert_eq!(encode(&record).1.unwrap(), stored);
+        assert_eq!(decode(b"billing", Some(&stored)), Ok(record));
+    }
+
+    #[test]
+    fn id_keeps_its_creator() {
+        let mut record = record();
+        Arc::make_mut(record.state.as_mut().unwrap()).creator = "ada".parse().ok();
+        let stored = hex::decode(format!("{}6a03616461", STORED.trim())).unwrap();
         assert_eq!(encode(&record).1.unwrap(), stored);
         assert_eq!(decode(b"billing", Some(&stored)), Ok(record));
     }

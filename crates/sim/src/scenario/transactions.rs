@@ -51,6 +51,7 @@ impl Cluster {
     pub fn init(&mut self, id: u32, dialect: Dialect) -> Result<TransactionalProducer, ErrorCode> {
         let (owner, fresh) = (Owner(id), Some(self.fresh_producer()));
         let init = Init {
+            user: None,
             timeout: self.transactions().timeout,
             has: None,
             fresh,

@@ -202,6 +202,13 @@ impl Caller {
         topics.filter(|topic| self.may(Operation::Describe, &topic.name))
     }
 
+    /// Returns the user to store with a new group or transactional id, which counts to its share.
+    pub(super) fn creator(&self, image: &ClusterImage) -> Option<UserName> {
+        self.user()
+            .filter(|_| image.feature_level >= level::FIFTH)
+            .cloned()
+    }
+
     /// Returns the user to store with a lock or transaction, if that user can be deleted. A super
     /// user with a certificate need not be in the metadata.
     pub(super) fn actor(&self, image: &ClusterImage) -> Option<Arc<Actor>> {
@@ -222,7 +229,7 @@ impl Caller {
             && authorizer.is_none_or(|authorizer| authorizer.settings.mode == SecurityMode::Secure)
     }
 
-    fn user(&self) -> Option<&UserName> {
+    pub(super) fn user(&self) -> Option<&UserName> {
         match &self.principal {
             Principal::User(user) | Principal::ConsoleUser(user) => Some(user),
             Principal::Anonymous | Principal::Broker => None,

@@ -131,7 +131,15 @@ impl TransactionService {
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         self.create_topic().await?;
-        let init = |fresh| Request::Init(Init { timeout, has, fresh });
+        let user = caller.creator(&self.metadata.image());
+        let init = |fresh| {
+            Request::Init(Init {
+                user: user.clone(),
+                timeout,
+                has,
+                fresh,
+            })
+        };
         match self.decide(id, init, within).await? {
             Reply::Producer(producer) => Ok(producer),
             other => unreachable!("unexpected reply to an init: {other:?}"),

@@ -184,6 +184,7 @@ impl Instance {
                 return (self.group_partition(context), request);
             }
             Step::Init => decide(Request::Init(Init {
+                user: None,
                 timeout: config.timeout,
                 has: self.producer,
                 fresh,
