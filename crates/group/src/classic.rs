@@ -261,7 +261,7 @@ impl ClassicGroup {
 
     /// True if the group has no members and no pending joins, so that it need not be kept in
     /// memory.
-    fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         self.members.is_empty() && self.pending_ids.is_empty() && self.phase == Phase::Empty
     }
 

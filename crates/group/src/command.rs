@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidelog_types::{
     GroupId, LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Refusal, TopicId, TopicIdPartition,
-    TopicName, TransactionNumber,
+    TopicName, TransactionNumber, UserName,
 };
 
 use crate::classic::ClassicGroup;
@@ -14,11 +14,14 @@ use crate::ids::{AssignmentVersion, InstanceId, MemberEpoch, MemberId, Partition
 use crate::member_change::MembershipChange;
 use crate::record::{ClassicProtocol, Record};
 use crate::sessions::SessionChange;
+use crate::shares::SharedLimit;
 use crate::subscription::Subscription;
 
 /// An input for the coordinator to decide on.
 #[derive(Debug, Clone)]
 pub enum Command {
+    /// A user's join or commit. A group that it creates counts to that user's share.
+    By { user: UserName, command: Box<Self> },
     /// The first message of a stream, which joins the group or resumes a session.
     Join { stream: StreamId, join: Box<Join> },
     /// Keeps the member's session alive.
@@ -126,6 +129,20 @@ pub enum Command {
     TopicsChanged { group: GroupId },
     /// Some of the group's offsets have expired. Generated internally.
     ExpireOffsets { group: GroupId },
+}
+
+impl Command {
+    /// Returns this command as that of a user, if there is one.
+    #[must_use]
+    pub fn by(self, user: Option<UserName>) -> Self {
+        match user {
+            Some(user) => Self::By {
+                user,
+                command: Box::new(self),
+            },
+            None => self,
+        }
+    }
 }
 
 /// Request to join a group, or to resume a session after a broken stream. A join has epoch 0. A
@@ -352,6 +369,8 @@ pub struct Decision {
     pub(crate) membership: Vec<MembershipChange>,
     /// The marker that the decision takes.
     pub(crate) marker: Option<Marker>,
+    /// Set if the command is refused for this limit.
+    pub(crate) shortage: Option<SharedLimit>,
 }
 
 impl Decision {

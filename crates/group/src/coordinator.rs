@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
+use tidelog_types::fair::Holdings;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, Refusal, TopicId, TopicIdPartition, TopicPartition};
 
@@ -34,6 +35,7 @@ use crate::classic::{ClassicGroup, ClassicGroups};
 use crate::command::{Command, Decision, Effect, Reply};
 use crate::config::GroupConfig;
 use crate::consumer_protocol;
+use crate::creators;
 use crate::decide::{self, Context, Markers};
 use crate::errors;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions, RequestId};
@@ -44,6 +46,7 @@ use crate::membership;
 use crate::record::{ClassicValue, CommittedOffset, MemberValue, Record};
 use crate::refusals;
 use crate::sessions::{SessionChange, Sessions};
+use crate::shares::SharedLimit;
 use crate::state::{Group, GroupPhase, State};
 use crate::subscription::Subscription;
 use crate::topics::Topics;
@@ -70,6 +73,8 @@ pub struct Coordinator {
     membership: Vec<MembershipChange>,
     markers: Markers,
     run: u64,
+    /// Number of refusals for each [`SharedLimit`].
+    shortages: [u64; 2],
 }
 
 #[derive(Debug)]
@@ -107,6 +112,7 @@ impl Coordinator {
             membership: Vec::new(),
             markers: Markers::new(),
             run: 0,
+            shortages: [0; 2],
         }
     }
 
@@ -152,6 +158,14 @@ impl Coordinator {
         let with_stale_offsets: Vec<GroupId> =
             self.latest.groups_with_offsets().filter(lost).cloned().collect();
         self.upkeep.topics_changed.extend(with_stale_offsets);
+    }
+
+    /// Returns the holders of a limit, and how often it has refused a command.
+    pub const fn shares(&self, limit: SharedLimit) -> (&Holdings, u64) {
+        (
+            self.latest.shares().holdings(limit),
+            self.shortages[limit as usize],
+        )
     }
 
     /// Returns the replicated state.
@@ -414,6 +428,16 @@ impl Machine for Coordinator {
 
     fn decide(&self, command: &Command, now: Now) -> Decision {
         let mut decision = decide::decide(self.context(now), command);
+        if let Command::By { user, .. } = command
+            && let Err((limit, error)) = creators::charge(self.context(now), user, &mut decision)
+        {
+            return Decision {
+                effects: Self::refused(command, error).effects,
+                shortage: Some(limit),
+                ..Decision::default()
+            };
+        }
+        creators::release(self.context(now), &mut decision);
         decision.membership = membership::changes(self.context(now), command, &decision);
         decision
     }
@@ -447,6 +471,9 @@ impl Machine for Coordinator {
         if let Some(marker) = decision.marker {
             let last = self.markers.entry(marker.producer.id).or_default();
             *last = (marker.number.max(last.0), now.monotonic);
+        }
+        if let Some(limit) = decision.shortage {
+            self.shortages[limit as usize] += 1;
         }
         self.membership.extend(decision.membership);
         self.membership.truncate(MAX_UNTAKEN_CHANGES);
@@ -587,6 +614,7 @@ impl Machine for Coordinator {
 
     fn refused(command: &Command, error: Refusal) -> RefusalOutcome<Self> {
         let stream = match command {
+            Command::By { command, .. } => return Self::refused(command, error),
             Command::Commit { request, .. }
             | Command::CommitPending { request, .. }
             | Command::DeleteOffsets { request, .. } => {

@@ -101,6 +101,10 @@ impl State {
             Part::Whole => {
                 let known = self.group(group).into_iter();
                 records.extend(known.flat_map(|known| known.copy_whole(group)));
+                records.extend(self.shares().creator(group).map(|user| Record::Creator {
+                    group: group.clone(),
+                    value: Some(user.clone()),
+                }));
             }
             Part::Member(member) => {
                 records.extend(

@@ -34,6 +34,7 @@
 //! - [`polled`]: members that poll for their assignment, as Kafka's clients do
 //! - `assignment_delay`: scheduling of target computations
 //! - `membership`: who joins and leaves, for the broker's log
+//! - `shares`, `creators`: the part of the coordinator that each user's groups take
 //! - `refusals`: errors for a coordinator that cannot serve requests
 //! - [`sessions`]: streams and deadlines; soft state that is lost with this coordinator
 //! - [`topics`], [`subscription`]: assignable topics, and members' subscriptions
@@ -45,6 +46,7 @@ pub mod command;
 pub mod config;
 mod consumer_protocol;
 pub mod coordinator;
+mod creators;
 pub mod decide;
 mod errors;
 pub mod ids;
@@ -57,6 +59,7 @@ pub mod polled;
 pub mod record;
 mod refusals;
 pub mod sessions;
+mod shares;
 pub mod state;
 pub mod subscription;
 pub mod topics;
@@ -81,6 +84,7 @@ pub use record::{
     ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment, GroupValue,
     MemberValue, PendingOffset, Record,
 };
+pub use shares::SharedLimit;
 pub use state::{Group, GroupPhase, State};
 pub use subscription::Subscription;
 pub use topics::{Topic, Topics, by_topic};

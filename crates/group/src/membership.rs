@@ -76,6 +76,7 @@ pub(crate) fn changes(context: Context<'_>, command: &Command, decision: &Decisi
 
 fn departure(command: &Command, is_silent: bool) -> Departure {
     match command {
+        Command::By { command, .. } => departure(command, is_silent),
         Command::Leave { .. }
         | Command::Remove { .. }
         | Command::Classic {

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::{GroupId, LeaderEpoch, Offset, ProducerId, TopicIdPartition, TransactionNumber};
+use tidelog_types::{
+    GroupId, LeaderEpoch, Offset, ProducerId, TopicIdPartition, TransactionNumber, UserName,
+};
 
 use crate::ids::{GroupEpoch, InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::{AssignorName, Subscription};
@@ -21,6 +23,8 @@ pub enum Record {
         group: GroupId,
         value: Option<GroupValue>,
     },
+    /// The user to whose share the group counts.
+    Creator { group: GroupId, value: Option<UserName> },
     /// The metadata that a member sent.
     Member {
         group: GroupId,
@@ -69,6 +73,7 @@ impl Record {
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Group { group, .. }
+            | Self::Creator { group, .. }
             | Self::Member { group, .. }
             | Self::Target { group, .. }
             | Self::Current { group, .. }
@@ -86,6 +91,7 @@ impl Record {
         let partitions = |partitions: &Partitions| partitions.len() * PARTITION_BYTES;
         let value = match self {
             Self::Group { .. } => 0,
+            Self::Creator { value, .. } => value.as_ref().map_or(0, |user| user.as_str().len()),
             Self::Member { value, .. } => value.as_ref().map_or(0, |value| {
                 let names = value.subscription.topics().iter();
                 let regex = value.subscription.regex().map_or(0, str::len);

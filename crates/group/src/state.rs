@@ -9,6 +9,7 @@ use tidelog_types::{GroupId, TopicIdPartition};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::pending::PendingOffsets;
 use crate::record::{ClassicValue, CommittedOffset, CurrentAssignment, GroupValue, MemberValue, Record};
+use crate::shares::Shares;
 
 /// All groups and committed offsets of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -17,11 +18,52 @@ pub struct State {
     /// Stored separately from the groups, so that a decision about members copies no offsets.
     offsets: BTreeMap<GroupId, BTreeMap<TopicIdPartition, CommittedOffset>>,
     pending: PendingOffsets,
+    shares: Shares,
 }
 
 impl State {
     /// Applies one record. This is the only way to change the state.
     pub fn replay(&mut self, record: &Record) {
+        let before = self.stored_bytes(record);
+        self.store(record);
+        let after = self.stored_bytes(record);
+        self.shares.replay(record, (before, after));
+    }
+
+    pub(crate) const fn shares(&self) -> &Shares {
+        &self.shares
+    }
+
+    /// Returns the size of the record that is stored under this record's key, or 0.
+    pub(crate) fn stored_bytes(&self, record: &Record) -> usize {
+        fn set<T: Clone>(value: &mut Option<T>, stored: Option<&T>) -> Option<()> {
+            *value = Some(stored?.clone());
+            Some(())
+        }
+        let mut stored = record.clone();
+        let mut look_up = || match &mut stored {
+            Record::Creator { .. } => None,
+            Record::Group { group, value } => set(value, self.group(group)?.value.as_ref()),
+            Record::Classic { group, value } => set(value, self.group(group)?.classic()),
+            Record::Member { group, member, value } => set(value, self.group(group)?.member(member)),
+            Record::Target { group, member, value } => set(value, self.group(group)?.targets.get(&*member)),
+            Record::Current { group, member, value } => set(value, self.group(group)?.currents.get(&*member)),
+            Record::Offset {
+                group,
+                partition,
+                value,
+            } => set(value, self.offset(group, *partition)),
+            Record::Pending {
+                group,
+                partition,
+                producer,
+                value,
+            } => set(value, self.pending.get(group, (*partition, *producer))),
+        };
+        look_up().map_or(0, |()| stored.size_bytes())
+    }
+
+    fn store(&mut self, record: &Record) {
         if let Record::Offset {
             group,
             partition,
@@ -181,7 +223,7 @@ impl Group {
             Record::Target { member, value, .. } => put(&mut self.targets, member, value.clone()),
             Record::Current { member, value, .. } => self.replay_current(member, value.clone()),
             Record::Classic { value, .. } => self.classic.clone_from(value),
-            Record::Offset { .. } | Record::Pending { .. } => {}
+            Record::Creator { .. } | Record::Offset { .. } | Record::Pending { .. } => {}
         }
     }
 

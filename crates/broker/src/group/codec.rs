@@ -67,6 +67,10 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
             Key::Current(member_key(member)),
             value.as_ref().map(|v| Value::Current(current(v))),
         ),
+        Record::Creator { value, .. } => (
+            Key::Creator(stored::OffsetsGroupKey {}),
+            value.as_ref().map(|v| Value::Creator(v.to_string())),
+        ),
         Record::Classic { value, .. } => (
             Key::Classic(stored::OffsetsGroupKey {}),
             value.as_ref().map(|v| Value::Classic(classic::encode(v))),
@@ -169,6 +173,11 @@ fn record(group: GroupId, key: Key, value: Option<Value>) -> Result<Record, Code
             group,
             member: member(key)?,
             value: Some(Arc::new(read_current(v)?)),
+        },
+        (Key::Creator(_), None) => Record::Creator { group, value: None },
+        (Key::Creator(_), Some(Value::Creator(v))) => Record::Creator {
+            group,
+            value: Some(v.parse().map_err(damaged)?),
         },
         (Key::Classic(_), None) => Record::Classic { group, value: None },
         (Key::Classic(_), Some(Value::Classic(v))) => Record::Classic {

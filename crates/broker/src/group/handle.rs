@@ -6,7 +6,7 @@ use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
 };
 use tidelog_types::{
-    ErrorCode, GroupId, Marker, PartitionIndex, Refusal, TopicId, TopicName, coordinator_partition,
+    ErrorCode, GroupId, Marker, PartitionIndex, Refusal, TopicId, TopicName, UserName, coordinator_partition,
 };
 use tokio::sync::mpsc;
 
@@ -53,7 +53,7 @@ impl<L: StateLog> Groups<L> {
     }
 
     /// Opens a member's stream. Its first event is the result of the join.
-    pub async fn join(&self, join: Join) -> Result<MemberStream, Refusal> {
+    pub async fn join(&self, join: Join, user: Option<UserName>) -> Result<MemberStream, Refusal> {
         let (shard, stream) = (self.shard(&join.group)?, self.new_stream_id());
         let (sender, events) = mpsc::channel(MAX_WAITING_EVENTS);
         let command = Command::Join {
@@ -61,7 +61,7 @@ impl<L: StateLog> Groups<L> {
             join: Box::new(join),
         };
         shard
-            .send(Request(command, Some(Receiver::Stream(stream, sender))))
+            .send(Request(command.by(user), Some(Receiver::Stream(stream, sender))))
             .await?;
         Ok(MemberStream {
             stream,

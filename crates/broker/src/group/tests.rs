@@ -104,7 +104,7 @@ impl Rig {
             client_host: String::new(),
             max_poll_interval: Duration::ZERO,
         };
-        let mut session = self.groups.join(join).await.unwrap();
+        let mut session = self.groups.join(join, None).await.unwrap();
         let events = session.take_events().unwrap();
         (session, events)
     }

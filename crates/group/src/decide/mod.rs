@@ -46,6 +46,7 @@ pub(crate) struct Context<'a> {
 /// Decides one command.
 pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
     match command {
+        Command::By { command, .. } => decide(context, command),
         Command::Join { stream, join } => join::decide(context, *stream, join),
         Command::Heartbeat { stream, epoch } => stream::heartbeat(context, *stream, *epoch),
         Command::Revoked {

@@ -490,6 +490,7 @@ fn compacted_log_replays_in_any_order() {
         Record::Member { member, .. } => format!("m{member}"),
         Record::Target { member, .. } => format!("t{member}"),
         Record::Current { member, .. } => format!("c{member}"),
+        Record::Creator { .. } => "creator".to_owned(),
         Record::Classic { .. } => "classic".to_owned(),
         Record::Offset { partition, .. } => format!("o{partition}"),
         Record::Pending { .. } => unreachable!("no transaction has offsets"),

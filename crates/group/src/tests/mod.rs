@@ -9,6 +9,7 @@ mod members;
 mod mutants;
 mod polled;
 mod random;
+mod shares;
 mod storms;
 mod transactions;
 mod upkeep;

@@ -284,3 +284,17 @@ fn pending_offset_keeps_its_stored_form() {
     assert_eq!(decode(&key, value.as_deref()), Ok(Some(pending)));
     assert_eq!(decode(&key, None), Ok(Some(record(None))));
 }
+
+#[test]
+fn creator_keeps_its_stored_form() {
+    let record = Record::Creator {
+        group: "g".parse().unwrap(),
+        value: "ada".parse().ok(),
+    };
+    let (key, value) = (&b"\x0a\x01g\x4a\x00"[..], &b"\x08\x01\x4a\x03ada"[..]);
+    assert_eq!(
+        encode(&record),
+        (Bytes::from_static(key), Some(Bytes::from_static(value)))
+    );
+    assert_eq!(decode(key, Some(value)), Ok(Some(record)));
+}

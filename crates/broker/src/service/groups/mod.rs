@@ -155,7 +155,8 @@ impl<L: StateLog> GroupService<L> {
     pub async fn join(&self, caller: &Caller, request: JoinRequest) -> Result<MemberStream, Refusal> {
         let join = self.checked(caller, request)?;
         let group = join.group.clone();
-        self.redirecting(&group, self.groups.join(join)).await
+        let user = caller.creator(&self.image());
+        self.redirecting(&group, self.groups.join(join, user)).await
     }
 
     /// Returns a member's stream for its next message, if the member still has the rights for its
@@ -185,10 +186,14 @@ impl<L: StateLog> GroupService<L> {
     ) -> Result<PollResponse, Refusal> {
         let join = Box::new(self.checked(caller, request)?);
         let group = join.group.clone();
-        self.poll_reply(&group, |request| Command::PollJoin {
-            request,
-            stream,
-            join,
+        let user = caller.creator(&self.image());
+        self.poll_reply(&group, |request| {
+            Command::PollJoin {
+                request,
+                stream,
+                join,
+            }
+            .by(user)
         })
         .await
     }
@@ -329,10 +334,14 @@ impl<L: StateLog> GroupService<L> {
             check_printable("member", join.fresh.as_str())?;
         }
         level::check_classic_groups(&self.image())?;
-        let command = |request| Command::Classic {
-            request,
-            group: group.clone(),
-            body: classic,
+        let user = caller.creator(&self.image());
+        let command = |request| {
+            Command::Classic {
+                request,
+                group: group.clone(),
+                body: classic,
+            }
+            .by(user)
         };
         self.redirecting(group, async {
             match self.groups.request(group, command).await?.wait().await? {
@@ -405,7 +414,9 @@ impl<L: StateLog> GroupService<L> {
                 },
             }
         };
-        self.queue(group, command, is_empty, failures).await
+        let user = caller.creator(&self.image());
+        self.queue(group, |request| command(request).by(user), is_empty, failures)
+            .await
     }
 
     /// Queues a change of offsets, unless it `is_empty` because all its partitions are `failures`.

@@ -1,0 +1,91 @@
+//! The users' shares of a coordinator.
+
+use tidelog_types::ErrorCode;
+
+use super::*;
+
+fn commit(bench: &mut Bench, user: &str, group: &str, partition: u32) -> Option<ErrorCode> {
+    let command = Command::Commit {
+        request: RequestId(1),
+        group: group.parse().unwrap(),
+        member: None,
+        instance_id: None,
+        offsets: vec![to_commit("t1", None, partition, 5)],
+    };
+    refusal(&bench.run(command.by(user.parse().ok())))
+}
+
+#[test]
+fn user_at_its_share_leaves_groups_to_others() {
+    let mut bench = Bench::new(&[1]);
+    for number in 0..limits::MAX_GROUPS - 80 {
+        bench.coordinator.replay(&Record::Group {
+            group: format!("old-{number}").parse().unwrap(),
+            value: Some(GroupValue::default()),
+        });
+    }
+    bench.coordinator.start(Offset::ZERO, bench.now);
+    bench.is_busy = true;
+    let created = ["ada", "bob", ""].map(|user| {
+        let groups = (0..80).map(|number| format!("{user}-{number}"));
+        groups
+            .filter(|group| commit(&mut bench, user, group, 0).is_none())
+            .count()
+    });
+    assert_eq!(created, [56, 11, 13]);
+    assert_eq!(commit(&mut bench, "ada", "ada-0", 0), None);
+}
+
+#[test]
+fn user_above_its_bytes_still_moves_its_offsets() {
+    let mut bench = Bench::new(&[2]);
+    assert_eq!(commit(&mut bench, "ada", "g", 0), None);
+    let partitions: Partitions = Arc::new((0..10_000).map(|index| p(1, index)).collect());
+    for number in 0..3_200 {
+        bench.coordinator.replay(&Record::Target {
+            group: group_id(),
+            member: format!("member-{number}").parse().unwrap(),
+            value: Some(Arc::clone(&partitions)),
+        });
+    }
+    bench.coordinator.start(bench.high_watermark, bench.now);
+    bench.is_busy = true;
+    assert_eq!(commit(&mut bench, "ada", "g", 0), None);
+    assert_eq!(
+        commit(&mut bench, "ada", "g", 1),
+        Some(ErrorCode::GroupMaxSizeReached)
+    );
+    assert_eq!(commit(&mut bench, "bob", "h", 1), None);
+    assert_eq!(bench.coordinator.shares(SharedLimit::Bytes).1, 1);
+}
+
+#[test]
+fn creator_survives_a_snapshot_and_goes_with_its_group() {
+    let mut bench = Bench::new(&[1]);
+    let join = Command::Classic {
+        request: RequestId(1),
+        group: group_id(),
+        body: ClassicRequest::Join(Box::new(ClassicJoin {
+            requires_known_id: true,
+            ..classic::new(1)
+        })),
+    };
+    bench.run(join.by("ada".parse().ok()));
+    bench.fail_over();
+    assert_eq!(commit(&mut bench, "bob", "g", 0), None);
+    let largest = bench.coordinator.shares(SharedLimit::Groups).0.largest();
+    assert_eq!(
+        largest.map(|(user, held)| (user.as_str(), held)),
+        Some(("ada", 1))
+    );
+    let mut copy = State::default();
+    for record in bench.coordinator.latest().copy(None, usize::MAX).0.iter().rev() {
+        copy.replay(record);
+    }
+    assert_eq!(&copy, bench.coordinator.latest());
+    bench.run(Command::Delete {
+        request: RequestId(2),
+        group: group_id(),
+    });
+    assert_eq!(bench.coordinator.latest(), &State::default());
+}
