@@ -19,9 +19,12 @@ use crate::queue::Queue;
 use crate::record::{Change, Entry, Key, Record};
 use crate::refusals;
 use crate::schedule::Circumstances;
+use crate::shares::Shares;
 
 /// Time after which the driver calls again although nothing is due.
 const IDLE: Duration = Duration::from_hours(1);
+/// Interval at which a queue at its share looks whether others have made room.
+const ROOM_CHECK: Duration = Duration::from_secs(1);
 
 /// The state machine. Its state includes all appended records, and its effects wait until those
 /// are replicated.
@@ -32,8 +35,7 @@ pub struct Coordinator {
     limits: Limits,
     metadata: Arc<ClusterImage>,
     queues: BTreeMap<QueueId, Queue>,
-    /// Number of open entries.
-    entry_count: usize,
+    shares: Shares,
     /// The queues that may have a task.
     changed: BTreeSet<QueueId>,
     wakes: BTreeSet<(Duration, QueueId)>,
@@ -60,7 +62,7 @@ impl Coordinator {
             limits,
             metadata,
             queues: BTreeMap::new(),
-            entry_count: 0,
+            shares: Shares::new(limits.coordinator_entries),
             changed: BTreeSet::new(),
             wakes: BTreeSet::new(),
             ahead: BTreeSet::new(),
@@ -109,6 +111,7 @@ impl Coordinator {
         }
         if let Some(queue) = self.queues.get_mut(&id) {
             queue.follow(id, &self.metadata);
+            self.shares.set(id, queue.image.as_ref(), queue.entry_count);
             self.changed.insert(id);
         }
     }
@@ -123,6 +126,10 @@ impl Coordinator {
         for id in ids {
             self.follow_queue(id);
         }
+    }
+
+    pub const fn shares(&self) -> &Shares {
+        &self.shares
     }
 
     pub fn queue_count(&self) -> usize {
@@ -151,8 +158,8 @@ impl Coordinator {
             })
     }
 
-    fn circumstances(&self, now: Now) -> Circumstances {
-        let is_crowded = self.entry_count > self.limits.coordinator_entries;
+    fn circumstances(&self, id: QueueId, now: Now) -> Circumstances {
+        let is_crowded = !self.shares.has_room(id);
         Circumstances {
             now,
             limits: self.limits,
@@ -171,9 +178,9 @@ impl Coordinator {
         }
         let queue = self.queues.entry(place.queue).or_default();
         let partition = queue.partitions.entry(place.partition).or_default();
-        self.entry_count -= partition.list.entries().len();
+        queue.entry_count -= partition.list.entries().len();
         partition.change(change, self.now.is_some());
-        self.entry_count += partition.list.entries().len();
+        queue.entry_count += partition.list.entries().len();
     }
 
     fn note(&mut self, id: QueueId, note: Note) {
@@ -213,7 +220,8 @@ impl Coordinator {
         queue.partitions.retain(|_, partition| {
             partition.source != Source::Absent || partition.bounds.is_some() || partition.entry_count() > 0
         });
-        let wake = queue.next_wake(at);
+        let room_check = (!self.shares.has_room(id)).then_some(at.now.monotonic + ROOM_CHECK);
+        let wake = queue.next_wake(at).into_iter().chain(room_check).min();
         if let Some(old) = std::mem::replace(&mut queue.wake, wake) {
             self.wakes.remove(&(old, id));
         }
@@ -258,7 +266,8 @@ impl Machine for Coordinator {
             queue,
             security: &self.metadata.security,
             epoch: self.epoch,
-            at: self.circumstances(now),
+            shares: &self.shares,
+            at: self.circumstances(id, now),
             next_job: self.next_job,
         };
         decide::decide(&context, command)
@@ -284,20 +293,17 @@ impl Machine for Coordinator {
         }
         // A snapshot's copies change nothing.
         let Some(id) = decision.queue else { return };
-        let was_crowded = self.entry_count > self.limits.coordinator_entries;
         for record in decision.records {
             self.change(record);
         }
         if let Some(queue) = self.queues.get_mut(&id) {
+            self.shares.set(id, queue.image.as_ref(), queue.entry_count);
             queue.should_grant = true;
             queue.unwritable_until = queue.unwritable_until.filter(|_| end.is_none());
             self.changed.insert(id);
         }
         for note in decision.notes {
             self.note(id, note);
-        }
-        if was_crowded && self.entry_count <= self.limits.coordinator_entries {
-            self.follow_all();
         }
     }
 
@@ -368,8 +374,8 @@ impl Machine for Coordinator {
         self.now = Some(now.monotonic);
         let woken = self.wakes.iter().take_while(|(at, _)| *at <= now.monotonic);
         self.changed.extend(woken.map(|(_, id)| *id));
-        let at = self.circumstances(now);
         while let Some(id) = self.changed.first().copied() {
+            let at = self.circumstances(id, now);
             if let Some(queue) = self.queues.get_mut(&id) {
                 queue.advance(now.monotonic);
                 if let Some(task) = queue.next_task(at, &self.metadata.security) {

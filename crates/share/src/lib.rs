@@ -86,6 +86,7 @@ mod refusals;
 pub mod report;
 pub mod scan;
 mod schedule;
+mod shares;
 mod tenants;
 #[cfg(test)]
 mod tests;
@@ -101,3 +102,4 @@ pub use labels::Labels;
 pub use limits::Limits;
 pub use receipt::Receipt;
 pub use record::Record;
+pub use shares::Shares;

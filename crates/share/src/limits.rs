@@ -33,8 +33,10 @@ pub struct Limits {
     /// Number of a partition's entries at which scanning stops. First deliveries stop at twice as
     /// many, unless most of them wait for one.
     pub list_entries: usize,
-    /// Number of a coordinator's entries beyond which `crowded_list_entries` applies instead.
+    /// Number of entries that a coordinator divides between users, and then between their queues.
+    /// One queue alone gets about half.
     pub coordinator_entries: usize,
+    /// Replaces `list_entries` for a queue that has reached its share.
     pub crowded_list_entries: usize,
     /// Number of finished entries that a partition remembers.
     pub finished_entries: usize,
@@ -49,7 +51,7 @@ impl Default for Limits {
         Self {
             lookahead_records: 10_000,
             list_entries: 100_000,
-            coordinator_entries: 500_000,
+            coordinator_entries: 1_024_000,
             crowded_list_entries: 100,
             finished_entries: 1000,
             waiters: 30_000,

@@ -25,6 +25,8 @@ pub(crate) struct Queue {
     /// `None` if the metadata does not have the queue.
     pub(crate) image: Option<Arc<QueueImage>>,
     pub(crate) partitions: BTreeMap<TopicIdPartition, Partition>,
+    /// Number of open entries in all partitions.
+    pub(crate) entry_count: usize,
     pub(crate) waiters: Waiters,
     /// Empty without fair shares.
     pub(crate) tenants: Tenants,

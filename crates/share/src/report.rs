@@ -120,6 +120,8 @@ pub enum Hindrance {
     Unreadable(Arc<str>),
     LockLimit(u32),
     ListFull(Counts),
+    /// The queue has reached its share of the coordinator. The text names the largest holder.
+    Crowded(Counts, Arc<str>),
     /// The last copy of dead records failed with this error.
     DeadLettersStuck(Arc<str>),
     /// A topic is deleted and cannot be restored.
@@ -145,7 +147,7 @@ impl Hindrance {
             Self::NoLeader => HindranceKind::NoLeader,
             Self::Unreadable(_) | Self::SilentLeader(_) => HindranceKind::Unreadable,
             Self::LockLimit(_) => HindranceKind::LockLimit,
-            Self::ListFull(_) => HindranceKind::ListFull,
+            Self::ListFull(_) | Self::Crowded(..) => HindranceKind::ListFull,
             Self::DeadLettersStuck(_) => HindranceKind::DeadLettersStuck,
             Self::OpenTransaction => HindranceKind::OpenTransaction,
             Self::Throttled => HindranceKind::Throttled,
@@ -173,6 +175,11 @@ impl fmt::Display for Hindrance {
                 "the queue has too many unfinished records ({} waiting, {} delayed, {} dead, {} locked by \
                  workers) to look at newer ones; {advice}",
                 counts.available, counts.delayed, counts.dead, counts.acquired
+            ),
+            Self::Crowded(_, largest) => write!(
+                f,
+                "newer records wait, because the queue has reached its share of its coordinator's runs of \
+                 unfinished records: {largest}; {advice}"
             ),
             Self::DeadLettersStuck(error) => {
                 write!(

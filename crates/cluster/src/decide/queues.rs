@@ -49,6 +49,11 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
         let text = format!("cannot create queue \"{name}\" without a topic");
         return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("specify at least one"));
     }
+    let creator = create
+        .extras
+        .owner
+        .as_ref()
+        .filter(|_| image.feature_level >= FIFTH);
     let mut queue = QueueImage {
         id: create.queue_id,
         name: name.clone(),
@@ -58,6 +63,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
         configs: create.configs.clone(),
         extras: QueueExtras {
             notes: create.extras.notes.clone(),
+            creator: creator.map(|caller| caller.user.clone()),
             ..QueueExtras::default()
         },
     };

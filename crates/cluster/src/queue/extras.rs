@@ -1,4 +1,4 @@
-//! The parts of a queue's entry that its coordinator does not use.
+//! The parts of a queue's entry beside its topics and configs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,6 +22,8 @@ pub struct QueueExtras {
     pub moves: Vec<MoveTask>,
     /// `None` without a dead-letter topic, or if that was set without a login or below level 5.
     pub owner: Option<QueueOwner>,
+    /// The user to whose share the queue's runs count. `None` without a login, or below level 5.
+    pub creator: Option<UserName>,
 }
 
 /// The user who last set a queue's dead-letter topic. Dead letters are copied with its rights.

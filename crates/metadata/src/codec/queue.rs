@@ -7,7 +7,7 @@ use tidelog_cluster::queue::{
 };
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::move_task_record::State;
-use tidelog_types::{GroupId, TopicId};
+use tidelog_types::{GroupId, TopicId, UserName};
 
 use super::{DecodeError, topic, uuid};
 
@@ -28,6 +28,7 @@ pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
         notes: queue.extras.notes.clone(),
         moves: queue.extras.moves.iter().map(move_to).collect(),
         owner: queue.extras.owner.as_ref().map(owner_to),
+        creator: queue.extras.creator.as_ref().map(ToString::to_string),
     }
 }
 
@@ -44,6 +45,7 @@ pub(super) fn image_from(queue: pb::QueueRecord) -> Result<QueueImage, DecodeErr
         notes: queue.notes,
         moves: queue.moves.into_iter().map(move_from).collect::<Result<_, _>>()?,
         owner: queue.owner.map(owner_from).transpose()?,
+        creator: creator_from(queue.creator)?,
     };
     Ok(QueueImage {
         id: uuid!(QueueId, queue.queue_id, "queue id")?,
@@ -191,6 +193,11 @@ fn move_from(task: pb::MoveTaskRecord) -> Result<MoveTask, DecodeError> {
     })
 }
 
+pub(super) fn creator_from(name: Option<String>) -> Result<Option<UserName>, DecodeError> {
+    name.map(|name| name.parse().map_err(|_| DecodeError::Field("creator")))
+        .transpose()
+}
+
 fn name_from(name: &str) -> Result<GroupId, DecodeError> {
     name.parse().map_err(|_| DecodeError::Field("queue name"))
 }
@@ -249,6 +256,7 @@ mod tests {
                 notes: notes.clone(),
                 moves: vec![task.clone()],
                 owner: Some(owner("::1")),
+                creator: "bob".parse().ok(),
             },
         };
         assert_eq!(image_from(image_to(&queue)).unwrap(), queue);

@@ -15,8 +15,9 @@ use crate::ids::{Place, RequestId, SessionId, Span};
 use crate::partition::{Job, Partition};
 use crate::queue::Queue;
 use crate::record::{Bounds, Change, Disposition, FinishedEntry, Record, State};
-use crate::report::Totals;
+use crate::report::{Hindrance, Totals};
 use crate::schedule::Circumstances;
+use crate::shares::Shares;
 use crate::waiters::Waiter;
 
 /// The records and effects that result from a command. The records go into one batch.
@@ -82,9 +83,22 @@ pub(crate) struct Context<'a> {
     pub(crate) queue: &'a Queue,
     pub(crate) security: &'a SecurityImage,
     pub(crate) epoch: LeaderEpoch,
+    pub(crate) shares: &'a Shares,
     pub(crate) at: Circumstances,
     /// A number that no job has had.
     pub(crate) next_job: u64,
+}
+
+impl Context<'_> {
+    /// Returns what holds up a partition of the queue.
+    pub(super) fn hindrance(&self, partition: &Partition, settings: &QueueSettings) -> Option<Hindrance> {
+        match partition.hindrance(settings, self.at.max_entries)? {
+            Hindrance::ListFull(counts) if partition.list.entries().len() < self.at.limits.list_entries => {
+                Some(Hindrance::Crowded(counts, self.shares.largest(self.id)?.into()))
+            }
+            other => Some(other),
+        }
+    }
 }
 
 /// Builds the decision for one queue.

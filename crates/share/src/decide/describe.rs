@@ -26,7 +26,7 @@ pub(super) fn queue(context: &Context<'_>, settings: &QueueSettings) -> QueueRep
         start: partition.bounds.map_or(Offset::ZERO, |bounds| bounds.start),
         counts: partition.list.index().counts,
         entries: partition.list.entries().len() as u32,
-        hindrance: partition.hindrance(settings, context.at.max_entries),
+        hindrance: context.hindrance(partition, settings),
         density: partition.density(),
         is_filter_pending: partition
             .filters

@@ -103,7 +103,7 @@ impl Builder<'_> {
         let hindrance = partitions
             .filter(|(id, _)| wanted(acquire, **id).is_some())
             .find_map(|(id, partition)| {
-                let hindrance = partition.hindrance(settings, self.context.at.max_entries)?;
+                let hindrance = self.context.hindrance(partition, settings)?;
                 (!matches!(hindrance, Hindrance::DeadLettersStuck(_))).then_some((*id, hindrance))
             });
         Reply::Handout(Handout {

@@ -7,6 +7,7 @@ mod lifecycle;
 mod random;
 mod ranking;
 mod rig;
+mod shares;
 mod users;
 
 use crate::command::Outcome;

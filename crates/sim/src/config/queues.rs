@@ -246,7 +246,7 @@ fn draw_limits(random: &mut Random) -> Limits {
     Limits {
         lookahead_records: random.between(8, 60),
         list_entries,
-        coordinator_entries: 2 * list_entries,
+        coordinator_entries: 4 * list_entries,
         crowded_list_entries: list_entries / 2,
         waiters: random.between(3, 8) as usize,
         ..usual

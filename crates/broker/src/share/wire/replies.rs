@@ -96,12 +96,17 @@ fn handout_from(handout: peer::ShareHandout) -> Option<Handout> {
 
 /// Returns `None` for a hindrance that no coordinator reports.
 fn hindrance_to(hindrance: Hindrance) -> Option<peer::ShareHindrance> {
+    let mut largest_holder = None;
     let kind = match hindrance {
         Hindrance::TopicDeleted => Kind::TopicDeleted(true),
         Hindrance::NoLeader => Kind::NoLeader(true),
         Hindrance::Unreadable(why) => Kind::Unreadable(why.to_string()),
         Hindrance::LockLimit(limit) => Kind::LockLimit(limit),
         Hindrance::ListFull(counts) => Kind::ListFull(counts_to(counts)),
+        Hindrance::Crowded(counts, largest) => {
+            largest_holder = Some(largest.to_string());
+            Kind::ListFull(counts_to(counts))
+        }
         Hindrance::DeadLettersStuck(why) => Kind::DeadLettersStuck(why.to_string()),
         Hindrance::TopicLost
         | Hindrance::SilentLeader(_)
@@ -112,7 +117,10 @@ fn hindrance_to(hindrance: Hindrance) -> Option<peer::ShareHindrance> {
         | Hindrance::NoOwner(_)
         | Hindrance::InPartition(..) => return None,
     };
-    Some(peer::ShareHindrance { kind: Some(kind) })
+    Some(peer::ShareHindrance {
+        largest_holder,
+        kind: Some(kind),
+    })
 }
 
 fn hindrance_from(hindrance: peer::ShareHindrance) -> Option<Hindrance> {
@@ -121,7 +129,10 @@ fn hindrance_from(hindrance: peer::ShareHindrance) -> Option<Hindrance> {
         Kind::NoLeader(_) => Hindrance::NoLeader,
         Kind::Unreadable(why) => Hindrance::Unreadable(why.into()),
         Kind::LockLimit(limit) => Hindrance::LockLimit(limit),
-        Kind::ListFull(counts) => Hindrance::ListFull(counts_from(counts)),
+        Kind::ListFull(counts) => match hindrance.largest_holder {
+            Some(largest) => Hindrance::Crowded(counts_from(counts), largest.into()),
+            None => Hindrance::ListFull(counts_from(counts)),
+        },
         Kind::DeadLettersStuck(why) => Hindrance::DeadLettersStuck(why.into()),
     })
 }

@@ -344,7 +344,10 @@ impl Dispatcher {
     }
 
     fn read(&mut self, handout: Handout, context: &mut Context) -> Option<Notice> {
-        let is_full = matches!(handout.hindrance, Some((_, Hindrance::ListFull(_))));
+        let is_full = matches!(
+            handout.hindrance,
+            Some((_, Hindrance::ListFull(_) | Hindrance::Crowded(..)))
+        );
         context.history.stats.full_lists += u64::from(is_full);
         let fetch = self.fetch.as_mut()?;
         for (partition, spans) in dispatch::reads(&handout) {
