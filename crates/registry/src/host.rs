@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{ClusterImage, MetadataIndex, Outcome};
 use tidelog_fair::Party;
-use tidelog_types::{AclOperation, Refusal, Subject};
+use tidelog_types::{AclOperation, Refusal, Subject, UserName};
 
 /// One broker's access to the cluster's metadata.
 pub trait Host: Send + Sync + 'static {
@@ -51,6 +51,11 @@ pub trait Rights: Send + Sync {
 
     /// Refuses a caller that lacks a right, and records that.
     fn require(&self, need: Need<'_>) -> Result<(), Refusal>;
+
+    /// Returns the user to whose share the caller's new schemas and subjects count.
+    fn user(&self) -> Option<UserName> {
+        None
+    }
 
     /// True if the caller may read a subject. It records nothing.
     fn may_read(&self, subject: &Subject) -> bool;

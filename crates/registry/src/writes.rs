@@ -140,6 +140,7 @@ impl Calls {
                 subject: subject.clone(),
                 content: Arc::clone(&content),
                 judged_at: copy.index,
+                user: self.rights.user(),
             };
             let (changes, outcome) = decide(
                 &copy,
@@ -192,6 +193,8 @@ impl Calls {
                 subject: subject.clone(),
                 content: Arc::clone(&content),
                 judged_at: image.index,
+                // An import restores the schemas of all users, so it may fill the registry.
+                user: None,
             };
             let result = self
                 .commit(
@@ -265,9 +268,11 @@ impl Calls {
                     .with_advice("use force to set it anyway"),
             );
         }
-        self.commit(SchemaEdit::Configure(edit.clone()), need)
-            .await
-            .map(drop)
+        let own = SettingsEdit {
+            user: self.rights.user(),
+            ..edit.clone()
+        };
+        self.commit(SchemaEdit::Configure(own), need).await.map(drop)
     }
 
     async fn register_by(
@@ -294,6 +299,7 @@ impl Calls {
             subject: subject.clone(),
             content: Arc::clone(&content),
             judged_at: cluster.index,
+            user: self.rights.user(),
         };
         let result = self.commit(SchemaEdit::Register(new), need).await?;
         Ok(Registration {

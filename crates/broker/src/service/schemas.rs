@@ -12,7 +12,7 @@ use tidelog_cluster::{ClusterImage, MetadataIndex, Outcome, proposal};
 use tidelog_fair::{Party, Resources};
 use tidelog_metadata::{Authorize, Metadata};
 use tidelog_registry::{Calls, Compiler, Host, Need, Registry, Rights};
-use tidelog_types::{ClusterId, Refusal, Subject};
+use tidelog_types::{ClusterId, Refusal, Subject, UserName};
 
 use super::access::Operation;
 use super::access::caller::Caller;
@@ -129,6 +129,10 @@ impl Rights for CallerRights {
                 None => caller.authorize_topic_name(operation, subject.as_str()),
             },
         }
+    }
+
+    fn user(&self) -> Option<UserName> {
+        self.0.user().cloned()
     }
 
     fn may_read(&self, subject: &Subject) -> bool {

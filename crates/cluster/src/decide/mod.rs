@@ -89,8 +89,8 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::ReportLogs(report) => Ok((census::decide(image, report), CommandOutput::BrokersChanged)),
         Command::SetRack { broker, rack } => brokers::set_rack(image, *broker, rack),
         Command::AlterSchemas(edit) => {
-            let mends_flaws = image.feature_level >= level::FIFTH;
-            let (changes, result) = schemas::decide(&image.schemas, index, edit, mends_flaws)?;
+            let has_fifth_level = image.feature_level >= level::FIFTH;
+            let (changes, result) = schemas::decide(&image.schemas, index, edit, has_fifth_level)?;
             Ok((
                 changes.into_iter().map(Change::Schemas).collect(),
                 CommandOutput::SchemasAltered(result),

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::schema::RECOVERY_ID_JUMP;
 use tidelog_types::{
-    ErrorCode, Refusal, SchemaGuid, SchemaId, SchemaMode, SchemaSettings, SchemaVersion, Subject,
+    ErrorCode, Refusal, SchemaGuid, SchemaId, SchemaMode, SchemaSettings, SchemaVersion, Subject, UserName,
 };
 
+use super::MAX_NUMBER;
 use super::content::SchemaContent;
 use super::edit::{SchemaEdit, SchemaResult, SettingsEdit, VersionToAdd};
 use super::image::{RegistryState, SchemaChange, SchemaImage, VersionEntry};
 use super::refusals::{forbidden, invalid, no_subject, no_version};
+use super::space::Space;
 use super::switches::Switches;
-use super::{MAX_NUMBER, MAX_REGISTRY_BYTES, MAX_SCHEMAS, MAX_VERSIONS};
 use crate::ids::{MetadataIndex, RECOVERY_JUMP};
 
 /// An imported id above this does not raise the next id, or it could leave none.
@@ -22,17 +23,24 @@ const MAX_COUNTED_ID: u32 = 2_000_000_000;
 
 type Decision = Result<(Vec<SchemaChange>, SchemaResult), Refusal>;
 
-/// With `mends_flaws`, an import replaces a schema that did not parse at an earlier import.
+/// From feature level 5 on, creators are stored, and an import replaces a schema that did not parse
+/// at an earlier import.
 pub(crate) fn decide(
     image: &SchemaImage,
     index: MetadataIndex,
     edit: &SchemaEdit,
-    mends_flaws: bool,
+    has_fifth_level: bool,
 ) -> Decision {
+    let user = match edit {
+        SchemaEdit::Register(new) | SchemaEdit::Import { new, .. } => new.user.as_ref(),
+        SchemaEdit::Configure(edit) => edit.user.as_ref(),
+        SchemaEdit::CatchUp | SchemaEdit::Delete { .. } => None,
+    };
     let registry = Registry {
+        user: user.filter(|_| has_fifth_level),
         image,
         index,
-        mends_flaws,
+        has_fifth_level,
     };
     match edit {
         SchemaEdit::CatchUp => Ok(Default::default()),
@@ -65,9 +73,10 @@ pub(crate) fn after_recovery(image: &SchemaImage) -> SchemaChange {
 }
 
 struct Registry<'a> {
+    user: Option<&'a UserName>,
     image: &'a SchemaImage,
     index: MetadataIndex,
-    mends_flaws: bool,
+    has_fifth_level: bool,
 }
 
 impl Registry<'_> {
@@ -95,8 +104,9 @@ impl Registry<'_> {
     fn import(&self, new: &VersionToAdd, version: Option<SchemaVersion>, entry: VersionEntry) -> Decision {
         let (VersionToAdd { subject, content, .. }, id) = (new, entry.id);
         let stored = self.image.schema(id);
-        let flawed = stored
-            .filter(|stored| self.mends_flaws && content.flaw.is_none() && stored.is_flawed_form_of(content));
+        let flawed = stored.filter(|stored| {
+            self.has_fifth_level && content.flaw.is_none() && stored.is_flawed_form_of(content)
+        });
         if flawed.is_none() && stored.is_some_and(|stored| !stored.equals(content)) {
             return Err(forbidden(format!("the id {id} belongs to another schema here"))
                 .with_advice("import before the first registration, or delete that schema permanently"));
@@ -115,21 +125,41 @@ impl Registry<'_> {
         self.check_judgement(new)?;
         let (mut changes, result) = self.add(new, version, entry)?;
         if let Some(flawed) = flawed {
-            self.check_bytes(content.size_bytes().saturating_sub(flawed.size_bytes()))?;
+            self.check_room(
+                Space::Bytes,
+                self.user,
+                content.size_bytes().saturating_sub(flawed.size_bytes()),
+            )?;
             let mended = SchemaContent {
                 guid: flawed.guid,
                 ..SchemaContent::clone(content)
             };
-            changes.push(SchemaChange::Schema(id, Some(Arc::new(mended))));
+            changes.push(SchemaChange::Schema(
+                id,
+                Some(Arc::new(mended)),
+                self.user.cloned(),
+            ));
         }
         Ok((changes, result))
     }
 
-    fn check_bytes(&self, more_bytes: usize) -> Result<(), Refusal> {
-        check_room(
-            self.image.size_bytes() + more_bytes <= MAX_REGISTRY_BYTES,
-            "64 MiB of schemas",
-        )
+    fn check_room(&self, space: Space, user: Option<&UserName>, more: usize) -> Result<(), Refusal> {
+        let (holdings, capacity, unit) = (self.image.holdings(space), space.capacity(), space.unit());
+        if more <= holdings.room(capacity, user) {
+            return Ok(());
+        }
+        let text = match user {
+            Some(user) => holdings.shortage(user, &format!("the registry's {capacity} {unit}")),
+            None => format!("the registry is full, because it holds at most {capacity} {unit}"),
+        };
+        Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice("delete unused versions permanently"))
+    }
+
+    /// Returns the user for which a subject counts, or will count once it is created.
+    fn creator(&self, subject: &Subject) -> Option<&UserName> {
+        self.image
+            .subject(subject)
+            .map_or(self.user, |own| own.creator.as_ref())
     }
 
     fn add(&self, new: &VersionToAdd, version: SchemaVersion, entry: VersionEntry) -> Decision {
@@ -143,14 +173,15 @@ impl Registry<'_> {
             )));
         }
         image.resolve(new.content.format, &new.content.references)?;
-        check_room(image.version_count() < MAX_VERSIONS, "100,000 versions")?;
+        self.check_room(Space::Versions, self.creator(&new.subject), 1)?;
         let mut changes = vec![self.touch(&new.subject)?];
         if image.schema(id).is_none() {
-            check_room(image.schemas().len() < MAX_SCHEMAS, "20,000 schemas")?;
-            self.check_bytes(new.content.size_bytes())?;
+            self.check_room(Space::Schemas, self.user, 1)?;
+            self.check_room(Space::Bytes, self.user, new.content.size_bytes())?;
             changes.push(SchemaChange::Schema(
                 id,
                 Some(self.with_own_guid(&new.content, id)),
+                self.user.cloned(),
             ));
             let counts = id.0 <= MAX_COUNTED_ID || id == self.next_id();
             let last_id = image.state.last_id.max(if counts { id.0 } else { 0 });
@@ -239,15 +270,14 @@ impl Registry<'_> {
 
     /// Returns the change that raises a subject's revision, and creates it if necessary.
     fn touch(&self, subject: &Subject) -> Result<SchemaChange, Refusal> {
-        let own = self.image.subject(subject);
-        check_room(
-            own.is_some() || self.image.subject_count() < MAX_VERSIONS,
-            "100,000 subjects",
-        )?;
+        if self.image.subject(subject).is_none() {
+            self.check_room(Space::Subjects, self.user, 1)?;
+        }
         let (settings, switches) = self.image.own_settings(Some(subject));
         Ok(SchemaChange::Subject(
             subject.clone(),
             Some((settings, switches, self.index)),
+            self.creator(subject).cloned(),
         ))
     }
 
@@ -292,9 +322,10 @@ impl Registry<'_> {
             let unused = ids
                 .into_iter()
                 .filter(|id| self.image.uses(*id).all(|(name, version, _)| goes(name, version)));
-            changes.extend(unused.map(|id| SchemaChange::Schema(id, None)));
+            changes.extend(unused.map(|id| SchemaChange::Schema(id, None, None)));
             changes.extend(
-                (chosen.len() == own.versions.len()).then(|| SchemaChange::Subject(subject.clone(), None)),
+                (chosen.len() == own.versions.len())
+                    .then(|| SchemaChange::Subject(subject.clone(), None, None)),
             );
         }
         let versions = chosen.into_keys().collect();
@@ -360,6 +391,7 @@ impl Registry<'_> {
                 SchemaChange::Subject(
                     subject.clone(),
                     exists.then_some((settings, switches, self.index)),
+                    self.creator(subject).cloned(),
                 )
             }
         };
@@ -372,12 +404,4 @@ fn added(id: SchemaId, version: SchemaVersion) -> SchemaResult {
         id: Some(id),
         versions: vec![version],
     }
-}
-
-fn check_room(has_room: bool, limit: &str) -> Result<(), Refusal> {
-    if has_room {
-        return Ok(());
-    }
-    let text = format!("the registry is full, because it holds at most {limit}");
-    Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice("delete unused versions permanently"))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_types::{SchemaId, SchemaSettings, SchemaVersion, Subject};
+use tidelog_types::{SchemaId, SchemaSettings, SchemaVersion, Subject, UserName};
 
 use super::content::SchemaContent;
 use super::switches::Switches;
@@ -40,6 +40,8 @@ pub struct VersionToAdd {
     pub content: Arc<SchemaContent>,
     /// The index of the metadata by which the proposer parsed and judged the schema.
     pub judged_at: MetadataIndex,
+    /// The user to whose share a new schema or subject counts.
+    pub user: Option<UserName>,
 }
 
 /// A change of the settings of a subject, or of the whole registry.
@@ -53,6 +55,8 @@ pub struct SettingsEdit {
     pub resets_mode: bool,
     pub set: SchemaSettings,
     pub switches: Switches,
+    /// The user to whose share a new subject counts.
+    pub user: Option<UserName>,
 }
 
 /// The result of an accepted [`SchemaEdit`].

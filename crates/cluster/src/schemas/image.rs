@@ -4,20 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
+use tidelog_types::fair::Holdings;
 use tidelog_types::schema::{MAX_REFERENCED_BYTES, MAX_REFERENCES};
 use tidelog_types::{
     Printable, Refusal, SchemaFormat, SchemaGuid, SchemaId, SchemaReference, SchemaSettings, SchemaVersion,
-    Subject,
+    Subject, UserName,
 };
 
 use super::content::SchemaContent;
 use super::refusals::invalid;
+use super::space::Space;
 use super::switches::Switches;
 use crate::ids::MetadataIndex;
 use crate::maps::{OrdMap, OrdSet, Relation};
 
 /// A reference, and the schema that it means.
 type Referent<'a> = (&'a SchemaReference, SchemaId, &'a Arc<SchemaContent>);
+/// A creator, and the space that its schema or subject takes.
+type Account = (Option<UserName>, [(Space, usize); 2]);
 
 /// All schemas and subjects. A schema is kept as long as a version has it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -31,8 +35,9 @@ pub struct SchemaImage {
     uses: OrdMap<SchemaId, OrdSet<(Subject, SchemaVersion)>>,
     /// The schemas that refer to each subject.
     referrers: Relation<Subject, SchemaId>,
-    version_count: usize,
-    size_bytes: usize,
+    creators: OrdMap<SchemaId, UserName>,
+    /// The holders of each [`Space`].
+    holdings: [Holdings; 4],
 }
 
 /// The facts about the registry as a whole.
@@ -49,6 +54,7 @@ pub struct RegistryState {
 /// A subject. It exists while it has versions or settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SubjectImage {
+    pub creator: Option<UserName>,
     pub versions: BTreeMap<SchemaVersion, VersionEntry>,
     pub settings: SchemaSettings,
     pub switches: Switches,
@@ -62,13 +68,17 @@ pub struct VersionEntry {
     pub is_deleted: bool,
 }
 
-/// A change of the registry. `None` removes.
+/// A change of the registry. `None` removes, except as the creator of a schema or subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SchemaChange {
     State(RegistryState),
-    Schema(SchemaId, Option<Arc<SchemaContent>>),
+    Schema(SchemaId, Option<Arc<SchemaContent>>, Option<UserName>),
     /// A subject's settings and revision. A subject is removed only after its versions.
-    Subject(Subject, Option<(SchemaSettings, Switches, MetadataIndex)>),
+    Subject(
+        Subject,
+        Option<(SchemaSettings, Switches, MetadataIndex)>,
+        Option<UserName>,
+    ),
     Version(Subject, SchemaVersion, Option<VersionEntry>),
 }
 
@@ -76,7 +86,7 @@ impl SchemaChange {
     pub const fn is_removal(&self) -> bool {
         matches!(
             self,
-            Self::Schema(_, None) | Self::Subject(_, None) | Self::Version(_, _, None)
+            Self::Schema(_, None, _) | Self::Subject(_, None, _) | Self::Version(_, _, None)
         )
     }
 }
@@ -130,10 +140,6 @@ impl SchemaImage {
             .subjects
             .range::<_, Subject>((first.map_or(Unbounded, Included), Unbounded));
         found.map(|(name, subject)| (name, &**subject))
-    }
-
-    pub(super) fn subject_count(&self) -> usize {
-        self.subjects.len()
     }
 
     pub fn entry(&self, subject: &Subject, version: SchemaVersion) -> Option<VersionEntry> {
@@ -267,25 +273,62 @@ impl SchemaImage {
     }
 
     pub const fn version_count(&self) -> usize {
-        self.version_count
+        self.holdings(Space::Versions).total()
     }
 
     pub const fn size_bytes(&self) -> usize {
-        self.size_bytes
+        self.holdings(Space::Bytes).total()
+    }
+
+    pub const fn holdings(&self, space: Space) -> &Holdings {
+        &self.holdings[space as usize]
+    }
+
+    /// Returns the creator and the amounts of the schema or subject that a change concerns.
+    fn account(&self, change: &SchemaChange) -> Option<Account> {
+        match change {
+            SchemaChange::State(_) => None,
+            SchemaChange::Schema(id, ..) => {
+                let amounts = [
+                    (Space::Schemas, 1),
+                    (Space::Bytes, self.schema(*id)?.size_bytes()),
+                ];
+                Some((self.creators.get(id).cloned(), amounts))
+            }
+            SchemaChange::Subject(name, ..) | SchemaChange::Version(name, ..) => {
+                let subject = self.subject(name)?;
+                let amounts = [(Space::Subjects, 1), (Space::Versions, subject.versions.len())];
+                Some((subject.creator.clone(), amounts))
+            }
+        }
     }
 
     /// Applies a change. Any order is accepted, because stored changes are sorted by their keys.
     pub(crate) fn replay(&mut self, change: &SchemaChange) {
+        if let Some((creator, amounts)) = self.account(change) {
+            for (space, amount) in amounts {
+                self.holdings[space as usize].change(creator.as_ref(), amount, 0);
+            }
+        }
+        self.store(change);
+        if let Some((creator, amounts)) = self.account(change) {
+            for (space, amount) in amounts {
+                self.holdings[space as usize].change(creator.as_ref(), 0, amount);
+            }
+        }
+    }
+
+    fn store(&mut self, change: &SchemaChange) {
         match change {
             SchemaChange::State(state) => self.state = *state,
-            SchemaChange::Schema(id, content) => {
+            SchemaChange::Schema(id, content, creator) => {
                 if let Some(old) = self.schemas.remove(id) {
                     self.by_guid.remove(&(old.guid, *id));
                     self.by_digest.remove(&(old.digest, *id));
                     for reference in &old.references {
                         self.referrers.set(reference.subject.clone(), *id, false);
                     }
-                    self.size_bytes -= old.size_bytes();
+                    self.creators.remove(id);
                 }
                 if let Some(content) = content {
                     self.by_guid.insert((content.guid, *id));
@@ -293,15 +336,18 @@ impl SchemaImage {
                     for reference in &content.references {
                         self.referrers.set(reference.subject.clone(), *id, true);
                     }
-                    self.size_bytes += content.size_bytes();
+                    if let Some(creator) = creator {
+                        self.creators.insert(*id, creator.clone());
+                    }
                     self.schemas.insert(*id, Arc::clone(content));
                 }
             }
-            SchemaChange::Subject(name, Some((settings, switches, revision))) => {
+            SchemaChange::Subject(name, Some((settings, switches, revision)), creator) => {
                 let subject = Arc::make_mut(self.subjects.entry(name.clone()).or_default());
                 (subject.settings, subject.switches, subject.revision) = (*settings, *switches, *revision);
+                subject.creator.clone_from(creator);
             }
-            SchemaChange::Subject(name, None) => drop(self.subjects.remove(name)),
+            SchemaChange::Subject(name, None, _) => drop(self.subjects.remove(name)),
             SchemaChange::Version(name, version, entry) => self.replay_version(name, *version, *entry),
         }
     }
@@ -309,7 +355,6 @@ impl SchemaImage {
     fn replay_version(&mut self, name: &Subject, version: SchemaVersion, entry: Option<VersionEntry>) {
         let versions = &mut Arc::make_mut(self.subjects.entry(name.clone()).or_default()).versions;
         if let Some(old) = versions.remove(&version) {
-            self.version_count -= 1;
             let uses = self.uses.entry(old.id).or_default();
             uses.remove(&(name.clone(), version));
             if uses.is_empty() {
@@ -317,7 +362,6 @@ impl SchemaImage {
             }
         }
         if let Some(entry) = entry {
-            self.version_count += 1;
             versions.insert(version, entry);
             self.uses
                 .entry(entry.id)
@@ -329,10 +373,9 @@ impl SchemaImage {
     /// Returns the changes that build this image from an empty one.
     pub(crate) fn to_changes(&self) -> impl Iterator<Item = SchemaChange> {
         let state = (self.state != RegistryState::default()).then_some(SchemaChange::State(self.state));
-        let schemas = self
-            .schemas
-            .iter()
-            .map(|(id, content)| SchemaChange::Schema(*id, Some(Arc::clone(content))));
+        let schemas = self.schemas.iter().map(|(id, content)| {
+            SchemaChange::Schema(*id, Some(Arc::clone(content)), self.creators.get(id).cloned())
+        });
         let subjects = self.subjects.iter().flat_map(|(name, subject)| {
             let versions = subject
                 .iter(true)
@@ -340,6 +383,7 @@ impl SchemaImage {
             std::iter::once(SchemaChange::Subject(
                 name.clone(),
                 Some((subject.settings, subject.switches, subject.revision)),
+                subject.creator.clone(),
             ))
             .chain(versions)
         });

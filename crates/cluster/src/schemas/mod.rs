@@ -7,6 +7,7 @@
 //! - `content`: one schema
 //! - `image`: the state, its changes and its lookups
 //! - `switches`: the settings that only Confluent's API has
+//! - `space`: the limits
 //! - `edit`: the command
 //! - `decide`: its rules
 //! - [`refusals`]: the errors that lookups and commands share
@@ -16,6 +17,7 @@ mod decide;
 mod edit;
 mod image;
 pub mod refusals;
+mod space;
 mod switches;
 #[cfg(test)]
 mod tests;
@@ -24,6 +26,7 @@ pub use content::SchemaContent;
 pub(crate) use decide::{after_recovery, decide};
 pub use edit::{SchemaEdit, SchemaResult, SettingsEdit, VersionToAdd};
 pub use image::{RegistryState, SchemaChange, SchemaImage, SubjectImage, VersionEntry};
+pub use space::Space;
 pub use switches::Switches;
 
 /// Maximum size of all schemas, in bytes. Every broker keeps them in memory.

@@ -60,6 +60,7 @@ impl Registry {
             subject: subject.parse().unwrap(),
             content: Arc::new(content),
             judged_at: self.0.index,
+            user: None,
         }
     }
 
@@ -332,5 +333,33 @@ fn level_5_mends_flaws_and_takes_switches() {
         let mut edit = SettingsEdit::default();
         edit.switches.normalize = Some(true);
         assert_eq!(registry.apply(SchemaEdit::Configure(edit)).is_ok(), is_served);
+    }
+}
+
+#[test]
+fn user_leaves_space_to_others_from_level_5() {
+    for (level, second) in [(4, None), (5, Some(ErrorCode::PolicyViolation))] {
+        let mut registry = Registry::new();
+        registry.0.feature_level = FeatureLevel(level);
+        let mut register = |user: &str, mark, mib: usize| {
+            let large = SchemaContent {
+                text: " ".repeat(mib << 20),
+                ..content(mark, &[])
+            };
+            let new = VersionToAdd {
+                user: user.parse().ok(),
+                ..registry.judged(user, large)
+            };
+            registry.apply(SchemaEdit::Register(new)).err()
+        };
+        assert_eq!(register("ada", 1, 44), None);
+        assert_eq!(register("ada", 2, 1), second);
+        assert_eq!(register("bob", 3, 1), None);
+        for permanent in [false, true] {
+            registry.delete("ada", None, permanent).unwrap();
+        }
+        for space in [Space::Schemas, Space::Subjects, Space::Versions] {
+            assert_eq!(registry.0.schemas.holdings(space).total(), 1);
+        }
     }
 }

@@ -13,6 +13,7 @@ use tidelog_proto::storage::v1::alter_schemas_command::{self as command, Edit};
 use tidelog_proto::storage::v1::registry_record::{self as record, Record};
 use tidelog_types::{SchemaId, SchemaReference, SchemaSettings, SchemaVersion, Subject};
 
+use super::queue::creator_from;
 use super::{DecodeError, uuid};
 
 /// Returns `None` for a removal, which has no record.
@@ -23,16 +24,18 @@ pub(super) fn change_to(change: &SchemaChange) -> Option<pb::RegistryRecord> {
             revision: state.revision.0,
             last_id: state.last_id,
         }),
-        SchemaChange::Schema(id, content) => Record::Schema(record::Schema {
+        SchemaChange::Schema(id, content, creator) => Record::Schema(record::Schema {
+            creator: creator.as_ref().map(ToString::to_string),
             id: id.0,
             content: Some(content_to(content.as_ref()?)),
         }),
-        SchemaChange::Subject(name, subject) => {
+        SchemaChange::Subject(name, subject, creator) => {
             let (settings, switches, revision) = (*subject)?;
             Record::Subject(record::Subject {
                 name: name.to_string(),
                 settings: Some(settings_to(settings, switches)),
                 revision: revision.0,
+                creator: creator.as_ref().map(ToString::to_string),
             })
         }
         SchemaChange::Version(subject, version, entry) => Record::Version(record::Version {
@@ -54,9 +57,11 @@ pub(super) fn change_from(message: pb::RegistryRecord) -> Result<SchemaChange, D
                 revision: MetadataIndex(state.revision),
                 last_id: state.last_id,
             }),
-            Record::Schema(schema) => {
-                SchemaChange::Schema(SchemaId(schema.id), Some(content_from(schema.content)?))
-            }
+            Record::Schema(schema) => SchemaChange::Schema(
+                SchemaId(schema.id),
+                Some(content_from(schema.content)?),
+                creator_from(schema.creator)?,
+            ),
             Record::Subject(own) => SchemaChange::Subject(
                 subject(&own.name)?,
                 Some((
@@ -64,6 +69,7 @@ pub(super) fn change_from(message: pb::RegistryRecord) -> Result<SchemaChange, D
                     switches_from(own.settings.as_ref()),
                     MetadataIndex(own.revision),
                 )),
+                creator_from(own.creator)?,
             ),
             Record::Version(own) => {
                 let entry = VersionEntry {
@@ -81,6 +87,7 @@ pub(super) fn command_to(edit: &SchemaEdit) -> pb::AlterSchemasCommand {
         subject: new.subject.to_string(),
         content: Some(content_to(&new.content)),
         judged_at: new.judged_at.0,
+        user: new.user.as_ref().map(ToString::to_string),
     };
     let edit = match edit {
         SchemaEdit::CatchUp => None,
@@ -110,6 +117,7 @@ pub(super) fn command_to(edit: &SchemaEdit) -> pb::AlterSchemasCommand {
             resets_compatibility: edit.resets_compatibility,
             resets_mode: edit.resets_mode,
             set: Some(settings_to(edit.set, edit.switches)),
+            user: edit.user.as_ref().map(ToString::to_string),
         })),
     };
     pb::AlterSchemasCommand { edit }
@@ -121,6 +129,7 @@ pub(super) fn command_from(message: pb::AlterSchemasCommand) -> Result<SchemaEdi
             subject: subject(&add.subject)?,
             content: content_from(add.content)?,
             judged_at: MetadataIndex(add.judged_at),
+            user: creator_from(add.user)?,
         })
     };
     Ok(match message.edit {
@@ -143,6 +152,7 @@ pub(super) fn command_from(message: pb::AlterSchemasCommand) -> Result<SchemaEdi
             resets_mode: edit.resets_mode,
             set: settings_from(edit.set.as_ref())?,
             switches: switches_from(edit.set.as_ref()),
+            user: creator_from(edit.user)?,
         }),
     })
 }
@@ -264,7 +274,11 @@ mod tests {
         };
         let stored = pb::RegistrySettings::decode(&[0x20, 0, 0x28, 1][..]).unwrap();
         assert_eq!(settings_to(SchemaSettings::default(), switches), stored);
-        let change = SchemaChange::Subject(subject(), Some((SETTINGS, switches, MetadataIndex(9))));
+        let change = SchemaChange::Subject(
+            subject(),
+            Some((SETTINGS, switches, MetadataIndex(9))),
+            "ada".parse().ok(),
+        );
         assert_eq!(change_from(change_to(&change).unwrap()).unwrap(), change);
     }
 
@@ -274,6 +288,7 @@ mod tests {
             subject: subject(),
             content: content(),
             judged_at: MetadataIndex(6),
+            user: None,
         };
         let (id, version, revision) = (SchemaId(7), SchemaVersion(8), MetadataIndex(9));
         let edits = [
@@ -295,6 +310,7 @@ mod tests {
                 resets_compatibility: true,
                 resets_mode: false,
                 set: SETTINGS,
+                user: None,
                 switches: Switches::default(),
             }),
         ];
@@ -305,8 +321,8 @@ mod tests {
                 revision,
                 last_id: 10,
             }),
-            SchemaChange::Schema(id, Some(content())),
-            SchemaChange::Subject(subject(), Some((SETTINGS, Switches::default(), revision))),
+            SchemaChange::Schema(id, Some(content()), None),
+            SchemaChange::Subject(subject(), Some((SETTINGS, Switches::default(), revision)), None),
             SchemaChange::Version(subject(), version, Some(VersionEntry { id, is_deleted: true })),
         ];
         let mut lines = include_str!("../../fixtures/schemas-v1.hex")

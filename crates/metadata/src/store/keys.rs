@@ -152,8 +152,8 @@ impl StateKey {
     pub(super) fn in_registry(change: &SchemaChange) -> Self {
         match change {
             SchemaChange::State(_) => Self::Registry,
-            SchemaChange::Schema(id, _) => Self::Schema(*id),
-            SchemaChange::Subject(name, _) => Self::Subject(name.clone()),
+            SchemaChange::Schema(id, ..) => Self::Schema(*id),
+            SchemaChange::Subject(name, ..) => Self::Subject(name.clone()),
             SchemaChange::Version(name, version, _) => Self::Version(name.clone(), *version),
         }
     }
