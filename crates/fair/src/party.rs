@@ -14,7 +14,7 @@ pub enum Party {
     Connection(SocketAddr),
     /// A queue, for the work that goes on without a caller.
     Queue(GroupId),
-    /// All queues of a topic, at its leaders, which know neither queues nor their callers.
+    /// A topic at its leaders: its message ids, and all its queues, whose callers are not known.
     Topic(TopicName),
     /// The cluster's own work.
     Brokers,

@@ -27,7 +27,8 @@ use tidelog_broker::service::transactions::TransactionService;
 use tidelog_broker::share::{self, ShareService};
 use tidelog_broker::transaction::{self, TransactionPeerService};
 use tidelog_broker_grpc::Peers;
-use tidelog_fair::Resources;
+use tidelog_cluster::schemas::Space;
+use tidelog_fair::{Limit, Reading, Resources};
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
 use tidelog_tls::BrokerCerts;
@@ -70,6 +71,7 @@ impl Components<'_> {
         let host = Host {
             metadata,
             replicas,
+            resources: self.resources,
             tasks: self.tasks,
             stop: self.stop,
         };
@@ -121,6 +123,7 @@ impl Components<'_> {
             defaults: config.topic_defaults,
             clock: clock.clone(),
         };
+        self.report_stored_counts();
         let is_caught_up = self.watch_catching_up();
         let images = metadata.clone();
         let topics = TopicService::new(
@@ -174,6 +177,33 @@ impl Components<'_> {
             stop: self.stop.clone(),
         };
         (services, shares, markers)
+    }
+
+    /// Adds the stored counts that no coordinator keeps to the metrics of shared limits.
+    fn report_stored_counts(&self) {
+        let replicas = Arc::downgrade(self.replicas);
+        self.resources
+            .report(move || Some(replicas.upgrade()?.id_shares()));
+        for (name, space) in [
+            ("schema_bytes", Space::Bytes),
+            ("schemas", Space::Schemas),
+            ("schema_subjects", Space::Subjects),
+            ("schema_versions", Space::Versions),
+        ] {
+            let limit = Limit {
+                name,
+                unit: space.unit(),
+                capacity: space.capacity(),
+            };
+            let images = self.metadata.subscribe();
+            self.resources.report(move || {
+                Some(Reading::of_users(
+                    limit,
+                    images.borrow().schemas.holdings(space),
+                    0,
+                ))
+            });
+        }
     }
 
     fn watch_catching_up(&self) -> watch::Receiver<bool> {

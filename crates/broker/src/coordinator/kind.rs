@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_coordinator::Machine;
+use tidelog_fair::Reading;
 use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, TopicName};
 use tokio::sync::mpsc;
 
@@ -53,6 +54,9 @@ pub trait Kind: Send + Sync + 'static {
     /// Returns the number of entities, such as groups, in a loaded state machine. The broker logs
     /// this number when the coordinator starts serving.
     fn coordinated_count(machine: &Self::Machine) -> usize;
+
+    /// Reads the limits that a machine divides, always the same ones in the same order.
+    fn readings(machine: &Self::Machine) -> Vec<Reading>;
 
     /// Encodes a record as key and value.
     fn encode(record: &<Self::Machine as Machine>::Record) -> (Bytes, Option<Bytes>);

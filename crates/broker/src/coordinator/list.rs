@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::kind::Kind;
+use super::readings;
 use super::replica_log::ReplicaLog;
 use super::runtime::Runtime;
 use crate::partition::{ReplicaManager, RoleChange};
@@ -27,6 +29,7 @@ pub struct Coordinators {
 pub struct Host<'a> {
     pub metadata: &'a Metadata,
     pub replicas: &'a Arc<ReplicaManager>,
+    pub resources: &'a Resources,
     pub tasks: &'a TaskTracker,
     /// Ends the coordinators.
     pub stop: &'a CancellationToken,
@@ -50,6 +53,9 @@ impl Coordinators {
         };
         entry.follow_image(&host.metadata.image());
         self.kinds.write().push(Box::new(entry));
+        let reports = readings::report(runtime.clone(), host.resources.clone());
+        host.tasks
+            .spawn(host.stop.clone().run_until_cancelled_owned(reports));
         // The replicas own this list, and a kind may own the replicas. Emptying it lets both go.
         let (kinds, stop) = (Arc::clone(&self.kinds), host.stop.clone());
         host.tasks.spawn(async move {

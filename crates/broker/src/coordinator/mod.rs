@@ -20,6 +20,7 @@
 //! - `leader`: finds the broker that coordinates a partition
 //! - `router`, `retry`: take a call to that broker, and repeat it
 //! - `actors`, `partition_sets`: parts of the stored records
+//! - `readings`: metrics of the limits that users divide
 //! - `shard`, `load`: the shard task
 //! - `log`: a shard's interface to the replicated log
 //! - `replica_log`: the implementation of that interface on this broker's replicas
@@ -33,6 +34,7 @@ mod log;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_log;
 pub(crate) mod partition_sets;
+mod readings;
 mod replica_log;
 mod reply;
 mod retry;

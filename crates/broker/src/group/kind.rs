@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
-use tidelog_group::{Command, Coordinator, GroupConfig, Record, Topics};
+use tidelog_fair::{Limit, Reading};
+use tidelog_group::{Command, Coordinator, GroupConfig, Record, SharedLimit, Topics};
 use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 
@@ -54,6 +55,24 @@ impl Kind for GroupKind {
 
     fn coordinated_count(coordinator: &Coordinator) -> usize {
         coordinator.committed().group_count()
+    }
+
+    fn readings(coordinator: &Coordinator) -> Vec<Reading> {
+        let read = |(name, shared): (&'static str, SharedLimit)| {
+            let limit = Limit {
+                name,
+                unit: shared.unit(),
+                capacity: shared.capacity(),
+            };
+            let (creators, shortages) = coordinator.shares(shared);
+            Reading::of_users(limit, creators, shortages)
+        };
+        [
+            ("groups", SharedLimit::Groups),
+            ("group_bytes", SharedLimit::Bytes),
+        ]
+        .map(read)
+        .into()
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {

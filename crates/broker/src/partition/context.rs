@@ -153,7 +153,7 @@ pub struct Limits {
     pub unwritten_fetched_bytes: usize,
     /// Limit on bytes read for consumers but not yet handed to the transport.
     pub fetch_response_bytes: u32,
-    /// Limit on the message ids that leaders remember. Records with further ids are refused.
+    /// Limit on the message ids that leaders remember. Topics divide it.
     pub message_ids: usize,
     /// Maximum number of concurrent disk reads.
     pub concurrent_disk_reads: usize,
@@ -169,7 +169,8 @@ impl Default for Limits {
             unwritten_produce_bytes: 6 * 1024 * 1024,
             unwritten_fetched_bytes: 4 * 1024 * 1024,
             fetch_response_bytes: 288 * 1024 * 1024,
-            message_ids: 1_000_000,
+            // One topic alone gets a million.
+            message_ids: 1_428_571,
             concurrent_disk_reads: 6,
             checkpoint_interval: Duration::from_secs(5),
             tick_interval: Duration::from_millis(500),

@@ -63,7 +63,9 @@ impl Partition {
                 (replica.leader().1, read, replica.log().written_end())
             };
             let limit = context.limits.message_ids * TAKEOVER_FACTOR;
-            context.ids.check(1, limit, context.local)?;
+            context
+                .ids
+                .check((self.id().topic_id, self.topic.get()), 1, limit)?;
             if written_end < read.range.until {
                 sleep(WRITE_CHECK).await;
                 continue;
@@ -76,7 +78,9 @@ impl Partition {
             let mut state = self.state.lock();
             let replica = state.replica_mut();
             replica.ids_read(epoch, (read, &result), now_ms, context.now());
-            context.ids.set(self.id(), replica.remembered_ids());
+            context
+                .ids
+                .set(self.id(), self.topic.get(), replica.remembered_ids());
         }
         Err(self.still_recalling())
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_fair::Party;
+use tidelog_fair::{Party, Reading};
 use tidelog_record::{Batch, BatchBuilder, DEFAULT_OPENED_BYTES, HeaderRef, NewRecord, Records};
 use tidelog_replica::Conditions;
 use tidelog_replica::IfForgotten;
@@ -75,6 +75,11 @@ impl ReplicaManager {
         self.context.ids.total() as u64
     }
 
+    /// Returns the topics' shares of the message ids.
+    pub fn id_shares(&self) -> Reading {
+        self.context.ids.reading(self.context.limits.message_ids)
+    }
+
     /// Returns a sentence for operators if this broker has no room for more message ids.
     pub fn id_shortage(&self) -> Option<Explanation> {
         self.context.ids.shortage(self.context.limits.message_ids)
@@ -94,13 +99,15 @@ impl ReplicaManager {
         };
         for id in partitions {
             let Some(partition) = self.partition(id) else {
-                self.context.ids.set(id, 0);
+                self.context.ids.set(id, None, 0);
                 continue;
             };
             let mut state = partition.state.lock();
             let replica = state.replica_mut();
             replica.maintain_ids(id_window(&image, id.topic_id), self.context.now());
-            self.context.ids.set(id, replica.remembered_ids());
+            self.context
+                .ids
+                .set(id, partition.topic.get(), replica.remembered_ids());
         }
     }
 }
@@ -122,9 +129,11 @@ impl Partition {
         let Some(plan) = replica.check_ids(leader_epoch, ids, produce.window, now)? else {
             return Ok(None);
         };
-        context
-            .ids
-            .check(plan.new_ids(), context.limits.message_ids, context.local)?;
+        context.ids.check(
+            (self.id().topic_id, self.topic.get()),
+            plan.new_ids(),
+            context.limits.message_ids,
+        )?;
         let (window, duplicates) = (replica.id_window(), plan.duplicates());
         let acks = if duplicates > 0 { Acks::All } else { produce.acks };
         if duplicates < ids.len() {
@@ -140,7 +149,9 @@ impl Partition {
             };
             self.enqueue(&mut state, new)?;
             state.replica_mut().remember_ids(&plan, now);
-            context.ids.set(self.id(), state.replica().remembered_ids());
+            context
+                .ids
+                .set(self.id(), self.topic.get(), state.replica().remembered_ids());
         }
         context
             .ids

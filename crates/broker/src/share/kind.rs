@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::{Limit, Party, Reading};
 use tidelog_share::{Command, Coordinator, Limits, Record};
 use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
@@ -51,6 +52,23 @@ impl Kind for QueueKind {
 
     fn coordinated_count(coordinator: &Coordinator) -> usize {
         coordinator.queue_count()
+    }
+
+    fn readings(coordinator: &Coordinator) -> Vec<Reading> {
+        let shares = coordinator.shares();
+        let holders = shares
+            .holders()
+            .map(|(name, held)| (Party::Queue(name.clone()), held));
+        let limit = Limit {
+            name: "queue_runs",
+            unit: "runs",
+            capacity: shares.capacity,
+        };
+        vec![Reading {
+            limit,
+            holders: holders.collect(),
+            shortages: shares.shortages,
+        }]
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::{Limit, Reading};
 use tidelog_transaction::{Command, Coordinator, Record, Settings, View};
 use tidelog_types::{LeaderEpoch, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
@@ -51,6 +52,16 @@ impl Kind for TransactionKind {
 
     fn coordinated_count(coordinator: &Coordinator) -> usize {
         coordinator.ids().len()
+    }
+
+    fn readings(coordinator: &Coordinator) -> Vec<Reading> {
+        let (capacity, creators, shortages) = coordinator.shares();
+        let limit = Limit {
+            name: "transactional_ids",
+            unit: "transactional ids",
+            capacity,
+        };
+        vec![Reading::of_users(limit, creators, shortages)]
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
