@@ -193,7 +193,9 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         if !join.client_id.is_empty() {
             caller.client_id = client_id(&join.client_id);
         }
-        let joined = match convert::join(join) {
+        let regex = join.subscription.as_ref().and_then(|own| own.topic_regex.clone());
+        let decoding = self.service.compile(&caller, regex, move || convert::join(join));
+        let joined = match decoding.await {
             Ok(join) => {
                 let (group, subscription) = (join.group.clone(), join.subscription.clone());
                 let stream = self.service.join(&caller, join).await;

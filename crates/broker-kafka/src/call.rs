@@ -13,6 +13,7 @@ use tidelog_types::{ErrorCode, Refusal};
 
 use crate::connection_members::{ConnectionMembers, MemberKey};
 use crate::convert::text;
+use crate::lists::Lists;
 use crate::overtaking::RefusedBatches;
 use crate::refused_requests::RefusedRequests;
 use crate::response::Response;
@@ -28,6 +29,8 @@ pub(crate) struct KafkaApi {
     pub(crate) refused_requests: RefusedRequests,
     /// Shared by all of this broker's listeners.
     pub(crate) share_members: Arc<ShareMembers>,
+    pub(crate) group_lists: Lists,
+    pub(crate) transaction_lists: Lists,
 }
 
 impl Deref for KafkaApi {

@@ -117,7 +117,7 @@ async fn poll(
     let known = members.lock().get(key).cloned().filter(|_| !joins);
     let (stream, current, mut response, resubscribes) = match known {
         Some((stream, before)) => {
-            let current = subscription(Some(&before), request)?;
+            let current = subscription(call, Some(&before), request).await?;
             let changed = (current != before).then(|| current.clone());
             if let Some(now) = &changed {
                 members.lock().insert(key.clone(), (stream, now.clone()));
@@ -179,7 +179,7 @@ async fn open(
         member: Some(key.1.clone()),
         epoch,
         instance_id: instance_id(request.instance_id.as_ref())?,
-        subscription: subscription(None, request)?,
+        subscription: subscription(call, None, request).await?,
         owned: owned.collect(),
         max_poll_interval: polled::max_poll_interval(millis(request.rebalance_timeout_ms), groups.config()),
     };
@@ -217,7 +217,8 @@ async fn leave(
 }
 
 /// Returns a member's subscription. Fields that the request omits keep their previous value.
-fn subscription(
+async fn subscription(
+    call: &Call,
     before: Option<&Subscription>,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Subscription, Refusal> {
@@ -249,7 +250,9 @@ fn subscription(
         // topic matches yet.
         return Ok(Subscription::restored(topics, None, assignor));
     }
-    Subscription::new(topics, regex, assignor)
+    let source = regex.clone();
+    let compile = move || Subscription::new(topics, regex, assignor);
+    call.api.groups.compile(&call.caller, source, compile).await
 }
 
 fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<BTreeSet<TopicIdPartition>> {

@@ -7,6 +7,7 @@ use tidelog_broker_net::Protocol;
 
 use crate::call::KafkaApi;
 use crate::connection::KafkaProtocol;
+use crate::lists::Lists;
 use crate::refused_requests::RefusedRequests;
 use crate::settings::KafkaSettings;
 use crate::share_members::ShareMembers;
@@ -17,6 +18,8 @@ pub struct Kafka {
     settings: KafkaSettings,
     refused_requests: RefusedRequests,
     share_members: Arc<ShareMembers>,
+    group_lists: Lists,
+    transaction_lists: Lists,
 }
 
 impl Kafka {
@@ -24,9 +27,11 @@ impl Kafka {
     pub fn new(services: Services, settings: KafkaSettings) -> Self {
         Self {
             refused_requests: RefusedRequests::register(&services.metrics),
+            share_members: Arc::new(ShareMembers::new(&services.resources)),
+            group_lists: Lists::new(&services.resources, "group_lists"),
+            transaction_lists: Lists::new(&services.resources, "transaction_lists"),
             services,
             settings,
-            share_members: Arc::default(),
         }
     }
 
@@ -38,6 +43,8 @@ impl Kafka {
             settings: self.settings,
             refused_requests: self.refused_requests.clone(),
             share_members: Arc::clone(&self.share_members),
+            group_lists: self.group_lists.clone(),
+            transaction_lists: self.transaction_lists.clone(),
         }))
     }
 }

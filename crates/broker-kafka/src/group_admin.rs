@@ -37,9 +37,16 @@ const CONSUMER_MEMBER: i8 = 1;
 const UNKNOWN_MEMBER_TYPE: i8 = -1;
 
 pub(crate) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
-    let has = |filter: &[StrBytes], word: &str| {
-        filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(word))
+    let [states, types] = [&request.states_filter, &request.types_filter].map(|filter| {
+        filter
+            .iter()
+            .map(|word| word.as_str().to_ascii_lowercase())
+            .collect::<BTreeSet<_>>()
+    });
+    let has = |filter: &BTreeSet<String>, word: &str| {
+        filter.is_empty() || filter.contains(&word.to_ascii_lowercase())
     };
+    let _turn = call.api.group_lists.turn(&call.caller).await;
     let groups = match all(&call).await {
         Ok(groups) => groups,
         Err(error) => {
@@ -58,7 +65,7 @@ pub(crate) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsRe
         } else {
             CONSUMER
         };
-        let is_wanted = has(&request.states_filter, group.phase.name()) && has(&request.types_filter, kind);
+        let is_wanted = has(&states, group.phase.name()) && has(&types, kind);
         is_wanted.then(|| {
             ListedGroup::default()
                 .with_group_id(KafkaId(text(group.group.as_str())))
@@ -68,8 +75,7 @@ pub(crate) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsRe
         })
     });
     let queues = share::admin::list(&call).into_iter();
-    let queues =
-        queues.filter(|(_, state)| has(&request.states_filter, state) && has(&request.types_filter, SHARE));
+    let queues = queues.filter(|(_, state)| has(&states, state) && has(&types, SHARE));
     let queues = queues.map(|(name, state)| {
         ListedGroup::default()
             .with_group_id(KafkaId(text(name.as_str())))
@@ -92,9 +98,11 @@ async fn all(call: &Call) -> Result<Vec<GroupSummary>, Refusal> {
     }
 }
 
-pub(crate) async fn describe(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn describe(call: Call, mut request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let call = &call;
     let with_operations = request.include_authorized_operations;
+    let lists = &call.api.group_lists;
+    let _turn = lists.admit(&call.caller, &mut request.groups, Clone::clone).await;
     let described = request.groups.into_iter().map(|id| async move {
         let operations = authorized::group(with_operations, &call.caller, &id);
         let group = describe_one(call, &id).await;
@@ -144,10 +152,14 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
 /// Describes KIP-848 groups. Clients use [`describe`] for classic groups.
 pub(crate) async fn describe_consumers(
     call: Call,
-    request: ConsumerGroupDescribeRequest,
+    mut request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let call = &call;
     let with_operations = request.include_authorized_operations;
+    let lists = &call.api.group_lists;
+    let _turn = lists
+        .admit(&call.caller, &mut request.group_ids, Clone::clone)
+        .await;
     let described = request.group_ids.into_iter().map(|id| async move {
         let operations = authorized::group(with_operations, &call.caller, &id);
         let group = describe_consumer(call, &id)

@@ -135,8 +135,12 @@ pub(crate) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDe
     OffsetDeleteResponse::default().with_topics(topics.collect())
 }
 
-pub(crate) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn fetch(call: Call, mut request: OffsetFetchRequest) -> OffsetFetchResponse {
     if call.version() >= 8 {
+        let lists = &call.api.group_lists;
+        let _turn = lists
+            .admit(&call.caller, &mut request.groups, |group| group.group_id.clone())
+            .await;
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {
             let wanted = group.topics.map(|topics| {

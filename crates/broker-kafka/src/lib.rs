@@ -47,6 +47,7 @@ mod frames;
 mod front_end;
 mod group_admin;
 mod groups;
+mod lists;
 mod members;
 mod moves;
 mod offsets;

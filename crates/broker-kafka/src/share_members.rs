@@ -8,13 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidelog_fair::{Lease, Limit, Party, Pool, Resources};
 use tidelog_group::MemberId;
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 
 /// Time after which a silent member is forgotten.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
-const MAX_MEMBERS: usize = 10_000;
+const MEMBERS: Limit = Limit {
+    name: "share_members",
+    unit: "members of share groups",
+    capacity: 15_000,
+};
 /// Number of partitions beyond which each member gets only a part of them.
 const MAX_ASSIGNED: usize = 500;
 
@@ -28,40 +33,51 @@ pub(crate) struct Member {
     pub(crate) seen: Instant,
 }
 
-#[derive(Default)]
-pub(crate) struct ShareMembers(Mutex<Table>);
+pub(crate) struct ShareMembers {
+    table: Mutex<Table>,
+    slots: Pool,
+}
 
 #[derive(Default)]
 struct Table {
-    groups: BTreeMap<GroupId, BTreeMap<MemberId, Member>>,
-    count: usize,
+    groups: BTreeMap<GroupId, BTreeMap<MemberId, (Member, Lease)>>,
     swept: Option<Instant>,
 }
 
 impl ShareMembers {
+    pub(crate) fn new(resources: &Resources) -> Self {
+        Self {
+            table: Mutex::default(),
+            slots: resources.pool(MEMBERS),
+        }
+    }
+
     /// Returns the table without the members whose sessions are over.
     fn current(&self) -> parking_lot::MutexGuard<'_, Table> {
-        let mut table = self.0.lock();
+        let mut table = self.table.lock();
         if table
             .swept
             .is_none_or(|at| at.elapsed() >= Duration::from_secs(1))
         {
             table.groups.retain(|_, members| {
-                members.retain(|_, member| member.seen.elapsed() < SESSION_TIMEOUT);
+                members.retain(|_, (member, _)| member.seen.elapsed() < SESSION_TIMEOUT);
                 !members.is_empty()
             });
-            table.count = table.groups.values().map(BTreeMap::len).sum();
             table.swept = Some(Instant::now());
         }
         table
     }
 
     pub(crate) fn get(&self, group: &GroupId, id: &MemberId) -> Option<Member> {
-        self.current().groups.get(group)?.get(id).cloned()
+        Some(self.current().groups.get(group)?.get(id)?.0.clone())
     }
 
     pub(crate) fn of(&self, group: &GroupId) -> BTreeMap<MemberId, Member> {
-        self.current().groups.get(group).cloned().unwrap_or_default()
+        let table = self.current();
+        let members = table.groups.get(group).into_iter().flatten();
+        members
+            .map(|(id, (member, _))| (id.clone(), member.clone()))
+            .collect()
     }
 
     pub(crate) fn is_empty(&self, group: &GroupId) -> bool {
@@ -77,27 +93,30 @@ impl ShareMembers {
 
     /// Notes a heartbeat. `member.assigned` has all partitions of its topics. Returns the member
     /// with its part of them, in a higher epoch if that has changed.
-    pub(crate) fn note(&self, group: &GroupId, id: &MemberId, mut member: Member) -> Result<Member, Refusal> {
+    pub(crate) fn note(
+        &self,
+        party: &Party,
+        group: &GroupId,
+        id: &MemberId,
+        mut member: Member,
+    ) -> Result<Member, Refusal> {
         let mut table = self.current();
-        let known = table
+        let (known, slot) = table
             .groups
-            .get(group)
-            .and_then(|members| members.get(id))
-            .cloned();
-        if known.is_none() {
-            if table.count >= MAX_MEMBERS {
-                let text = format!("this broker already has {MAX_MEMBERS} members of share groups");
-                return Err(
-                    Refusal::new(ErrorCode::GroupMaxSizeReached, text).with_advice("use fewer consumers")
-                );
-            }
-            table.count += 1;
-        }
+            .get_mut(group)
+            .and_then(|members| members.remove(id))
+            .unzip();
+        let slot = slot.or_else(|| self.slots.try_take(party, 1)).ok_or_else(|| {
+            self.slots
+                .full(party)
+                .refusal(ErrorCode::GroupMaxSizeReached)
+                .with_advice("use fewer consumers")
+        })?;
         let members = table.groups.entry(group.clone()).or_default();
         if member.assigned.len() > MAX_ASSIGNED {
             let peers = members
                 .iter()
-                .filter(|(other, peer)| *other != id && peer.topics == member.topics);
+                .filter(|(_, (peer, _))| peer.topics == member.topics);
             let (before, others) = peers.fold((0, 0), |(before, all), (other, _)| {
                 (before + usize::from(other < id), all + 1)
             });
@@ -119,7 +138,7 @@ impl ShareMembers {
         } else {
             epoch.checked_add(1).unwrap_or(1)
         };
-        members.insert(id.clone(), member.clone());
+        members.insert(id.clone(), (member.clone(), slot));
         Ok(member)
     }
 }
@@ -146,13 +165,18 @@ mod tests {
             seen: Instant::now(),
         };
         table
-            .note(&"payment".parse().unwrap(), &id.parse().unwrap(), member)
+            .note(
+                &Party::Brokers,
+                &"payment".parse().unwrap(),
+                &id.parse().unwrap(),
+                member,
+            )
             .unwrap()
     }
 
     #[tokio::test(start_paused = true)]
     async fn many_partitions_are_divided_and_all_stay_assigned() {
-        let table = ShareMembers::default();
+        let table = ShareMembers::new(&Resources::default());
         assert_eq!(beat(&table, "a", 1000).assigned.len(), 1000);
         let members = ["b", "c", "a", "b", "c"].map(|id| beat(&table, id, 1000));
         let covered: BTreeSet<_> = members[2..]

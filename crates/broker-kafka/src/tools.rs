@@ -1,7 +1,7 @@
 //! APIs that Kafka's own tools use besides topics and groups: log directories and the metadata
 //! quorum.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use tidelog_kafka::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -32,14 +32,19 @@ pub(crate) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
         Err(_) if call.version() < 3 => return DescribeLogDirsResponse::default(),
         Err(refused) => return DescribeLogDirsResponse::default().with_error_code(call.code(refused.code)),
     };
+    let mut named: BTreeMap<&str, HashSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter().flatten() {
+        named
+            .entry(topic.topic.as_str())
+            .or_default()
+            .extend(&topic.partitions);
+    }
     let is_wanted = |partition: &TopicPartition| {
-        let number = partition.partition.0.cast_signed();
-        request.topics.as_ref().is_none_or(|topics| {
-            let mut named = topics.iter();
-            named.any(|topic| {
-                topic.topic.as_str() == partition.topic.as_str() && topic.partitions.contains(&number)
-            })
-        })
+        let (numbers, number) = (
+            named.get(partition.topic.as_str()),
+            partition.partition.0.cast_signed(),
+        );
+        request.topics.is_none() || numbers.is_some_and(|numbers| numbers.contains(&number))
     };
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (partition, size_bytes) in call.api.log.sizes_here(&call.caller) {

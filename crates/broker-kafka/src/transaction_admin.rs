@@ -1,7 +1,8 @@
 //! The requests of `kafka-transactions`: it lists, describes, and aborts what hangs (KIP-664).
 
 use std::collections::HashSet;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use regex::{Regex, RegexBuilder};
 use tidelog_broker::service::TopicRef;
@@ -22,6 +23,9 @@ use tidelog_types::{ErrorCode, Refusal};
 
 use crate::call::Call;
 use crate::convert::{partition_index, text};
+
+/// Maximum time for matching a pattern against all ids.
+const MAX_MATCHING: Duration = Duration::from_secs(10);
 
 /// The states that Kafka has. No id is ever in the last two here.
 const STATES: [&str; 8] = [
@@ -48,6 +52,7 @@ pub(crate) async fn list(call: Call, request: ListTransactionsRequest) -> ListTr
 }
 
 async fn entries(call: &Call, request: &ListTransactionsRequest) -> Result<Vec<ListEntry>, Refusal> {
+    let turn = call.api.transaction_lists.turn(&call.caller).await;
     let pattern = request
         .transactional_id_pattern
         .as_deref()
@@ -68,9 +73,6 @@ async fn entries(call: &Call, request: &ListTransactionsRequest) -> Result<Vec<L
         (states.is_empty() || states.contains(one.phase.name()))
             && (producers.is_empty() || producers.contains(&one.producer.id.0.cast_signed()))
             && (request.duration_filter < 0 || one.since_ms.is_some_and(is_old))
-            && pattern
-                .as_ref()
-                .is_none_or(|pattern| pattern.is_match(one.id.as_str()))
     };
     let (mut entries, mut after) = (Vec::new(), None);
     loop {
@@ -86,10 +88,35 @@ async fn entries(call: &Call, request: &ListTransactionsRequest) -> Result<Vec<L
                 .with_transaction_state(text(one.phase.name()))
         }));
         if !has_more {
-            return Ok(entries);
+            break;
         }
         after = page.last().map(|last| last.id.clone());
     }
+    let Some(pattern) = pattern else {
+        return Ok(entries);
+    };
+    let cpu = &call.api.resources.cpu;
+    let matched = cpu.run_apart(turn, move |has_left| matching(entries, &pattern, has_left));
+    let stopping = |_| Refusal::new(ErrorCode::CoordinatorNotAvailable, "this broker is stopping");
+    matched.await.map_err(stopping)?
+}
+
+fn matching(
+    entries: Vec<ListEntry>,
+    pattern: &Regex,
+    has_left: &AtomicBool,
+) -> Result<Vec<ListEntry>, Refusal> {
+    let (began, mut matches) = (Instant::now(), Vec::new());
+    for entry in entries {
+        if began.elapsed() > MAX_MATCHING || has_left.load(Ordering::Relaxed) {
+            let text = "the pattern of transactional ids takes too much work to match";
+            return Err(Refusal::new(ErrorCode::InvalidRegularExpression, text));
+        }
+        if pattern.is_match(entry.transactional_id.as_str()) {
+            matches.push(entry);
+        }
+    }
+    Ok(matches)
 }
 
 fn whole_match(pattern: &str) -> Result<Regex, Refusal> {
@@ -111,14 +138,14 @@ fn whole_match(pattern: &str) -> Result<Regex, Refusal> {
 
 pub(crate) async fn describe(
     call: Call,
-    request: DescribeTransactionsRequest,
+    mut request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let (mut states, mut seen) = (Vec::new(), HashSet::new());
+    let lists = &call.api.transaction_lists;
+    let _turn = lists
+        .admit(&call.caller, &mut request.transactional_ids, Clone::clone)
+        .await;
+    let mut states = Vec::new();
     for id in request.transactional_ids {
-        // Skip duplicates, because a description is far larger than its id.
-        if !seen.insert(id.clone()) {
-            continue;
-        }
         let described = async { call.api.transactions.describe(&call.caller, &id.parse()?).await };
         let state = match described.await {
             Ok(described) => state(described),

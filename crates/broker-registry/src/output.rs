@@ -96,8 +96,6 @@ pub(crate) fn streamed<T: Send + 'static>(
 }
 
 /// Returns an array of small items.
-pub(crate) fn list<T: Serialize + Send + 'static>(items: impl IntoIterator<Item = T>) -> Body {
-    streamed(items.into_iter().collect(), |item, out| {
-        serde_json::to_writer(out, item)
-    })
+pub(crate) fn list<T: Serialize>(items: impl IntoIterator<Item = T>) -> Body {
+    json(&items.into_iter().collect::<Vec<_>>())
 }

@@ -70,10 +70,13 @@ impl Call<'_> {
             &prefix,
             (self.with_deleted(), self.query.flag("latestOnly")),
         );
-        Ok(output::streamed(
-            self.query.page(versions)?.collect(),
-            move |version, out| serde_json::to_writer(out, &ShownSchema::of(version, is_serialized)),
-        ))
+        let versions: Vec<_> = self.query.page(versions)?.collect();
+        let lease = self.calls.hold_list(versions.len())?;
+        Ok(output::streamed(versions, move |version, out| {
+            // The body keeps the lease.
+            debug_assert!(lease.amount() > 0);
+            serde_json::to_writer(out, &ShownSchema::of(version, is_serialized))
+        }))
     }
 
     pub(crate) async fn versions(&self, subject: &Subject) -> Result<Body, Error> {

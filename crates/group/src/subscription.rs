@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use regex_automata::MatchKind;
+use regex_automata::dfa::{StartKind, dense};
 use regex_automata::meta::Regex;
 use regex_automata::util::syntax;
 use regex_syntax::hir::literal::Extractor;
@@ -64,6 +66,25 @@ impl Subscription {
             pattern,
             assignor,
         })
+    }
+
+    /// Refuses a valid expression whose deterministic automaton is too large. Matching it could
+    /// take thousands of steps for each character of each topic's name.
+    pub fn check_cost(regex: &str) -> Result<(), Refusal> {
+        let config = dense::Config::new()
+            .start_kind(StartKind::Anchored)
+            .match_kind(MatchKind::All)
+            .accelerate(false)
+            .dfa_size_limit(Some(MAX_COMPILED_REGEX_BYTES))
+            .determinize_size_limit(Some(MAX_COMPILED_REGEX_BYTES));
+        // The names of topics are ASCII.
+        let config = (0x80..=u8::MAX).fold(config, |config, byte| config.quit(byte, true));
+        if dense::Builder::new().configure(config).build(regex).is_ok() {
+            return Ok(());
+        }
+        let text = format!("the regular expression `{regex}` takes too much work to match");
+        Err(Refusal::new(ErrorCode::InvalidRegularExpression, text)
+            .with_advice("use smaller repeat counts, or fewer wildcards"))
     }
 
     /// Restores a subscription from the log. It was validated when it was written, so this never
@@ -302,6 +323,14 @@ mod tests {
             );
         }
         assert_eq!(pattern("").unwrap_err().code, ErrorCode::InvalidRequest);
+    }
+
+    #[test]
+    fn only_costly_expressions_are_refused() {
+        for cheap in [r"^orders\.\w+\b.*", "(?i).*(eu|us)-[0-9]{4}", "[a-z]{1,249}"] {
+            assert_eq!(Subscription::check_cost(cheap), Ok(()));
+        }
+        assert!(Subscription::check_cost("[ab]*a[ab]{24}c").is_err());
     }
 
     #[test]

@@ -164,6 +164,16 @@ impl Calls {
         self.began + MAX_WAIT
     }
 
+    /// Counts the entries of a list that is encoded only while it is sent.
+    pub fn hold_list(&self, count: usize) -> Result<Lease, Refusal> {
+        let pool = &self.registry.listed;
+        pool.try_take(&self.party, count).ok_or_else(|| {
+            pool.full(&self.party)
+                .refusal(ErrorCode::ThrottlingQuotaExceeded)
+                .with_advice("try again, or ask for fewer with `limit`")
+        })
+    }
+
     pub(crate) async fn turn(&self) -> Result<Lease, Refusal> {
         self.registry.turn(&self.party, self.deadline()).await
     }

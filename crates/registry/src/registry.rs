@@ -26,6 +26,11 @@ const COMPILERS: Limit = Limit {
     unit: "compilers of schemas",
     capacity: 3,
 };
+const LISTED: Limit = Limit {
+    name: "listed_schemas",
+    unit: "entries in unsent lists of schemas",
+    capacity: 1_000_000,
+};
 const COSTLY_CHECKS: Limit = Limit {
     name: "costly_checks",
     unit: "costly checks of batches against schemas",
@@ -48,6 +53,7 @@ pub struct Registry {
     /// Bounds the schemas that are parsed, loaded or compared at once.
     pub(crate) compilers: Pool,
     pub(crate) costly_checks: Pool,
+    pub(crate) listed: Pool,
     /// The start and the result of the last catch-up.
     caught_up: tokio::sync::Mutex<Option<(Instant, Result<(), Refusal>)>>,
 }
@@ -62,6 +68,7 @@ impl Registry {
             cpu: resources.cpu.clone(),
             compilers: resources.pool(COMPILERS),
             costly_checks: resources.pool(COSTLY_CHECKS),
+            listed: resources.pool(LISTED),
             caught_up: tokio::sync::Mutex::default(),
         })
     }

@@ -94,7 +94,9 @@ impl<L: StateLog> Member<L> {
         use v1::session_request::Request as MemberRequest;
         while let Ok(Some(message)) = requests.message().await {
             if let Some(MemberRequest::Subscribe(subscribe)) = &message.request {
-                subscription = convert::subscription(subscribe.clone())?;
+                let (regex, subscribe) = (subscribe.topic_regex.clone(), subscribe.clone());
+                let decode = move || convert::subscription(subscribe);
+                subscription = self.service.compile(&self.caller, regex, decode).await?;
             }
             let member = (&self.group, &subscription);
             let stream = self.service.admit(&self.caller, member, stream)?;

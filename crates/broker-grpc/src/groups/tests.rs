@@ -15,6 +15,7 @@ use tidelog_cluster::change::Change;
 use tidelog_cluster::configs::TopicConfigs;
 use tidelog_cluster::ids::Listener as Advertised;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
+use tidelog_fair::Resources;
 use tidelog_group::GroupConfig;
 use tidelog_proto::v1;
 use tidelog_proto::v1::groups_client::GroupsClient;
@@ -145,7 +146,11 @@ impl Rig {
             }
         }
         let image = image(leader);
-        let service = GroupService::new(groups.clone(), Arc::new(move || Arc::clone(&image)));
+        let service = GroupService::new(
+            groups.clone(),
+            Arc::new(move || Arc::clone(&image)),
+            &Resources::default(),
+        );
         let service = GroupsApi::new(
             service,
             Callers::clients(Listener::for_clients("main", &Authorizer::open())),

@@ -138,21 +138,16 @@ fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> {
 }
 
 pub(crate) async fn describe_offsets(call: Call, request: Request) -> Response {
-    let request = match call.read::<DescribeShareGroupOffsetsRequest>(request) {
+    let mut request = match call.read::<DescribeShareGroupOffsetsRequest>(request) {
         Ok(request) => request,
         Err(ended) => return ended,
     };
-    let (mut response, mut lags, mut seen) = (
-        DescribeShareGroupOffsetsResponse::default(),
-        Vec::new(),
-        HashSet::new(),
-    );
-    for wanted in request
-        .groups
-        .iter()
-        .filter(|wanted| seen.insert(wanted.group_id.clone()))
-        .collect::<Vec<_>>()
-    {
+    let lists = &call.api.group_lists;
+    let _turn = lists
+        .admit(&call.caller, &mut request.groups, |group| group.group_id.clone())
+        .await;
+    let (mut response, mut lags) = (DescribeShareGroupOffsetsResponse::default(), Vec::new());
+    for wanted in &request.groups {
         let mut group = OffsetsGroup::default().with_group_id(wanted.group_id.clone());
         match queue_of(&call, &wanted.group_id).await {
             Ok(queue) => {

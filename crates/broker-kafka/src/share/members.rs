@@ -71,7 +71,7 @@ async fn respond(
         host: call.caller.host(),
         seen: Instant::now(),
     };
-    let member = table.note(&group, &id, member)?;
+    let member = table.note(&call.caller.party(), &group, &id, member)?;
     let is_news = member.epoch != epoch || request.subscribed_topic_names.is_some();
     Ok(response
         .with_member_epoch(member.epoch)

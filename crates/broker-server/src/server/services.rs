@@ -141,7 +141,7 @@ impl Components<'_> {
         );
         self.tasks
             .spawn(Arc::clone(&load).record(queues.clone(), self.stop.clone()));
-        let groups = GroupService::new(groups, Arc::new(move || images.image()));
+        let groups = GroupService::new(groups, Arc::new(move || images.image()), self.resources);
         let services = Services {
             transactions: TransactionService::new(
                 metadata.clone(),

@@ -33,6 +33,7 @@ mod load;
 mod log;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_log;
+mod pages;
 pub(crate) mod partition_sets;
 mod readings;
 mod replica_log;
@@ -46,6 +47,7 @@ pub use kind::{Kind, Replies};
 pub use leader::{leader, redirected, until_leader_changes};
 pub use list::{Coordinators, Host};
 pub use log::{ReadRecords, StateLog};
+pub(crate) use pages::part_of_page;
 pub use replica_log::ReplicaLog;
 pub use reply::{PendingReply, ReplySender, Waiters};
 pub(crate) use retry::Backoff;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::kind::GroupKind;
 use super::replies::{Receiver, Request};
-use crate::coordinator::{PendingReply, Runtime, ShardHandle, StateLog};
+use crate::coordinator::{PendingReply, Runtime, ShardHandle, StateLog, part_of_page};
 use crate::metrics::{GroupProgress, GroupStats};
 
 /// Maximum number of events queued for one member's stream.
@@ -124,9 +124,28 @@ impl<L: StateLog> Groups<L> {
     /// Lists up to `max` of this broker's groups with ids after `after`, sorted by id. Fails with
     /// COORDINATOR_LOAD_IN_PROGRESS while any shard is loading, because a partial list would look
     /// complete.
-    pub async fn list(&self, after: Option<GroupId>, max: usize) -> Result<Vec<GroupSummary>, Refusal> {
+    pub async fn list(&self, mut after: Option<GroupId>, max: usize) -> Result<Vec<GroupSummary>, Refusal> {
         let mut groups = Vec::new();
-        for (partition, shard) in self.runtime.shards() {
+        loop {
+            let (part, last) = self.list_part(after, max - groups.len()).await?;
+            groups.extend(part);
+            if last.is_none() || groups.len() >= max {
+                groups.truncate(max);
+                return Ok(groups);
+            }
+            after = last;
+        }
+    }
+
+    /// Lists about `size` groups without a gap. Also returns the last one, if more may follow.
+    async fn list_part(
+        &self,
+        after: Option<GroupId>,
+        size: usize,
+    ) -> Result<(Vec<GroupSummary>, Option<GroupId>), Refusal> {
+        let (shards, mut groups, mut last) = (self.runtime.shards(), Vec::new(), None::<GroupId>);
+        let max = part_of_page(size, shards.len());
+        for (partition, shard) in shards {
             let after = after.clone();
             let listed = async {
                 shard.check()?;
@@ -134,15 +153,16 @@ impl<L: StateLog> Groups<L> {
                     .read(move |coordinator| coordinator.list(after.as_ref(), max))
                     .await
             };
-            groups.extend(
-                listed
-                    .await
-                    .map_err(|error| incomplete_list_error(partition, &error))?,
-            );
+            let listed: Vec<GroupSummary> = listed
+                .await
+                .map_err(|error| incomplete_list_error(partition, &error))?;
+            let stop = listed.last().filter(|_| listed.len() == max);
+            last = last.into_iter().chain(stop.map(|one| one.group.clone())).min();
+            groups.extend(listed);
         }
+        groups.retain(|one: &GroupSummary| last.as_ref().is_none_or(|last| one.group <= *last));
         groups.sort_by(|a, b| a.group.cmp(&b.group));
-        groups.truncate(max);
-        Ok(groups)
+        Ok((groups, last))
     }
 
     /// True if a group of this coordinator has an offset or a partition of the topic.

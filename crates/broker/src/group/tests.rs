@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_fair::Resources;
 use tidelog_group::{
     AssignorName, Command, CommitFailure, Coordinator, Effect, GroupConfig, Join, MemberEpoch, MemberId,
     OffsetToCommit, Subscription, Topics,
@@ -70,7 +71,7 @@ impl Rig {
     }
 
     fn service(&self) -> GroupService<MemoryLog> {
-        GroupService::new(self.groups.clone(), Arc::new(Arc::default))
+        GroupService::new(self.groups.clone(), Arc::new(Arc::default), &Resources::default())
     }
 
     fn elect(&self, epoch: u32) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_fair::{Limit, Pool};
 use tidelog_group::GroupSummary;
 use tidelog_metadata::Metadata;
 use tidelog_types::{
@@ -39,9 +40,15 @@ const MIN_RATE_TIME: Duration = Duration::from_secs(10);
 const MAX_SUBJECTS: usize = 1_000;
 /// Maximum number of groups that are listed.
 const MAX_GROUPS: usize = 100_000;
+const READS: Limit = Limit {
+    name: "load_reads",
+    unit: "descriptions of the load",
+    capacity: 12,
+};
 
 /// Reports this broker's load.
 pub struct LoadService {
+    reads: Pool,
     metadata: Metadata,
     replicas: Arc<ReplicaManager>,
     groups: Groups<ReplicaLog>,
@@ -116,6 +123,7 @@ impl LoadService {
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            reads: replicas.resources().pool(READS),
             metadata,
             replicas,
             groups,
@@ -135,6 +143,7 @@ impl LoadService {
     /// Returns the current load.
     pub async fn describe(&self, caller: &Caller) -> Result<Load, Refusal> {
         caller.authorize_any_user()?;
+        let _turn = self.reads.take(&caller.party(), 1).await;
         let (image, baseline) = (self.metadata.image(), self.baseline());
         let visible = |(id, load)| {
             let name = &image.topic(id)?.name;

@@ -16,7 +16,7 @@ use tidelog_types::{
 use super::jobs::Call;
 use super::kind::TransactionKind;
 use super::route::leaderless;
-use crate::coordinator::{Reach, Router, leader};
+use crate::coordinator::{Reach, Router, leader, part_of_page};
 
 /// Time that the coordinators get for one page of a query.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -90,9 +90,10 @@ impl TransactionCoordinators {
     }
 
     async fn list_of(&self, partitions: Vec<PartitionIndex>, query: &IdQuery) -> Result<IdPage, Refusal> {
+        let max = part_of_page(query.max, partitions.len());
         let mut calls = Vec::new();
         for partition in partitions {
-            let call = Call::List(partition, query.clone());
+            let call = Call::List(partition, IdQuery { max, ..query.clone() });
             calls.push(self.router.call(call, Reach::Cluster, LISTING_TIMEOUT));
         }
         // The page ends where the first coordinator stopped that has more.

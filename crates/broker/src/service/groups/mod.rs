@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
+use tidelog_fair::{Cpu, Limit, Pool, Resources};
 use tidelog_group::{
     ClassicRequest, ClassicResponse, Command, CommitFailure, Coordinator, GroupConfig, GroupDescription,
     GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetPermit, OffsetToCommit, Poll,
@@ -39,6 +40,12 @@ pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
 /// heartbeat interval of 5 s, after which librdkafka closes the connection.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3);
 
+const READS: Limit = Limit {
+    name: "group_reads",
+    unit: "reads of groups and their offsets",
+    capacity: 24,
+};
+
 /// Returns the latest cluster image.
 pub type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 
@@ -47,6 +54,9 @@ pub type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 pub struct GroupService<L = ReplicaLog> {
     groups: Groups<L>,
     images: Images,
+    cpu: Cpu,
+    /// Bounds the results that wait to be encoded, and the reads ahead of a heartbeat.
+    reads: Pool,
 }
 
 impl<L> Clone for GroupService<L> {
@@ -54,6 +64,8 @@ impl<L> Clone for GroupService<L> {
         Self {
             groups: self.groups.clone(),
             images: Arc::clone(&self.images),
+            cpu: self.cpu.clone(),
+            reads: self.reads.clone(),
         }
     }
 }
@@ -137,8 +149,31 @@ pub type AsMember = Option<(MemberId, MemberEpoch)>;
 
 impl<L: StateLog> GroupService<L> {
     /// Creates the service over this broker's coordinators.
-    pub fn new(groups: Groups<L>, images: Images) -> Self {
-        Self { groups, images }
+    pub fn new(groups: Groups<L>, images: Images, resources: &Resources) -> Self {
+        Self {
+            groups,
+            images,
+            cpu: resources.cpu.clone(),
+            reads: resources.pool(READS),
+        }
+    }
+
+    /// Decodes a request with a subscription. With a regular expression, that happens in the
+    /// caller's CPU time, and one that could hold up the coordinator is refused.
+    pub async fn compile<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        regex: Option<String>,
+        decode: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let Some(regex) = regex.filter(|regex| !regex.is_empty()) else {
+            return decode();
+        };
+        let compiling = async move {
+            let decoded = decode()?;
+            Subscription::check_cost(&regex).map(|()| decoded)
+        };
+        self.cpu.run(&caller.party(), compiling).await
     }
 
     /// Returns a group's coordinator and its leader epoch.
@@ -474,7 +509,13 @@ impl<L: StateLog> GroupService<L> {
         caller.authorize_group(Operation::Describe, &group)?;
         let named = wanted.iter().flatten().map(|named| &named.topic);
         let refused_topics = rights::undescribable(caller, named);
-        let wanted = wanted.map(|wanted| self.resolve(&wanted)).transpose()?;
+        let _turn = self.reads.take(&caller.party(), 1).await;
+        let mut wanted = wanted.map(|wanted| self.resolve(&wanted)).transpose()?;
+        if let Some(wanted) = &mut wanted {
+            // An offset with its metadata is far larger than its partition's number.
+            let mut seen = BTreeSet::new();
+            wanted.retain(|partition| seen.insert(*partition));
+        }
         let read = self.groups.read(&group, move |coordinator, group| {
             let pending = coordinator.committed().pending().partitions(group);
             let mut unstable: BTreeSet<_> = pending.collect();
@@ -517,6 +558,7 @@ impl<L: StateLog> GroupService<L> {
         let size = size.map_or(max, |size| size.min(max));
         // A restricted caller may see few of the groups, so read many at a time.
         let step = if caller.is_restricted() { max } else { size } + 1;
+        let _turn = self.reads.take(&caller.party(), 1).await;
         let mut groups = Vec::new();
         while groups.len() <= size {
             let read = self.groups.list(after, step).await?;
@@ -537,6 +579,7 @@ impl<L: StateLog> GroupService<L> {
     pub async fn describe(&self, caller: &Caller, group: &GroupId) -> Result<GroupDescription, Refusal> {
         tracing::trace!(%caller, %group, "describe group request");
         caller.authorize_group(Operation::Describe, group)?;
+        let _turn = self.reads.take(&caller.party(), 1).await;
         let read = self.groups.read(group, Coordinator::describe);
         let mut description = self.redirecting(group, read).await?;
         rights::hide_topics(caller, &self.topics(), &mut description);

@@ -152,7 +152,7 @@ impl LogService {
             Ok((data, opened.records))
         };
         let open_all = async move { partitions.into_iter().map(open).collect::<Vec<_>>() };
-        self.cpu().run(&caller.party(), open_all).await
+        self.resources().cpu.run(&caller.party(), open_all).await
     }
 }
 

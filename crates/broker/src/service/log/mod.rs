@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_fair::Cpu;
+use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
@@ -83,9 +83,8 @@ impl LogService {
         self.shared.metadata.image()
     }
 
-    /// Returns the threads for long work.
-    pub fn cpu(&self) -> &Cpu {
-        &self.shared.replicas.resources().cpu
+    pub(super) fn resources(&self) -> &Resources {
+        self.shared.replicas.resources()
     }
 
     /// Returns the log size of each replica on this broker's disk, in bytes. Topics that the

@@ -254,7 +254,7 @@ impl LogService {
             data.into_batch(max_bytes, is_in_transaction)?
         } else {
             let building = async move { data.into_batch(max_bytes, is_in_transaction) };
-            self.cpu().run(party, building).await?
+            self.resources().cpu.run(party, building).await?
         };
         let batch = if is_built {
             validator

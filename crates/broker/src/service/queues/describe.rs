@@ -97,6 +97,7 @@ fn topic_ids<'a>(queues: impl Iterator<Item = &'a Arc<QueueImage>>) -> BTreeSet<
 
 impl QueueService {
     pub async fn describe(&self, caller: &Caller, name: &GroupId) -> Result<QueueDescription, Refusal> {
+        let _turn = self.shared.reads.take(&caller.party(), 1).await;
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         if !queue.settings.filter.is_empty() {
             self.catch_up(&queue, &self.readable(&image, &[&queue], TIMEOUT).await)
@@ -120,6 +121,7 @@ impl QueueService {
         after: Option<&GroupId>,
         size: usize,
     ) -> Result<(Vec<QueueDescription>, bool), Refusal> {
+        let _turn = self.shared.reads.take(&caller.party(), 1).await;
         caller.authorize_any_user()?;
         self.check_current()?;
         let (caller, image) = (caller.by_cluster_right(Operation::Describe), self.image());

@@ -110,6 +110,7 @@ impl QueueService {
         name: &GroupId,
         position: &Position,
     ) -> Result<RecordStatus, Refusal> {
+        let _turn = self.shared.reads.take(&caller.party(), 1).await;
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         let ((topic, partition), offset) = (position.resolve(caller, (&image, &queue))?, position.offset);
         admit_previews(caller, 1).await?;
@@ -195,6 +196,7 @@ impl QueueService {
         cursor: Cursor,
         size: u32,
     ) -> Result<(Vec<RecordStatus>, Option<Cursor>), Refusal> {
+        let _turn = self.shared.reads.take(&caller.party(), 1).await;
         let (image, queue) = self.find(caller, Operation::Describe, name)?;
         authorize_topics(caller, Operation::Describe, &image, &queue)?;
         let letters = dead_letter_queue(&image, &queue);

@@ -67,6 +67,11 @@ const POLLS: Limit = Limit {
     unit: "polls and streams of queues",
     capacity: 15_000,
 };
+const READS: Limit = Limit {
+    name: "queue_reads",
+    unit: "descriptions of queues and their records",
+    capacity: 48,
+};
 const MOVES: Limit = Limit {
     name: "move_tasks",
     unit: "move tasks",
@@ -89,6 +94,7 @@ struct Shared {
     topics: TopicService,
     polls: Pool,
     moves: Pool,
+    reads: Pool,
     metrics: Arc<Metrics>,
     /// The timestamps of partitions' oldest open records, and when they were read.
     oldest: Mutex<HashMap<Place, (Instant, Option<i64>)>>,
@@ -112,6 +118,7 @@ impl QueueService {
         let shared = Shared {
             polls: replicas.resources().pool(POLLS),
             moves: replicas.resources().pool(MOVES),
+            reads: replicas.resources().pool(READS),
             metadata,
             replicas,
             dispatcher,

@@ -73,6 +73,7 @@ impl TransactionService {
             ..IdQuery::default()
         };
         loop {
+            let _turn = self.reads.take(&caller.party(), 1).await;
             let (mut page, has_more) = match scope {
                 ListScope::Broker => self.coordinators.list_here(&query).await?,
                 ListScope::Unfinished | ListScope::Cluster => self.coordinators.list(&query).await?,
@@ -91,7 +92,8 @@ impl TransactionService {
                     state: Some(state),
                 }
                 .size_bytes();
-                if bytes > PAGE_BYTES {
+                // Kafka's list has no pages, so the rest would only be read again.
+                if bytes > PAGE_BYTES && scope != ListScope::Broker {
                     break;
                 }
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidelog_cluster::level;
 use tidelog_cluster::upkeep::transaction_topic;
+use tidelog_fair::{Limit, Pool};
 use tidelog_group::{InstanceId, OffsetPermit, OffsetToCommit};
 use tidelog_metadata::Metadata;
 use tidelog_transaction::{End, Init, Join, Reply, Request};
@@ -23,6 +24,11 @@ use crate::transaction::{HangingTransactions, TransactionCoordinators};
 
 /// Maximum time that a request waits for its coordinator.
 pub const MAX_WAIT: Duration = Duration::from_secs(10);
+const READS: Limit = Limit {
+    name: "transaction_reads",
+    unit: "pages of transactional ids",
+    capacity: 24,
+};
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -31,6 +37,7 @@ pub struct TransactionService {
     pub(super) coordinators: TransactionCoordinators,
     pub(super) hanging: HangingTransactions,
     pub(super) log: LogService,
+    pub(super) reads: Pool,
     groups: GroupService,
 }
 
@@ -55,6 +62,7 @@ impl TransactionService {
         groups: GroupService,
     ) -> Self {
         Self {
+            reads: log.resources().pool(READS),
             metadata,
             coordinators,
             hanging,
