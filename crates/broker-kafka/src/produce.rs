@@ -35,6 +35,8 @@ use crate::retry::retry_until_ready;
 
 /// First Produce version that may carry zstd batches.
 const ZSTD_FROM: i16 = 7;
+/// Maximum size of a request that is decoded on an async worker.
+const MAX_INLINE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The topics and partitions of a request, in the order of their results.
 type TopicKeys = Vec<(TopicName, Vec<i32>)>;
@@ -42,13 +44,18 @@ type TopicKeys = Vec<(TopicName, Vec<i32>)>;
 /// Appends a request's batches, and returns a future that waits for their acknowledgement. Sets
 /// `held` to the amount of memory that the future uses, not counting the appended records.
 pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
-    let frame_bytes = request.size_bytes();
-    let message = match call.read::<ProduceRequest>(request) {
-        Ok(message) => message,
+    let decoded = if request.size_bytes() <= MAX_INLINE_BYTES {
+        read(&call, request)
+    } else {
+        let (cpu, own) = (&call.api.resources.cpu, call.clone());
+        cpu.run(&call.caller.party(), async move { read(&own, request) })
+            .await
+    };
+    let (keys, mut produce) = match decoded {
+        Ok(decoded) => decoded,
         Err(ended) => return immediate(ended),
     };
-    let acks = acks(message.acks);
-    let (keys, mut produce) = decode(call.version(), frame_bytes, acks.clone(), message);
+    let acks = produce.acks;
     produce.delays_members = call.connection.serves_member.load(Ordering::Relaxed);
     let sent = sent(&keys, &produce.partitions);
     let refused = &call.connection.refused;
@@ -73,7 +80,7 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> Pe
                 call.connection.failed.finish(sent, result);
             }
         }
-        if acks == Ok(Acks::None) {
+        if acks == Acks::None {
             // With acks=0, closing the connection is the only way to report an error.
             let is_refused = results.iter().any(Result::is_err);
             return if is_refused {
@@ -84,6 +91,12 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> Pe
         }
         call.respond::<ProduceRequest>(&encode(&call, keys, results))
     })
+}
+
+fn read(call: &Call, request: Request) -> Result<(TopicKeys, Produce), Response> {
+    let frame_bytes = request.size_bytes();
+    let message = call.read::<ProduceRequest>(request)?;
+    Ok(decode(call.version(), frame_bytes, acks(message.acks), message))
 }
 
 fn acks(number: i16) -> Result<Acks, Refusal> {

@@ -56,6 +56,7 @@ pub mod storage {
 
 mod codec;
 pub mod convert;
+mod entries;
 pub mod framing;
 pub mod keys;
 pub mod older_brokers;
