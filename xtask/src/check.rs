@@ -6,7 +6,9 @@ use clap::Args;
 use crate::prerequisites;
 use crate::progress::timed;
 use crate::run::{FOR_DEMO, cargo};
-use crate::{cycles, deny, features, languages, layering, messages, numbers, places, prose, sizes, texts};
+use crate::{
+    cycles, deny, features, languages, layering, messages, numbers, places, prose, sharing, sizes, texts,
+};
 
 #[derive(Args)]
 pub(crate) struct CheckArgs {
@@ -22,6 +24,7 @@ pub(crate) struct CheckArgs {
 pub(crate) fn check(args: &CheckArgs) -> Result<()> {
     step("format", || cargo(&["fmt", "--all", "--check"], &[]))?;
     step("layering", layering::check)?;
+    step("shared limits", sharing::check)?;
     step("features of tests", features::check)?;
     step("import cycles", cycles::check)?;
     step("file sizes", sizes::check)?;

@@ -60,7 +60,7 @@ const NOT_FOR_CLIENTS: &[&str] = &[
 ];
 
 /// The crates that serve a protocol. Outside their tests they may use only the core's services.
-const FRONT_ENDS: &[&str] = &[
+pub(crate) const FRONT_ENDS: &[&str] = &[
     "crates/broker-grpc",
     "crates/broker-kafka",
     "crates/broker-registry",

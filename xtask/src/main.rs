@@ -21,6 +21,7 @@ mod prose;
 mod proving;
 mod releases;
 mod run;
+mod sharing;
 mod sizes;
 mod testing;
 mod texts;
