@@ -1,7 +1,7 @@
 //! Validates the records of produced batches before they are stored, without blocking other tasks.
 //!
 //! A typical batch takes microseconds and is checked inline. A large batch is checked in steps, and
-//! after [`INLINE_BYTES`] in its party's CPU time. Between steps, a compressed one may hold up to
+//! after `INLINE_BYTES` in its party's CPU time. Between steps, a compressed one may hold up to
 //! [`tidelog_record::DEFAULT_OPENED_BYTES`], and so needs a slot. If no slot is free, it gets one
 //! longer step, so that only very large batches wait for others. The requests of one stream are
 //! checked one after another, so their batches keep their order.

@@ -124,9 +124,9 @@ impl Catalog<'_> {
 }
 
 impl Calls {
-    pub fn new(party: Party, registry: Arc<Registry>, rights: Box<dyn Rights>) -> Self {
+    pub fn new(registry: Arc<Registry>, rights: Box<dyn Rights>) -> Self {
         Self {
-            party,
+            party: rights.party(),
             registry,
             rights,
             began: Instant::now(),

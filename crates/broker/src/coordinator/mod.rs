@@ -19,6 +19,7 @@
 //! - `reply`: carries replies to waiting callers
 //! - `leader`: finds the broker that coordinates a partition
 //! - `router`, `retry`: take a call to that broker, and repeat it
+//! - `pages`: divides a list's page between coordinators
 //! - `actors`, `partition_sets`: parts of the stored records
 //! - `readings`: metrics of the limits that users divide
 //! - `shard`, `load`: the shard task

@@ -286,6 +286,8 @@ impl ReplicaManager {
 
     /// Returns a lease, which must be held from a read until its batches are dropped.
     pub(crate) async fn admit_read(&self, party: &Party) -> Lease {
+        // A loop over cached batches has nothing else that yields.
+        tokio::task::coop::consume_budget().await;
         self.context.open_reads.take(party, 1).await
     }
 

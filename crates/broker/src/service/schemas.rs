@@ -44,11 +44,7 @@ impl SchemaService {
 
     /// Returns the calls of one request.
     pub fn calls(&self, caller: &Caller) -> Calls {
-        Calls::new(
-            caller.party(),
-            Arc::clone(&self.registry),
-            Box::new(CallerRights(caller.clone())),
-        )
+        Calls::new(Arc::clone(&self.registry), Box::new(CallerRights(caller.clone())))
     }
 
     /// Creates the validator that checks produced batches against this registry.

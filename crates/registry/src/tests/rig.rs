@@ -52,17 +52,12 @@ pub(super) fn cluster<const N: usize>() -> [Node; N] {
 
 impl Node {
     pub(super) fn calls(&self) -> Calls {
-        Calls::new(
-            Party::Brokers,
-            Arc::clone(&self.registry),
-            Box::new(FixedRights(None)),
-        )
+        Calls::new(Arc::clone(&self.registry), Box::new(FixedRights(None)))
     }
 
     /// Returns the calls of a user who may describe and do only this, on only this subject.
     pub(super) fn calls_with(&self, operation: AclOperation, name: &str) -> Calls {
         Calls::new(
-            Party::Brokers,
             Arc::clone(&self.registry),
             Box::new(FixedRights(Some((operation, subject(name))))),
         )
