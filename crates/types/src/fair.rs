@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::UserName;
+use crate::names::UserName;
 
 /// A holder may have this many times what stays free.
 const FACTOR: usize = 4;
