@@ -46,6 +46,8 @@ pub enum Change {
         topic_id: TopicId,
         /// Log index of the purge.
         at: MetadataIndex,
+        /// The topic's last `erase.on.delete`, which a broker may not have seen.
+        erases: bool,
     },
     /// Topics purged up to this log index are dropped from the purged list.
     PurgedForgotten {

@@ -360,7 +360,7 @@ impl TopicConfigs {
         self.value(DELETE_RETENTION_MS)
     }
 
-    /// True if the records of a deleted replica must leave every file.
+    /// True if the records of the purged topic must leave every file.
     pub fn erases_on_delete(&self) -> bool {
         self.value(ERASE_ON_DELETE)
     }

@@ -22,7 +22,7 @@ use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
 use crate::lineage::Lineage;
-use crate::maps::{OrdMap, OrdSet};
+use crate::maps::{OrdMap, OrdSet, set_member};
 use crate::queue::QueueImage;
 use crate::schemas::SchemaImage;
 use crate::security::SecurityImage;
@@ -60,6 +60,8 @@ pub struct ClusterImage {
     deleted: OrdMap<TopicId, Arc<TopicImage>>,
     /// Purged topics that some broker may still hold, ordered by the log index of the purge.
     purged: OrdSet<(MetadataIndex, TopicId)>,
+    /// The topics of `purged` that do without erasure.
+    unerased: OrdSet<TopicId>,
     indexes: Indexes,
     partition_count: u32,
 }
@@ -145,6 +147,12 @@ impl ClusterImage {
     /// dropped once every broker has removed the records.
     pub fn purged(&self) -> &OrdSet<(MetadataIndex, TopicId)> {
         &self.purged
+    }
+
+    /// True unless the topic was purged with `erase.on.delete=false`. A moved replica is always
+    /// erased, because that config can still change.
+    pub fn must_erase(&self, id: TopicId) -> bool {
+        !self.unerased.contains(&id)
     }
 
     /// Returns the topic with this name.
@@ -344,9 +352,10 @@ impl ClusterImage {
                 }
             }
             Change::TopicGone(topic_id) => self.remove_topic(*topic_id),
-            Change::TopicPurged { topic_id, at } => {
+            Change::TopicPurged { topic_id, at, erases } => {
                 self.remove_topic(*topic_id);
                 self.purged.insert((*at, *topic_id));
+                set_member(&mut self.unerased, *topic_id, !erases);
                 self.indexes.file_purge(*topic_id, true);
             }
             Change::PurgedForgotten { through } => {
@@ -354,6 +363,7 @@ impl ClusterImage {
                     && at <= *through
                 {
                     self.purged.remove(&(at, id));
+                    self.unerased.remove(&id);
                     self.indexes.file_purge(id, false);
                 }
             }
@@ -461,6 +471,7 @@ impl ClusterImage {
             changes.push(Change::TopicPurged {
                 topic_id: *topic_id,
                 at: *at,
+                erases: self.must_erase(*topic_id),
             });
         }
         for topic in self.topics.values().chain(self.deleted.values()) {

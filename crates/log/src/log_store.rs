@@ -55,9 +55,7 @@ pub trait LogStore: Send + Sync + 'static {
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError>;
 
     /// Like [`Self::delete`], but the data may stay in the files until its space is needed.
-    fn discard(&self, partition: LocalPartition) -> Result<(), StoreError> {
-        self.delete(partition)
-    }
+    fn discard(&self, partition: LocalPartition) -> Result<(), StoreError>;
 
     /// Returns the state of a partition's log after all previously enqueued operations. Blocks.
     fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError>;

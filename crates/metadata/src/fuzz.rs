@@ -194,6 +194,7 @@ mod tests {
         let purged = Change::TopicPurged {
             topic_id: TopicId::from_slice(&[2; 16]).unwrap(),
             at: MetadataIndex(4),
+            erases: true,
         };
         let behind = [&changes[..], std::slice::from_ref(&purged)].concat();
         let before = [&[purged], &changes[..]].concat();

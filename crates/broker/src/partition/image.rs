@@ -62,18 +62,13 @@ impl ReplicaManager {
         }
         gone.extend(self.retire(&plan.removed, Removal::Move));
         self.note_retention(applied.image().map(AsRef::as_ref), image);
-        // Configs from before this broker's registration may have changed while it was away.
-        let before = applied
-            .image()
-            .filter(|before| before.index.0 >= plan.broker_epoch.0)
-            .cloned();
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
         self.applied_index.send_replace(image.index);
         // Delete the logs last, because no client waits for that. If the process exits first, the
         // metadata still lists them, so the logs are deleted after the restart.
         for partition in gone {
-            if must_erase(partition.id(), image, before.as_deref()) {
+            if image.must_erase(partition.id().topic_id) {
                 context.store.delete(partition.local)?;
             } else {
                 context.store.discard(partition.local)?;
@@ -174,17 +169,6 @@ impl ReplicaManager {
     }
 }
 
-/// True unless the newest known configs of the partition's topic do without erasure.
-fn must_erase(id: TopicIdPartition, image: &ClusterImage, before: Option<&ClusterImage>) -> bool {
-    let mut images = std::iter::once(image).chain(before);
-    let topic = images.find_map(|image| {
-        image
-            .topic(id.topic_id)
-            .or_else(|| image.deleted_topic(id.topic_id))
-    });
-    topic.is_none_or(|topic| topic.configs.erases_on_delete())
-}
-
 /// Applies the partition's state in `image` (leader, ISR and epochs) to the local replica, if the
 /// image has that partition. A partition of a deleted topic has no leader.
 fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &Plan) {
@@ -213,5 +197,35 @@ fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &P
             alive: &plan.alive,
             slow: plan.slow,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_cluster::command::{AlterTopicConfigs, Command};
+    use tidelog_cluster::configs::ERASE_ON_DELETE;
+
+    use crate::partition::testing::Rig;
+
+    #[tokio::test]
+    async fn purge_erases_by_last_config_although_its_image_was_skipped() {
+        for (seen, last, discarded) in [("false", "true", 0), ("true", "false", 1)] {
+            for is_kept_first in [false, true] {
+                let mut rig = Rig::new();
+                let id = rig.topic("t", 1, 1);
+                rig.configure(id, ERASE_ON_DELETE, seen);
+                rig.decide(Command::AlterTopicConfigs(AlterTopicConfigs {
+                    topic_id: id.topic_id,
+                    set: [(ERASE_ON_DELETE.to_owned(), last.to_owned())].into(),
+                    remove: Vec::new(),
+                }));
+                if is_kept_first {
+                    rig.delete_and_keep(id, false);
+                }
+                rig.delete(id);
+                assert!(rig.manager.partition(id).is_none());
+                assert_eq!(rig.store.upgrade().unwrap().discarded_count(), discarded);
+            }
+        }
     }
 }

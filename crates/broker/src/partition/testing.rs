@@ -240,7 +240,14 @@ impl Rig {
     /// Simulates a topic that was created and purged while this broker was down.
     pub(crate) fn purged_before(&mut self, topic_id: TopicId) {
         let at = MetadataIndex(self.image.index.0 + 1);
-        self.image.replay(at, &[Change::TopicPurged { topic_id, at }]);
+        self.image.replay(
+            at,
+            &[Change::TopicPurged {
+                topic_id,
+                at,
+                erases: true,
+            }],
+        );
     }
 
     /// Moves a partition's leadership from broker 1 to broker 2 and back.

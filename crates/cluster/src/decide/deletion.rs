@@ -166,9 +166,13 @@ fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec
     let too_many = (listed.len() + topics.len()).saturating_sub(MAX_PURGED);
     let oldest = too_many.checked_sub(1).and_then(|last| listed.iter().nth(last));
     let forgotten = oldest.map(|(through, _)| Change::PurgedForgotten { through: *through });
-    let purged = topics.iter().map(|topic_id| Change::TopicPurged {
-        topic_id: *topic_id,
-        at: index,
+    let purged = topics.iter().map(|&topic_id| {
+        let topic = image.topic(topic_id).or_else(|| image.deleted_topic(topic_id));
+        Change::TopicPurged {
+            topic_id,
+            at: index,
+            erases: topic.is_none_or(|topic| topic.configs.erases_on_delete()),
+        }
     });
     forgotten.into_iter().chain(purged).collect()
 }

@@ -73,6 +73,7 @@ fn apply(image: &mut ClusterImage, (kind, number, variant): (u8, u32, u32)) {
         5 => vec![Change::TopicPurged {
             topic_id: topic_id(number),
             at,
+            erases: variant < 400,
         }],
         6 => vec![Change::PurgedForgotten {
             through: MetadataIndex(at.0 / 2),
@@ -124,6 +125,7 @@ fn check_indexes(image: &ClusterImage) {
     let mut rebuilt = ClusterImage::default();
     rebuilt.replay(image.index, &image.to_changes());
     assert_eq!(rebuilt.indexes, image.indexes);
+    assert_eq!(rebuilt.unerased, image.unerased);
 }
 
 fn check_differences(earlier: &ClusterImage, image: &ClusterImage) {

@@ -68,7 +68,14 @@ fn with_topic(mut image: ClusterImage, number: u8, replicas: &[u32]) -> ClusterI
 fn purged(mut image: ClusterImage, number: u8) -> ClusterImage {
     let at = MetadataIndex(image.index.0 + 1);
     let topic_id = topic(number);
-    image.replay(at, &[Change::TopicPurged { topic_id, at }]);
+    image.replay(
+        at,
+        &[Change::TopicPurged {
+            topic_id,
+            at,
+            erases: true,
+        }],
+    );
     image
 }
 

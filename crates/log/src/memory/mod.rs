@@ -33,6 +33,7 @@ struct State {
     disk: Disk<LocalPartition, BatchToAppend>,
     partitions: BTreeMap<LocalPartition, TopicIdPartition>,
     next_local: u32,
+    discarded_count: usize,
     failure: Option<StoreError>,
 }
 
@@ -65,6 +66,11 @@ impl MemoryStore {
             state: Mutex::default(),
             stepping: Mutex::new(()),
         })
+    }
+
+    /// Returns the number of partitions that were deleted without erasure.
+    pub fn discarded_count(&self) -> usize {
+        self.state.lock().discarded_count
     }
 
     /// Performs the oldest queued write. Returns false if the queue is empty, the store has failed,
@@ -241,6 +247,12 @@ impl LogStore for MemoryStore {
         state.check_holds(partition)?;
         state.partitions.remove(&partition);
         state.disk.delete(partition);
+        Ok(())
+    }
+
+    fn discard(&self, partition: LocalPartition) -> Result<(), StoreError> {
+        self.delete(partition)?;
+        self.state.lock().discarded_count += 1;
         Ok(())
     }
 

@@ -55,9 +55,10 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
                 purge_ms: deletion.purge_ms,
             }),
         }),
-        Change::TopicPurged { topic_id, at } => Record::PurgedTopic(pb::PurgedTopicRecord {
+        Change::TopicPurged { topic_id, at, erases } => Record::PurgedTopic(pb::PurgedTopicRecord {
             topic_id: bytes(topic_id.as_bytes()),
             at: at.0,
+            skips_erasure: !erases,
         }),
         // These changes only delete records, so they have no record of their own.
         Change::TopicGone(_)
@@ -168,6 +169,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::PurgedTopic(purged) => Change::TopicPurged {
                 topic_id: uuid!(TopicId, purged.topic_id, "topic id")?,
                 at: MetadataIndex(purged.at),
+                erases: !purged.skips_erasure,
             },
             Record::Partition(partition) => {
                 let (partition, registration) = partition_from(partition)?;
@@ -266,4 +268,27 @@ pub(crate) fn partition_from(
         removed: moves::removed_from(&record.removed)?,
     };
     Ok((partition, registration))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_purge_erases_unless_it_is_marked() {
+        for (mark, erases) in [(&[0_u8; 0][..], true), (&[0x18, 1][..], false)] {
+            let stored = [&[0x0a_u8, 16][..], &[7; 16], &[0x10, 9], mark].concat();
+            let record = Some(Record::PurgedTopic(
+                prost::Message::decode(stored.as_slice()).unwrap(),
+            ));
+            let change = Change::TopicPurged {
+                topic_id: tidelog_types::TopicId::from_slice(&[7; 16]).unwrap(),
+                at: MetadataIndex(9),
+                erases,
+            };
+            let message = to_message(&change);
+            assert_eq!(message.record, record);
+            assert_eq!(from_message(message).unwrap(), StoredRecord::Change(change));
+        }
+    }
 }

@@ -132,7 +132,7 @@ impl StateKey {
             Change::BrokerRemoved { broker, .. } => Self::RemovedBroker(broker.get()),
             Change::Broker(broker) => Self::Broker(broker.id.get()),
             Change::Topic { topic_id, .. } => Self::Topic(*topic_id),
-            Change::TopicPurged { topic_id, at } => Self::Purged(*at, *topic_id),
+            Change::TopicPurged { topic_id, at, .. } => Self::Purged(*at, *topic_id),
             Change::TopicGone(_)
             | Change::PurgedForgotten { .. }
             | Change::SecurityRemoved(_)

@@ -180,6 +180,7 @@ fn purged_list_is_bounded() {
     let listed = (0..MAX_PURGED as u32).map(|number| Change::TopicPurged {
         topic_id: topic_id(100 + number),
         at: MetadataIndex(u64::from(number)),
+        erases: true,
     });
     let changes: Vec<_> = listed.collect();
     log.image.replay(MetadataIndex(MAX_PURGED as u64), &changes);
