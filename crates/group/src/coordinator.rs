@@ -136,28 +136,13 @@ impl Coordinator {
     /// Updates the topics. [`Self::due`] later returns the commands for the affected groups.
     pub fn set_topics(&mut self, topics: Arc<Topics>) {
         let before = std::mem::replace(&mut self.topics, topics);
-        if *before == *self.topics {
-            return;
+        let concerned = &mut self.upkeep.topics_changed;
+        for name in self.topics.changed_since(&before) {
+            concerned.extend(self.latest.subscribers(name));
         }
-        let changed = self.topics.changed_since(&before);
-        let covers = |value: &MemberValue| changed.iter().any(|name| value.subscription.covers(name));
-        let concerned = self
-            .latest
-            .groups()
-            .filter(|(_, group)| group.members().any(|(_, value)| covers(value)))
-            .map(|(id, _)| id.clone());
-        self.upkeep.topics_changed.extend(concerned);
-        if !self.topics.drops_offsets_of(&before) {
-            return;
+        for topic in self.topics.dropped_since(&before) {
+            concerned.extend(self.latest.groups_with_offsets_in(topic).cloned());
         }
-        let lost = |id: &&GroupId| {
-            self.latest
-                .offsets(id)
-                .any(|(p, _)| !self.topics.keeps_offset(*p))
-        };
-        let with_stale_offsets: Vec<GroupId> =
-            self.latest.groups_with_offsets().filter(lost).cloned().collect();
-        self.upkeep.topics_changed.extend(with_stale_offsets);
     }
 
     /// Returns the holders of a limit, and how often it has refused a command.

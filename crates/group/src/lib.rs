@@ -35,6 +35,7 @@
 //! - `assignment_delay`: scheduling of target computations
 //! - `membership`: who joins and leaves, for the broker's log
 //! - `shares`, `creators`: the part of the coordinator that each user's groups take
+//! - `interests`: the groups that a changed topic concerns
 //! - `refusals`: errors for a coordinator that cannot serve requests
 //! - [`sessions`]: streams and deadlines; soft state that is lost with this coordinator
 //! - [`topics`], [`subscription`]: assignable topics, and members' subscriptions
@@ -50,6 +51,7 @@ mod creators;
 pub mod decide;
 mod errors;
 pub mod ids;
+mod interests;
 mod keys;
 pub mod limits;
 mod member_change;

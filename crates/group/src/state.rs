@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use tidelog_types::{GroupId, TopicIdPartition};
+use tidelog_types::{GroupId, TopicId, TopicIdPartition, TopicName};
 
 use crate::ids::{InstanceId, MemberEpoch, MemberId, Partitions};
+use crate::interests::{Interest, Interests};
 use crate::pending::PendingOffsets;
 use crate::record::{ClassicValue, CommittedOffset, CurrentAssignment, GroupValue, MemberValue, Record};
 use crate::shares::Shares;
@@ -19,12 +20,14 @@ pub struct State {
     offsets: BTreeMap<GroupId, BTreeMap<TopicIdPartition, CommittedOffset>>,
     pending: PendingOffsets,
     shares: Shares,
+    interests: Interests,
 }
 
 impl State {
     /// Applies one record. This is the only way to change the state.
     pub fn replay(&mut self, record: &Record) {
         let before = self.stored_bytes(record);
+        self.index(record);
         self.store(record);
         let after = self.stored_bytes(record);
         self.shares.replay(record, (before, after));
@@ -61,6 +64,50 @@ impl State {
             } => set(value, self.pending.get(group, (*partition, *producer))),
         };
         look_up().map_or(0, |()| stored.size_bytes())
+    }
+
+    /// Returns the groups in which a member subscribes to this topic. A group may come twice.
+    pub(crate) fn subscribers(&self, name: &TopicName) -> Vec<GroupId> {
+        let covers = |group: &Group| group.members().any(|(_, value)| value.subscription.covers(name));
+        let asked = self
+            .interests
+            .groups(Interest::AnyName)
+            .filter(|id| self.group(id).is_some_and(covers));
+        self.interests
+            .groups(Interest::Name(name.clone()))
+            .chain(asked)
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn groups_with_offsets_in(&self, topic: TopicId) -> impl Iterator<Item = &GroupId> {
+        self.interests.groups(Interest::Offset(topic))
+    }
+
+    /// Updates the interests for a record that is about to be stored.
+    fn index(&mut self, record: &Record) {
+        match record {
+            Record::Member { group, member, value } => {
+                if let Some(old) = self.groups.get(group).and_then(|known| known.member(member)) {
+                    self.interests.count_member(group, &old.subscription, -1);
+                }
+                if let Some(new) = value {
+                    self.interests.count_member(group, &new.subscription, 1);
+                }
+            }
+            Record::Offset {
+                group,
+                partition,
+                value,
+            } => {
+                let change = i32::from(value.is_some()) - i32::from(self.offset(group, *partition).is_some());
+                if change != 0 {
+                    self.interests
+                        .count(group, Interest::Offset(partition.topic_id), change);
+                }
+            }
+            _ => {}
+        }
     }
 
     fn store(&mut self, record: &Record) {

@@ -165,12 +165,14 @@ impl Topics {
         differing_keys(&earlier.by_name, &self.by_name).collect()
     }
 
-    /// True if `earlier` keeps the offsets of some partition, and this view does not.
-    pub(crate) fn drops_offsets_of(&self, earlier: &Self) -> bool {
+    /// Returns the topics with offsets that `earlier` keeps, and this view does not.
+    pub(crate) fn dropped_since(&self, earlier: &Self) -> Vec<TopicId> {
         differing_keys(&earlier.by_name, &self.by_name)
             .filter_map(|name| Some(&earlier.get(name)?.id))
             .chain(differing_keys(&earlier.deleted, &self.deleted))
-            .any(|id| self.kept_count(*id) < earlier.kept_count(*id))
+            .copied()
+            .filter(|id| self.kept_count(*id) < earlier.kept_count(*id))
+            .collect()
     }
 }
 

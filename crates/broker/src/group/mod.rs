@@ -6,7 +6,6 @@
 //! - `handle`: [`Groups`], the interface for the rest of the broker
 //! - `kind`, `replies`: the coordinator traits for groups, and the delivery of effects
 //! - `codec`: record encoding; the protobuf types stay there
-//! - `topics`: the cluster metadata that groups need
 
 pub(crate) mod codec;
 mod handle;

@@ -4,6 +4,7 @@ mod classic;
 mod classic_misbehavior;
 mod classic_random;
 mod commits;
+mod interests;
 mod members;
 #[cfg(feature = "mutants")]
 mod mutants;
