@@ -44,11 +44,11 @@ pub(crate) fn charge(
         });
     }
     let Some(creator) = creator else { return Ok(()) };
-    let before: usize = records.iter().map(|record| state.stored_bytes(record)).sum();
-    let after: usize = records.iter().map(Record::size_bytes).sum();
+    // A commit may repeat a partition, so the bytes that a record frees must not pay for others.
+    let growth = |record: &Record| record.size_bytes().saturating_sub(state.stored_bytes(record));
     state
         .shares()
-        .check(SharedLimit::Bytes, creator, after.saturating_sub(before))
+        .check(SharedLimit::Bytes, creator, records.iter().map(growth).sum())
 }
 
 /// Removes the creator if the decision deletes its group. The creator goes first, because the end

@@ -5,12 +5,16 @@ use tidelog_types::ErrorCode;
 use super::*;
 
 fn commit(bench: &mut Bench, user: &str, group: &str, partition: u32) -> Option<ErrorCode> {
+    commit_all(bench, user, group, vec![to_commit("t1", None, partition, 5)])
+}
+
+fn commit_all(bench: &mut Bench, user: &str, group: &str, offsets: Vec<OffsetToCommit>) -> Option<ErrorCode> {
     let command = Command::Commit {
         request: RequestId(1),
         group: group.parse().unwrap(),
         member: None,
         instance_id: None,
-        offsets: vec![to_commit("t1", None, partition, 5)],
+        offsets,
     };
     refusal(&bench.run(command.by(user.parse().ok())))
 }
@@ -36,10 +40,14 @@ fn user_at_its_share_leaves_groups_to_others() {
     assert_eq!(commit(&mut bench, "ada", "ada-0", 0), None);
 }
 
-#[test]
-fn user_above_its_bytes_still_moves_its_offsets() {
+/// Returns a coordinator whose group g has an offset with metadata, and exceeds ada's bytes.
+fn above_its_bytes() -> Bench {
     let mut bench = Bench::new(&[2]);
-    assert_eq!(commit(&mut bench, "ada", "g", 0), None);
+    let annotated = OffsetToCommit {
+        metadata: "m".repeat(50),
+        ..to_commit("t1", None, 0, 5)
+    };
+    assert_eq!(commit_all(&mut bench, "ada", "g", vec![annotated]), None);
     let partitions: Partitions = Arc::new((0..10_000).map(|index| p(1, index)).collect());
     for number in 0..3_200 {
         bench.coordinator.replay(&Record::Target {
@@ -50,6 +58,19 @@ fn user_above_its_bytes_still_moves_its_offsets() {
     }
     bench.coordinator.start(bench.high_watermark, bench.now);
     bench.is_busy = true;
+    bench
+}
+
+#[test]
+fn repeated_partition_does_not_pay_for_a_new_offset() {
+    let offsets = [0, 0, 0, 0, 1].map(|partition| to_commit("t1", None, partition, 6));
+    let refused = commit_all(&mut above_its_bytes(), "ada", "g", offsets.into());
+    assert_eq!(refused, Some(ErrorCode::GroupMaxSizeReached));
+}
+
+#[test]
+fn user_above_its_bytes_still_moves_its_offsets() {
+    let mut bench = above_its_bytes();
     assert_eq!(commit(&mut bench, "ada", "g", 0), None);
     assert_eq!(
         commit(&mut bench, "ada", "g", 1),
