@@ -87,3 +87,62 @@ impl View {
         !self.topics.contains_key(&partition.topic_id) && !self.is_deleted(partition)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tidelog_cluster::security::{Entry, Key};
+    use tidelog_cluster::{Change, Deletion, MetadataIndex, TopicConfigs};
+
+    use super::*;
+
+    fn whole(image: &ClusterImage) -> View {
+        View {
+            cluster: image.cluster_id,
+            topics: image
+                .topics()
+                .map(|topic| (topic.id, topic.partitions.len() as u32))
+                .collect(),
+            deleted: image.deleted_topics().map(|topic| topic.id).collect(),
+            users: image.security.users(None).map(|(name, _)| name.clone()).collect(),
+            index: image.index.0,
+        }
+    }
+
+    #[test]
+    fn updated_view_equals_whole_view_between_any_two_images() {
+        let topic_id = TopicId::from_slice(&[1; 16]).unwrap();
+        let topic = |is_deleted: bool| Change::Topic {
+            topic_id,
+            name: "t".parse().unwrap(),
+            configs: TopicConfigs::default(),
+            deletion: is_deleted.then_some(Deletion {
+                deleted_ms: 0,
+                purge_ms: 1,
+            }),
+        };
+        let changes = [
+            Change::ClusterNamed(ClusterId::from_slice(&[2; 16]).unwrap()),
+            topic(false),
+            Change::SecuritySet(Entry::User("ada".parse().unwrap(), Arc::default())),
+            topic(true),
+            topic(false),
+            Change::SecurityRemoved(Key::User("ada".parse().unwrap())),
+            Change::TopicGone(topic_id),
+        ];
+        let mut image = ClusterImage::default();
+        let mut images = vec![image.clone()];
+        for (index, change) in (1..).zip(changes) {
+            image.replay(MetadataIndex(index), &[change]);
+            images.push(image.clone());
+        }
+        for earlier in &images {
+            for later in &images {
+                let mut view = whole(earlier);
+                view.update(earlier, later);
+                assert_eq!(view, whole(later));
+            }
+        }
+    }
+}
