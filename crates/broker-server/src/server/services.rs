@@ -27,8 +27,7 @@ use tidelog_broker::service::transactions::TransactionService;
 use tidelog_broker::share::{self, ShareService};
 use tidelog_broker::transaction::{self, TransactionPeerService};
 use tidelog_broker_grpc::Peers;
-use tidelog_cluster::schemas::Space;
-use tidelog_fair::{Limit, Reading, Resources};
+use tidelog_fair::Resources;
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
 use tidelog_tls::BrokerCerts;
@@ -123,7 +122,7 @@ impl Components<'_> {
             defaults: config.topic_defaults,
             clock: clock.clone(),
         };
-        self.report_stored_counts();
+        self.report_message_ids();
         let is_caught_up = self.watch_catching_up();
         let images = metadata.clone();
         let topics = TopicService::new(
@@ -179,31 +178,11 @@ impl Components<'_> {
         (services, shares, markers)
     }
 
-    /// Adds the stored counts that no coordinator keeps to the metrics of shared limits.
-    fn report_stored_counts(&self) {
+    /// Adds the topics' message ids to the metrics of shared limits.
+    fn report_message_ids(&self) {
         let replicas = Arc::downgrade(self.replicas);
         self.resources
             .report(move || Some(replicas.upgrade()?.id_shares()));
-        for (name, space) in [
-            ("schema_bytes", Space::Bytes),
-            ("schemas", Space::Schemas),
-            ("schema_subjects", Space::Subjects),
-            ("schema_versions", Space::Versions),
-        ] {
-            let limit = Limit {
-                name,
-                unit: space.unit(),
-                capacity: space.capacity(),
-            };
-            let images = self.metadata.subscribe();
-            self.resources.report(move || {
-                Some(Reading::of_users(
-                    limit,
-                    images.borrow().schemas.holdings(space),
-                    0,
-                ))
-            });
-        }
     }
 
     fn watch_catching_up(&self) -> watch::Receiver<bool> {

@@ -144,15 +144,11 @@ impl Registry<'_> {
     }
 
     fn check_room(&self, space: Space, user: Option<&UserName>, more: usize) -> Result<(), Refusal> {
-        let (holdings, capacity, unit) = (self.image.holdings(space), space.capacity(), space.unit());
-        if more <= holdings.room(capacity, user) {
+        let holdings = self.image.holdings(space);
+        if more <= holdings.room(space.capacity(), user) {
             return Ok(());
         }
-        let text = match user {
-            Some(user) => holdings.shortage(user, &format!("the registry's {capacity} {unit}")),
-            None => format!("the registry is full, because it holds at most {capacity} {unit}"),
-        };
-        Err(Refusal::new(ErrorCode::PolicyViolation, text).with_advice("delete unused versions permanently"))
+        Err(space.refusal(holdings, user))
     }
 
     /// Returns the user for which a subject counts, or will count once it is created.
