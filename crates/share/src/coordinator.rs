@@ -18,6 +18,7 @@ use crate::partition::{Partition, Source};
 use crate::queue::Queue;
 use crate::record::{Change, Entry, Key, Record};
 use crate::refusals;
+use crate::report::Backlog;
 use crate::schedule::Circumstances;
 use crate::shares::Shares;
 
@@ -130,6 +131,24 @@ impl Coordinator {
 
     pub const fn shares(&self) -> &Shares {
         &self.shares
+    }
+
+    /// Returns the backlogs of all queues, without waking any.
+    pub fn backlogs(&self) -> Vec<Backlog> {
+        let mut backlogs = Vec::new();
+        for (&queue, known) in &self.queues {
+            let present = known
+                .partitions
+                .iter()
+                .filter(|(_, own)| own.source != Source::Absent);
+            backlogs.extend(present.map(|(&partition, own)| Backlog {
+                place: Place { queue, partition },
+                counts: own.list.index().counts,
+                scanned_end: own.bounds.map(|bounds| bounds.end),
+                density: own.density(),
+            }));
+        }
+        backlogs
     }
 
     pub fn queue_count(&self) -> usize {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tidelog_cluster::image::MetadataIndex;
 use tidelog_types::{HindranceKind, Offset, TopicIdPartition, TopicName, plural};
 
+use crate::ids::Place;
 use crate::record::{DeadCause, Disposition};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,6 +36,16 @@ pub struct PartitionReport {
     pub density: Density,
     /// True until the offset at which a changed filter begins is stored.
     pub is_filter_pending: bool,
+}
+
+/// The unfinished records of one partition of a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Backlog {
+    pub place: Place,
+    pub counts: Counts,
+    /// The first offset that is not scanned yet. `None` until the partition's start is stored.
+    pub scanned_end: Option<Offset>,
+    pub density: Density,
 }
 
 /// The share of the offsets that are not scanned yet which a queue is expected to take.

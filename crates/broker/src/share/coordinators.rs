@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tidelog_cluster::image::ClusterImage;
-use tidelog_share::{Reply, Request};
+use tidelog_share::report::Backlog;
+use tidelog_share::{Coordinator, Reply, Request};
 use tidelog_types::{
     BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, QueueId, Refusal, TopicName, queue_partition,
 };
@@ -30,6 +31,20 @@ impl QueueCoordinators {
     pub fn epoch(image: &ClusterImage, queue: &GroupId) -> Option<LeaderEpoch> {
         let topic = image.topic_by_name(&TopicName::share_group_state())?;
         Some(topic.partition(queue_partition(queue))?.leader_epoch)
+    }
+
+    /// Returns the backlogs of this broker's queues. Leaves out each coordinator that does not
+    /// answer in time.
+    pub(crate) async fn own_backlogs(&self, within: Duration) -> Vec<Backlog> {
+        let mut backlogs = Vec::new();
+        for shard in self.router.local.shards().into_values() {
+            if shard.check().is_ok()
+                && let Ok(Ok(more)) = tokio::time::timeout(within, shard.read(Coordinator::backlogs)).await
+            {
+                backlogs.extend(more);
+            }
+        }
+        backlogs
     }
 
     /// Sends a request until it has a reply, for at most `patience` beyond its own wait. After a

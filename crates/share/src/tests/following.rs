@@ -6,7 +6,7 @@ use tidelog_cluster::queue::QueueSettings;
 use tidelog_cluster::security::Entry;
 use tidelog_cluster::{Change, ClusterImage, MetadataIndex, TopicConfigs};
 use tidelog_coordinator::Machine;
-use tidelog_types::{Actor, TopicId};
+use tidelog_types::{Actor, Offset, TopicId};
 
 use super::rig::{Rig, metadata};
 use crate::command::Acquire;
@@ -62,4 +62,15 @@ fn user_that_existed_only_in_skipped_images_loses_its_locks() {
     rig.follow(after(&rig, 51, &[]));
     assert!(rig.log.len() > written);
     assert_eq!(rig.receive(2, 1).records(), [(0, 2)]);
+}
+
+#[test]
+fn backlog_is_read_without_a_command_until_its_queue_is_deleted() {
+    let mut rig = Rig::new(QueueSettings::default(), 3);
+    rig.receive(1, 1);
+    let backlog = rig.executor.machine().backlogs()[0];
+    assert_eq!((backlog.counts.available, backlog.counts.acquired), (2, 1));
+    assert_eq!(backlog.scanned_end, Some(Offset(3)));
+    rig.follow(metadata(13, None));
+    assert!(rig.executor.machine().backlogs().is_empty());
 }

@@ -68,12 +68,15 @@ pub struct PartitionDescription {
     pub hindrance: Option<Hindrance>,
 }
 
+/// Returns the number of a partition's offsets from `scanned_end` on, or 0 if that is unknown.
+fn unscanned_count(id: TopicIdPartition, scanned_end: Option<Offset>, readable: &Readable) -> u64 {
+    let known = scanned_end.zip(readable.get(&id));
+    known.map_or(0, |(end, log)| log.end.0.saturating_sub(end.max(log.start).0))
+}
+
 /// Returns a partition's counts, with the records that are not scanned yet as available.
 fn counts_of(report: &PartitionReport, readable: &Readable) -> Counts {
-    let known = report.offsets.zip(readable.get(&report.partition));
-    let unscanned = known.map_or(0, |((_, end), log)| {
-        log.end.0.saturating_sub(end.max(log.start).0)
-    });
+    let unscanned = unscanned_count(report.partition, report.offsets.map(|(_, end)| end), readable);
     Counts {
         available: report.counts.available + report.density.of(unscanned),
         ..report.counts
@@ -153,11 +156,22 @@ impl QueueService {
 
     /// Returns the available, acquired and delayed records of this broker's queues, by topic.
     pub(in crate::service) async fn backlogs(&self) -> BTreeMap<(GroupId, TopicName), u64> {
+        let own = self.shared.dispatcher.coordinators().own_backlogs(TIMEOUT).await;
+        let image = self.image();
+        let topics: BTreeSet<_> = own.iter().map(|one| one.place.partition.topic_id).collect();
+        let readable = self
+            .readable_of(Isolation::Committed, &image, topics, TIMEOUT)
+            .await;
         let mut backlogs = BTreeMap::new();
-        for one in self.describe_own().await {
-            for PartitionDescription { topic, counts, .. } in one.partitions {
-                *backlogs.entry((one.queue.name.clone(), topic)).or_default() +=
-                    counts.available + counts.acquired + counts.delayed;
+        for one in own {
+            let (id, counts) = (one.place.partition, one.counts);
+            if let Some(queue) = image.queues.get(&one.place.queue)
+                && let Some(topic) = kept_topic(&image, id.topic_id)
+            {
+                let unscanned = one.density.of(unscanned_count(id, one.scanned_end, &readable));
+                *backlogs
+                    .entry((queue.name.clone(), topic.name.clone()))
+                    .or_default() += unscanned + counts.available + counts.acquired + counts.delayed;
             }
         }
         backlogs
