@@ -67,6 +67,7 @@ impl Route {
             method.as_str()
         };
         if let Some(route) = Self::find(method, &segments)? {
+            debug_assert!(is_listed(method, &segments), "routes.txt lacks {method} {path}");
             return Ok(route);
         }
         let has_route = |method: &&str| !matches!(Self::find(method, &segments), Ok(None));
@@ -163,6 +164,22 @@ impl Route {
             Self::Settings(..) => "Settings",
         }
     }
+}
+
+/// True if `routes.txt` has the call. Each line there needs a row in the table of costly requests.
+/// `*` is one segment, and `**` is all further ones.
+fn is_listed(method: &str, segments: &[&str]) -> bool {
+    let lines = include_str!("../routes.txt").lines();
+    lines
+        .filter_map(|line| line.strip_prefix(method)?.strip_prefix(" /"))
+        .any(|path| {
+            let parts: Vec<_> = path.split_terminator('/').collect();
+            (parts.len() == segments.len() || (path.ends_with("**") && parts.len() < segments.len()))
+                && parts
+                    .iter()
+                    .zip(segments)
+                    .all(|(part, segment)| part.starts_with('*') || part == segment)
+        })
 }
 
 fn which(text: &str) -> Result<Which, Error> {
