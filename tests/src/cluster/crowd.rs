@@ -56,9 +56,8 @@ pub struct Crowd {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// Caps the memory of a cluster's first broker, and creates the topics `large`, `text`, `uploads`
-/// and `orders`.
-pub async fn prepare(cluster: &Cluster, client: &Client) -> Result<()> {
+/// Limits a cluster's first broker to 1 GiB. It leaves no core file if it exceeds that.
+pub fn cap_memory(cluster: &Cluster) -> Result<()> {
     let pid = cluster.brokers()[0]
         .pid()
         .and_then(|pid| Pid::from_raw(pid as i32));
@@ -67,6 +66,21 @@ pub async fn prepare(cluster: &Cluster, client: &Client) -> Result<()> {
         maximum: Some(CAP_BYTES),
     };
     prlimit(Some(pid.context("the broker does not run")?), Resource::Data, cap)?;
+    prlimit(
+        pid,
+        Resource::Core,
+        Rlimit {
+            current: Some(0),
+            maximum: Some(0),
+        },
+    )?;
+    Ok(())
+}
+
+/// Caps the memory of a cluster's first broker, and creates the topics `large`, `text`, `uploads`
+/// and `orders`.
+pub async fn prepare(cluster: &Cluster, client: &Client) -> Result<()> {
+    cap_memory(cluster)?;
     for name in ["large", "text", "uploads", "orders"] {
         let topic = NewTopic::new(name)
             .partitions(1)

@@ -48,13 +48,18 @@ impl SqsClient {
         self.key = Some(Key { id, secret });
     }
 
+    /// Returns a whole HTTP request, which is signed after a login.
+    pub fn request_text(&self, action: &str, body: &Value) -> String {
+        match self.signed_at {
+            Some(time) => request_at(time, self.key.as_ref(), action, body),
+            None => request(self.key.as_ref(), action, body),
+        }
+    }
+
     /// Makes one attempt. Returns `None` after an error that SDKs retry, and fails after any other.
     pub async fn attempt(&self, action: &str, body: &Value) -> Result<Option<Value>> {
         let address = &self.addresses[rand::random_range(0..self.addresses.len())];
-        let request = match self.signed_at {
-            Some(time) => request_at(time, self.key.as_ref(), action, body),
-            None => request(self.key.as_ref(), action, body),
-        };
+        let request = self.request_text(action, body);
         let exchange = async {
             let mut socket = TcpStream::connect(address).await?;
             socket.write_all(request.as_bytes()).await?;
