@@ -235,7 +235,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog-proving",
-        &["types", "proto", "client", "history", "tls", "tests"],
+        &["types", "proto", "client", "history", "sqs", "tls", "tests"],
     ),
     (
         "tidelog-features",
