@@ -2,6 +2,7 @@
 //! xtask measure WHAT`; `--help` lists the measurements.
 
 mod console;
+mod crowd;
 mod failover;
 mod footprint;
 mod groups;
@@ -180,6 +181,8 @@ enum Measurement {
     Security,
     /// How fast the console's screens load with many topics, and how a search affects producers
     Console(console::Options),
+    /// How long a user waits while another sends the costliest requests of each call
+    Crowd(crowd::Options),
     /// How soon new coordinators serve 500 groups with 10 million commits
     Offsets,
     /// Commit latency while the coordinator snapshots its state to trim its log
@@ -282,6 +285,7 @@ async fn run() -> Result<()> {
         Measurement::Kills(options) => kills::measure(&options).await,
         Measurement::Security => security::measure().await,
         Measurement::Console(options) => console::measure(&options).await,
+        Measurement::Crowd(options) => crowd::measure(&options).await,
         Measurement::Offsets => groups::loading::measure().await,
         Measurement::Snapshots => groups::snapshots::measure().await,
         Measurement::Retention => space::cut::measure().await,

@@ -53,6 +53,21 @@ pub(crate) fn pids(cluster: &Cluster) -> Vec<u32> {
     cluster.brokers().iter().filter_map(Broker::pid).collect()
 }
 
+/// Returns the most resident memory of a process since its start or [`reset_peak`].
+pub(crate) fn peak_kib(pid: u32) -> Result<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    Ok(line
+        .context("no VmHWM in status")?
+        .trim_end_matches("kB")
+        .trim()
+        .parse()?)
+}
+
+pub(crate) fn reset_peak(pid: u32) -> Result<()> {
+    Ok(std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?)
+}
+
 fn cpu_time_of(pid: u32) -> Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The second field is the process name, which is in parentheses and may contain anything. After

@@ -24,6 +24,7 @@ use tonic::transport::Channel;
 
 use crate::pace::percentile;
 use crate::payload::payload;
+use crate::process::peak_kib;
 
 const PAUSE: Duration = Duration::from_millis(20);
 /// Readers of the topic `noise`, whose one record is large and cannot be compressed.
@@ -193,14 +194,4 @@ async fn read_by_kafka(mut client: KafkaClient, stalls: bool) -> Result<()> {
         client.response::<FetchRequest>(sent).await?;
         tokio::time::sleep(PAUSE).await;
     }
-}
-
-fn peak_kib(pid: u32) -> Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    Ok(line
-        .context("no VmHWM in status")?
-        .trim_end_matches("kB")
-        .trim()
-        .parse()?)
 }
