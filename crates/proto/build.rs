@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
+
 const ROOT: &str = "../../proto";
 /// Messages that hold a secret. `src/secrets.rs` gives them a debug text without their fields.
 const WITH_SECRETS: [&str; 4] = [
@@ -27,6 +29,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         prost::Message::encode_to_vec(&descriptors),
     )?;
 
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
+    std::fs::write(out.join("calls.rs"), calls(&pool))?;
+
     let serves = std::env::var_os("CARGO_FEATURE_SERVER").is_some();
     tonic_prost_build::configure()
         .build_server(serves)
@@ -43,6 +48,45 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     Ok(())
+}
+
+/// Returns the table of all public calls for `src/weight.rs`.
+fn calls(pool: &DescriptorPool) -> String {
+    let mut rows = Vec::new();
+    for service in pool
+        .services()
+        .filter(|service| service.package_name() == "tidelog.v1")
+    {
+        for method in service.methods() {
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            let (is_stream, fields) = (method.is_client_streaming(), fields(&method.input()));
+            rows.push(format!("({path:?}, {is_stream}, {fields})"));
+        }
+    }
+    format!("&[{}]", rows.join(",\n"))
+}
+
+/// Lists the fields for which decoding allocates memory. No request contains its own type.
+fn fields(message: &MessageDescriptor) -> String {
+    let fields = message.fields().filter_map(|field| {
+        let shape = match (field.kind(), field.is_list()) {
+            (Kind::Message(inner), _) => {
+                let bytes = match inner.name() {
+                    "Record" | "Header" | "Acknowledgement" => 128,
+                    // Its result may be an error, which waits unencoded in a stream.
+                    "PartitionProduce" => 512,
+                    _ => 256,
+                };
+                format!("Message({bytes}, {})", fields(&inner))
+            }
+            (Kind::String | Kind::Bytes, true) => "Texts".to_owned(),
+            (Kind::String, false) => "Text".to_owned(),
+            (_, true) => "Numbers".to_owned(),
+            (_, false) => return None,
+        };
+        Some(format!("({}, Field::{shape})", field.number()))
+    });
+    format!("&[{}]", fields.collect::<Vec<_>>().join(", "))
 }
 
 /// Lets services implement their traits with a plain `async fn`.

@@ -2,11 +2,15 @@
 
 use prost::Message as _;
 use tidelog_proto::v1;
+use tidelog_proto::weight::Scale;
 
 /// Decodes `data` as every kind of request.
 pub fn target(data: &[u8]) {
     crate::groups::convert::fuzz::target(data);
     crate::log::fuzz::target(data);
+    if let Some(mut scale) = Scale::of("/tidelog.v1.Log/Produce") {
+        let _ = scale.take(&[&[0][..], &(data.len() as u32).to_be_bytes(), data].concat());
+    }
     if let Ok(request) = v1::AlterSecurityRequest::decode(data) {
         let _ = crate::security::convert::requests(request.changes);
     }

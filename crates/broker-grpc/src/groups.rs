@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::Callers;
+use super::cost::Cost;
 use super::deadline;
 use super::refusals::{malformed, refusal, respond};
 use session::{Events, Member};
@@ -183,7 +184,7 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Result<Response<Events>, Status> {
         let mut caller = self.callers.of(&request);
-        let mut requests = request.into_inner();
+        let (cost, mut requests) = (Cost::of(&request), request.into_inner());
         let first = requests.message().await?.and_then(|message| message.request);
         let Some(v1::session_request::Request::Join(join)) = first else {
             return Err(malformed(
@@ -206,7 +207,7 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         Ok(Response::new(match joined {
             Ok((group, subscription, stream)) => {
                 let member = Member::new(self.service.clone(), caller, group);
-                member.serve(stream, subscription, requests, &self.tasks)
+                member.serve(stream, subscription, requests, cost, &self.tasks)
             }
             Err(error) => {
                 let ended = session::ended(self.refusal(&caller, error));

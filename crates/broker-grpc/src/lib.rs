@@ -21,6 +21,7 @@
 mod admin;
 mod callers;
 mod cluster_check;
+mod cost;
 mod deadline;
 mod encoded;
 mod for_brokers;

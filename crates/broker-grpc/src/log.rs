@@ -22,6 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::fetch::Fetcher;
 use super::callers::Callers;
+use super::cost::Cost;
 use super::refusals::{check_count, refusal, stopping};
 use super::serve::serve;
 use super::{deadline, encoded};
@@ -112,9 +113,11 @@ impl Log for LogApi {
                 Ok(api.append(&caller, request).await)
             }
         };
-        let (requests, stop) = (request.into_inner(), self.stop.clone());
-        tokio::spawn(serve(requests, responses, stop, MAX_PRODUCES_IN_FLIGHT, begin));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        let (cost, stop) = (Cost::of(&request), self.stop.clone());
+        let serving = serve(request, responses, stop, MAX_PRODUCES_IN_FLIGHT, begin);
+        tokio::spawn(cost.run(Box::pin(serving)));
+        let responses = ReceiverStream::new(receiver).map_ok(|(response, _)| response);
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
@@ -139,16 +142,18 @@ impl Log for LogApi {
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
         let (responses, receiver) = mpsc::channel(MAX_UNSENT_FETCHES);
         let fetcher = Fetcher::new(self.service.clone(), self.callers.of(&request), &request, false);
+        let cost = Cost::of(&request);
         // Each fetch has a task. While a slow client blocks the stream, a fetch that is not polled
         // would keep its turn at the disk from all other consumers.
         let begin = move |request: v1::FetchRequest| {
             let checked = check_count(request.partitions.len());
-            let read = || AbortOnDropHandle::new(tokio::spawn(fetcher.clone().read(request)));
-            std::future::ready(checked.map(|()| read()))
+            let read = cost.clone().run(Box::pin(fetcher.clone().read(request)));
+            std::future::ready(checked.map(|()| AbortOnDropHandle::new(tokio::spawn(read))))
         };
-        let (requests, stop) = (request.into_inner(), self.stop.clone());
-        tokio::spawn(serve(requests, responses, stop, MAX_FETCHES_IN_FLIGHT, begin));
-        let messages = ReceiverStream::new(receiver).map(|read| read?.map_err(|_| stopping()));
+        let (cost, stop) = (Cost::of(&request), self.stop.clone());
+        let serving = serve(request, responses, stop, MAX_FETCHES_IN_FLIGHT, begin);
+        tokio::spawn(cost.run(Box::pin(serving)));
+        let messages = ReceiverStream::new(receiver).map(|read| read?.0.map_err(|_| stopping()));
         let pieces = messages.map_ok(|pieces| stream::iter(pieces).map(Ok));
         Ok(encoded::response(stream::empty().boxed(), pieces.try_flatten()))
     }

@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::decode::name;
 use super::callers::Callers;
+use super::cost::Cost;
 use super::page::Page;
 use super::refusals::{respond, stopping};
 use super::{deadline, encoded};
@@ -123,8 +124,9 @@ impl Queues for QueuesApi {
     type WorkStream = BoxStream<'static, Result<v1::WorkEvent, Status>>;
 
     async fn work(&self, request: Request<Streaming<v1::WorkRequest>>) -> Answer<Self::WorkStream> {
+        let cost = Cost::of(&request);
         let (caller, requests) = self.split(request);
-        let events = stream::serve(self.service.clone(), caller, requests, self.stop.clone());
+        let events = stream::serve(self.service.clone(), caller, cost, requests, self.stop.clone());
         Ok(encoded::response(empty().boxed(), events))
     }
 

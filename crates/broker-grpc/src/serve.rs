@@ -1,10 +1,12 @@
 //! Serves a stream of requests.
 
+use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
+use super::cost::{Cost, MessageCharge};
 use super::refusals::stopping;
 
 /// Serves a request stream until it ends, with at most `max` requests in flight. Each response is
@@ -14,8 +16,8 @@ use super::refusals::stopping;
 /// next request is read, so first phases run in request order. It returns either a future for the
 /// second phase, or a status that ends the stream.
 pub(super) async fn serve<Q, A, B, F>(
-    mut requests: Streaming<Q>,
-    responses: mpsc::Sender<Result<A, Status>>,
+    call: Request<Streaming<Q>>,
+    responses: mpsc::Sender<Result<(A, MessageCharge), Status>>,
     stop: CancellationToken,
     max: usize,
     begin: impl Fn(Q) -> B + Send,
@@ -25,6 +27,7 @@ pub(super) async fn serve<Q, A, B, F>(
     B: Future<Output = Result<F, Status>> + Send,
     F: Future<Output = A> + Send,
 {
+    let (cost, mut requests) = (Cost::of(&call), call.into_inner());
     let mut running = FuturesUnordered::new();
     let mut open = true;
     // After the client has closed its sending side, respond to all its pending requests before
@@ -43,16 +46,30 @@ pub(super) async fn serve<Q, A, B, F>(
                 }
             }
             next = requests.next(), if open && running.len() < max => match next {
-                Some(Ok(request)) => match begin(request).await {
-                    Ok(rest) => running.push(rest),
-                    Err(status) => {
-                        let _ = responses.send(Err(status)).await;
-                        break;
+                Some(Ok(request)) => {
+                    let mut charge = cost.take();
+                    let begun = tokio::select! {
+                        biased;
+                        begun = begin(request) => begun,
+                        () = responses.closed() => break,
+                    };
+                    charge.shrink_to_entries();
+                    match begun {
+                        Ok(rest) => running.push(rest.map(move |response| (response, charge))),
+                        Err(status) => {
+                            let _ = responses.send(Err(status)).await;
+                            break;
+                        }
                     }
-                },
+                }
+                Some(Err(status)) if status.code() == Code::InvalidArgument => {
+                    let _ = responses.send(Err(status)).await;
+                    break;
+                }
                 Some(Err(_)) => break,
                 None => open = false,
             },
+            () = responses.closed() => break,
         }
     }
 }

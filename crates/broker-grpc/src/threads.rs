@@ -7,8 +7,10 @@ use tidelog_broker::service::Principal;
 use tidelog_broker_net::http::HttpConnection;
 use tidelog_fair::Cpu;
 
-/// The calls that stay on the async workers, because every message waits for them. Each hands over
-/// the work that its input can make long.
+use crate::cost::Cost;
+
+/// The calls that stay on the async workers while their requests are light, because every message
+/// waits for them. Each hands over the work that its records can make long.
 const QUICK: [&str; 12] = [
     "/tidelog.v1.Log/Produce",
     "/tidelog.v1.Log/ProduceStream",
@@ -24,17 +26,16 @@ const QUICK: [&str; 12] = [
     "/grpc.health.v1.Health/Check",
 ];
 
-pub(crate) async fn choose(State(cpu): State<Cpu>, request: Request, next: Next) -> Response {
-    if QUICK.contains(&request.uri().path()) {
-        return next.run(request).await;
-    }
+pub(crate) async fn choose(State(cpu): State<Cpu>, mut request: Request, next: Next) -> Response {
     let connection = HttpConnection::of(request.extensions());
     let principal = request.extensions().get().unwrap_or(&Principal::Anonymous);
     let party = principal.party(Some(connection.origin.address));
-    Box::pin(
-        connection
-            .long_calls
-            .run(&cpu, &party, Box::pin(next.run(request))),
-    )
-    .await
+    // It keeps the request charged until the response begins.
+    let cost = Cost::attach(&mut request, &cpu, &party);
+    let is_quick = QUICK.contains(&request.uri().path());
+    let call = Box::pin(next.run(request));
+    if is_quick {
+        return cost.run(call).await;
+    }
+    Box::pin(connection.long_calls.run(&cpu, &party, call)).await
 }

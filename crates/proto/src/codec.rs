@@ -2,23 +2,17 @@
 //!
 //! tonic's own encoder grows its buffer by doubling, which copies a large message one extra time.
 
-use std::any::TypeId;
 use std::marker::PhantomData;
 
 use prost::Message;
-use prost::bytes::Buf as _;
 use tonic::Status;
-use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
-
-use crate::entries;
 
 /// Encodes `T` and decodes `U`.
 pub(crate) struct SizedCodec<T, U>(PhantomData<(T, U)>);
 
 pub(crate) struct SizedEncoder<T>(PhantomData<T>);
-
-pub(crate) struct BoundedDecoder<U>(ProstDecoder<U>);
 
 impl<T, U> Default for SizedCodec<T, U> {
     fn default() -> Self {
@@ -30,14 +24,14 @@ impl<T: Message + 'static, U: Message + Default + 'static> Codec for SizedCodec<
     type Encode = T;
     type Decode = U;
     type Encoder = SizedEncoder<T>;
-    type Decoder = BoundedDecoder<U>;
+    type Decoder = ProstDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
         SizedEncoder(PhantomData)
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        BoundedDecoder(ProstDecoder::new(BufferSettings::default()))
+        ProstDecoder::new(BufferSettings::default())
     }
 }
 
@@ -50,16 +44,5 @@ impl<T: Message> Encoder for SizedEncoder<T> {
         message
             .encode(buffer)
             .map_err(|error| Status::internal(error.to_string()))
-    }
-}
-
-impl<U: Message + Default + 'static> Decoder for BoundedDecoder<U> {
-    type Item = U;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        // tonic keeps a message in one piece.
-        entries::check(TypeId::of::<U>(), buffer.chunk())?;
-        self.0.decode(buffer)
     }
 }

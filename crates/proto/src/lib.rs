@@ -7,6 +7,7 @@
 //! - [`framing`]: message boundaries in a body
 //! - [`keys`]: keys of request and response metadata
 //! - [`older_brokers`]: values that older brokers send only as words
+//! - `weight`: the memory that a request will take once it is decoded
 //!
 //! Protobuf types appear only here and at the boundaries that `docs/architecture.md` lists.
 
@@ -56,11 +57,12 @@ pub mod storage {
 
 mod codec;
 pub mod convert;
-mod entries;
 pub mod framing;
 pub mod keys;
 pub mod older_brokers;
 mod secrets;
+#[cfg(feature = "server")]
+pub mod weight;
 
 /// Compiled descriptors of all `.proto` files, served by gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

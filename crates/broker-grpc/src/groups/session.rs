@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Status, Streaming};
 
 use super::convert;
+use crate::cost::Cost;
 use crate::refusals::refusal;
 
 /// Stream of events sent to a member.
@@ -54,6 +55,7 @@ impl<L: StateLog> Member<L> {
         mut stream: MemberStream,
         subscription: Subscription,
         requests: Streaming<v1::SessionRequest>,
+        cost: Cost,
         tasks: &TaskTracker,
     ) -> Events {
         let events = stream
@@ -65,7 +67,7 @@ impl<L: StateLog> Member<L> {
         let over = CancellationToken::new();
         let events_done = over.clone();
         let member = self.clone();
-        tasks.spawn(async move {
+        tasks.spawn(cost.run(Box::pin(async move {
             let why = over
                 .run_until_cancelled(member.forward_requests(&stream, subscription, requests))
                 .await;
@@ -75,7 +77,7 @@ impl<L: StateLog> Member<L> {
                 let _ = refusals.send(Ok(member.ended(error))).await;
             }
             stream.send(|stream| Command::Broken { stream }).await;
-        });
+        })));
         let outgoing = ReceiverStream::new(events)
             .filter_map(move |effect| futures::future::ready(self.event(effect).map(Ok)));
         let over = futures::stream::once(async move { events_done.cancel() })

@@ -24,6 +24,7 @@ use tonic::{Status, Streaming};
 
 use super::decode::{self, MESSAGES_BYTES, invalid};
 use super::encode;
+use crate::cost::{Cost, MessageCharge};
 use crate::encoded;
 
 const MAX_CREDIT: u32 = 4000;
@@ -48,6 +49,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) fn serve(
     service: QueueService,
     caller: Caller,
+    cost: Cost,
     requests: Streaming<v1::WorkRequest>,
     stop: CancellationToken,
 ) -> impl Stream<Item = Result<Bytes, Status>> {
@@ -56,10 +58,11 @@ pub(super) fn serve(
     let stream = WorkStream {
         service,
         caller,
+        cost: cost.clone(),
         events,
         credit,
     };
-    tokio::spawn(async move {
+    tokio::spawn(cost.run(Box::pin(async move {
         let ended = tokio::select! {
             ended = stream.run(requests) => ended,
             () = stream.events.closed() => Ok(()),
@@ -72,7 +75,7 @@ pub(super) fn serve(
         if let Err(error) = ended {
             let _ = timeout(IDLE_TIMEOUT, stream.send(Event::Error(error.into()), ())).await;
         }
-    });
+    })));
     let frames = |events: Vec<Bytes>| match events.iter().map(Bytes::len).sum() {
         ..=FRAME_BYTES if events.len() > 1 => iter(vec![events.concat().into()]),
         _ => iter(events),
@@ -86,6 +89,7 @@ pub(super) fn serve(
 struct WorkStream {
     service: QueueService,
     caller: Caller,
+    cost: Cost,
     events: mpsc::Sender<Bytes>,
     /// Number of further messages that the worker allows.
     credit: watch::Sender<u32>,
@@ -132,7 +136,9 @@ impl WorkStream {
                             .with_advice("open a new stream for it"),
                     );
                 }
-                answers.extend(request.acknowledge.map(|part| self.acknowledge(&queue, part)));
+                if let Some(part) = request.acknowledge {
+                    answers.push(self.acknowledge(&queue, part, self.cost.take()));
+                }
                 if request.close.is_some() {
                     return Ok(request.close);
                 }
@@ -151,7 +157,7 @@ impl WorkStream {
         }
     }
 
-    async fn acknowledge(&self, queue: &GroupId, request: v1::WorkAcknowledge) {
+    async fn acknowledge(&self, queue: &GroupId, request: v1::WorkAcknowledge, charge: MessageCharge) {
         let entries = decode::acknowledgements(request.acknowledgements);
         let count = entries.len() as u32;
         let failures = self.service.acknowledge(&self.caller, Some(queue), entries).await;
@@ -161,7 +167,7 @@ impl WorkStream {
             correlation_id: request.correlation_id,
             failures: encode::failures(failures),
         };
-        self.send(Event::Acknowledged(answer), ()).await;
+        self.send(Event::Acknowledged(answer), charge).await;
     }
 
     /// Sends messages until an error ends the stream.

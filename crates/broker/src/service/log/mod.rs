@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_fair::{Limit, Pool, Resources};
+use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition, plural};
 
@@ -35,12 +35,6 @@ pub use crate::partition::{
     QueriedOffset,
 };
 
-const PLAIN_RECORDS: Limit = Limit {
-    name: "plain_records",
-    unit: "plain records and headers of large produce requests",
-    capacity: 1_500_000,
-};
-
 /// Serves clients' record operations on this broker's partitions. Cheap to clone.
 #[derive(Clone)]
 pub struct LogService {
@@ -48,7 +42,6 @@ pub struct LogService {
 }
 
 struct LogServiceInner {
-    plain_records: Pool,
     replicas: Arc<ReplicaManager>,
     metadata: Metadata,
     producer_ids: ProducerIds,
@@ -73,7 +66,6 @@ impl LogService {
         metrics: Arc<Metrics>,
     ) -> Self {
         let shared = LogServiceInner {
-            plain_records: replicas.resources().pool(PLAIN_RECORDS),
             replicas,
             producer_ids: ProducerIds::new(metadata.clone()),
             metadata,

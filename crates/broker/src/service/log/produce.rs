@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use tidelog_cluster::level;
-use tidelog_fair::{Lease, Pacer, Party};
+use tidelog_fair::{Pacer, Party};
 use tidelog_record::Batch;
 use tidelog_replica::{Conditions, IfForgotten, Permit};
 use tidelog_transaction::Join;
@@ -34,8 +34,6 @@ use crate::validator::INLINE_BYTES;
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time that a produce waits for its transaction's coordinator.
 const MAX_JOIN_WAIT: Duration = Duration::from_secs(10);
-/// Number of plain records and headers up to which a request needs no lease.
-const FEW_ITEMS: usize = 10_000;
 
 /// Batches to append.
 #[derive(Debug)]
@@ -144,9 +142,8 @@ impl LogService {
     /// Validates and appends a request's batches, waiting only for the caller's quota and for
     /// buffer space. Once this returns, the batches of later requests are appended after these.
     /// Call [`PendingProduce::acknowledged`] to wait for the results.
-    pub async fn append(&self, caller: &Caller, mut request: ProduceRequest) -> PendingProduce {
+    pub async fn append(&self, caller: &Caller, request: ProduceRequest) -> PendingProduce {
         let party = &caller.party();
-        let _records = self.hold_records(party, &mut request);
         if let Some(meter) = caller.meter(Direction::Produce) {
             let batches = request.partitions.iter().flatten();
             let bytes = batches.map(|produce| produce.data.size_bytes()).sum();
@@ -177,31 +174,6 @@ impl LogService {
             stages: Arc::clone(self.shared.replicas.stages()),
             partitions,
         }
-    }
-
-    /// Counts a request's plain records, which take far more memory than their encoding. Without
-    /// room, they are replaced by refusals.
-    fn hold_records(&self, party: &Party, request: &mut ProduceRequest) -> Option<Lease> {
-        let all = request.partitions.iter().flatten();
-        let records = all.flat_map(|produce| match &produce.data {
-            ProduceData::Records(plain) | ProduceData::Once(plain) => plain.records.as_slice(),
-            ProduceData::Batch(_) => &[],
-        });
-        let items: usize = records.map(|record| 1 + record.headers.len()).sum();
-        if items <= FEW_ITEMS {
-            return None;
-        }
-        let lease = self.shared.plain_records.try_take(party, items);
-        if lease.is_none() {
-            let refusal = self
-                .shared
-                .plain_records
-                .full(party)
-                .refusal(ErrorCode::NotEnoughReplicas)
-                .with_advice("nothing was appended, so retry");
-            request.partitions.fill_with(|| Err(refusal.clone()));
-        }
-        lease
     }
 
     /// Makes a refusal for the feature level retriable while this broker's metadata may be old.
@@ -345,8 +317,13 @@ impl LogService {
                     needs_ids,
                     began: began.into(),
                 };
+                let (replicas, owner, id) = (Arc::clone(replicas), party.clone(), target.id);
                 // Boxed, so that the future of every other produce stays small.
-                return Box::pin(replicas.append_once(party, target.id, once)).await;
+                let rebuilding = Box::pin(async move { replicas.append_once(&owner, id, once).await });
+                if size_bytes <= INLINE_BYTES {
+                    return rebuilding.await;
+                }
+                return self.resources().cpu.run(party, rebuilding).await;
             }
             let produce = Produce {
                 leader_epoch,
