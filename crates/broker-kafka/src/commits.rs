@@ -4,15 +4,14 @@
 
 use tidelog_broker::service::DecodeResult;
 use tidelog_broker::service::groups::{MAX_REPLICATION_WAIT, PendingCommit};
-use tidelog_broker_net::Charge;
 use tidelog_group::limits::MAX_OFFSETS_PER_COMMIT;
 use tidelog_group::{CommitFailure, OffsetToCommit};
+use tidelog_kafka::Request;
 use tidelog_kafka::messages::offset_commit_request::OffsetCommitRequestPartition;
 use tidelog_kafka::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use tidelog_kafka::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
-use tidelog_kafka::{HELD_PER_BYTE, Request};
 use tidelog_types::limits::MAX_COMMIT_METADATA_BYTES;
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal};
 
@@ -23,10 +22,7 @@ use crate::offsets::EARLIEST;
 use crate::response::{PendingResponse, immediate};
 
 /// Queues a commit at its coordinator. The returned future waits for the response.
-pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
-    // Account for twice the memory, because both the request and the coordinator hold a copy of the
-    // offsets.
-    held.set(2 * HELD_PER_BYTE * request.size_bytes());
+pub(crate) async fn begin(call: Call, request: Request) -> PendingResponse {
     let message = match call.read::<OffsetCommitRequest>(request) {
         Ok(message) => message,
         Err(ended) => return immediate(ended),

@@ -12,7 +12,6 @@ use tidelog_cluster::configs::{
     EffectiveConfig, MAX_MESSAGE_BYTES, SETTINGS, is_known, is_list, new_topic_retention_ms,
 };
 use tidelog_cluster::image::TopicImage;
-use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::alter_configs_request::AlterableConfig as NewConfig;
 use tidelog_kafka::messages::alter_configs_response::AlterConfigsResourceResponse;
 use tidelog_kafka::messages::describe_configs_request::DescribeConfigsResource;
@@ -22,15 +21,17 @@ use tidelog_kafka::messages::describe_configs_response::{
 use tidelog_kafka::messages::incremental_alter_configs_request::AlterableConfig;
 use tidelog_kafka::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as AlteredResource;
 use tidelog_kafka::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
 };
+use tidelog_kafka::{Request, StrBytes, configs_response};
 use tidelog_types::{ErrorCode, GroupId, PartitionRegistration, Refusal};
 use tracing::{Level, enabled};
 
 use crate::call::Call;
 use crate::convert::text;
 use crate::moves::Throttle;
+use crate::response::Response;
 
 /// Kafka's config resource types.
 pub(crate) const TOPIC: i8 = 2;
@@ -62,15 +63,18 @@ fn new_retention() -> String {
     new_topic_retention_ms().to_string()
 }
 
-pub(crate) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(crate) fn describe(call: &Call, request: Request) -> Response {
+    let request = match call.read::<DescribeConfigsRequest>(request) {
+        Ok(request) => request,
+        Err(ended) => return ended,
+    };
     // Skip duplicate resources, because a resource's configs in the response are many times larger
     // than its name in the request.
     let mut seen = HashSet::new();
-    let resources = request.resources.into_iter();
-    let resources =
-        resources.filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
-    let results = resources.map(|resource| {
-        let described = describe_one(&call, &resource);
+    let mut resources = request.resources;
+    resources.retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    let mut results = resources.into_iter().map(|resource| {
+        let described = describe_one(call, &resource);
         let (code, message, configs) = match described {
             Ok(configs) => (0, None, configs),
             Err(refused) => {
@@ -101,7 +105,10 @@ pub(crate) async fn describe(call: Call, request: DescribeConfigsRequest) -> Des
             .with_configs(configs.collect())
             .with_resource_name(resource.resource_name.clone())
     });
-    DescribeConfigsResponse::default().with_results(results.collect())
+    match configs_response::encode(&call.info, &mut results) {
+        Ok(frame) => Response::frame(frame),
+        Err(refused) => call.api.close_for(&refused, &call.caller),
+    }
 }
 
 fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<EffectiveConfig>, Refusal> {

@@ -22,15 +22,33 @@ use crate::{
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
 /// Sarama retries 50 times.
 const SARAMA: &str = "sarama";
-/// A larger request may name thousands of partitions.
-const MAX_QUICK_BYTES: usize = 16 * 1024;
+/// Maximum number of partitions, topics or members in a request on an async worker.
+const MAX_QUICK_ENTRIES: usize = 1024;
+const MAX_QUICK_BYTES: usize = 4 * 1024 * 1024;
+/// The memory of a produced partition with its result, and of any other entry, in bytes.
+const PARTITION_BYTES: usize = 512;
+const ENTRY_BYTES: usize = 256;
 
 /// Starts the work that must happen as soon as a request arrives, and returns a future for the
 /// remaining work. Sets `held` to the amount of memory that the future uses.
 pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
     let (api, name, began) = (Arc::clone(&call.api), call.info.api.name, Instant::now());
-    let long = (!is_quick(&request)).then(|| call.caller.party());
-    let pending = route(call, request, held).await;
+    let (key, bytes, entries) = (call.info.api.key, request.size_bytes(), request.entry_count());
+    held.set(match key {
+        ApiKey::Produce => bytes + entries * PARTITION_BYTES,
+        // Both the request and the coordinator hold a copy of the offsets.
+        ApiKey::OffsetCommit => 2 * HELD_PER_BYTE * bytes,
+        _ => (HELD_PER_BYTE * bytes).max(entries * ENTRY_BYTES),
+    });
+    let is_heavy = entries > MAX_QUICK_ENTRIES || bytes > MAX_QUICK_BYTES;
+    let long = (is_heavy || !is_quick(key)).then(|| call.caller.party());
+    let (pending, refused_bytes) = match &long {
+        Some(party) if is_heavy => api.resources.cpu.run(party, start(call, request)).await,
+        _ => start(call, request).await,
+    };
+    if key == ApiKey::Produce {
+        held.set(refused_bytes.max(entries * PARTITION_BYTES));
+    }
     Box::pin(async move {
         let response = match long {
             Some(party) => api.resources.cpu.run(&party, pending).await,
@@ -41,39 +59,40 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> Pe
     })
 }
 
-/// True if a request stays on the async workers, because every message waits for it. All others run
-/// on the threads for long work.
-fn is_quick(request: &Request) -> bool {
-    match request.info.api.key {
-        // The first two hand over their long work themselves. A member's requests must have ended
-        // when its connection has.
+/// True if light requests stay on the async workers, because every message waits for them. All
+/// others run on the threads for long work.
+const fn is_quick(key: ApiKey) -> bool {
+    matches!(
+        key,
         ApiKey::Produce
-        | ApiKey::OffsetCommit
-        | ApiKey::JoinGroup
-        | ApiKey::SyncGroup
-        | ApiKey::Heartbeat
-        | ApiKey::ConsumerGroupHeartbeat => true,
-        ApiKey::ApiVersions
-        | ApiKey::Fetch
-        | ApiKey::LeaveGroup
-        | ApiKey::ShareGroupHeartbeat
-        | ApiKey::ShareFetch
-        | ApiKey::ShareAcknowledge
-        | ApiKey::AddPartitionsToTxn
-        | ApiKey::AddOffsetsToTxn
-        | ApiKey::TxnOffsetCommit
-        | ApiKey::EndTxn => request.size_bytes() < MAX_QUICK_BYTES,
-        _ => false,
+            | ApiKey::OffsetCommit
+            | ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            | ApiKey::Heartbeat
+            | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::ApiVersions
+            | ApiKey::Fetch
+            | ApiKey::LeaveGroup
+            | ApiKey::ShareGroupHeartbeat
+            | ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::EndTxn
+    )
+}
+
+/// Returns the remaining work, and the memory of a produce's refusals.
+async fn start(call: Call, request: Request) -> (PendingResponse, usize) {
+    match call.info.api.key {
+        ApiKey::Produce => produce::begin(call, request).await,
+        ApiKey::OffsetCommit => (commits::begin(call, request).await, 0),
+        _ => (route(call, request), 0),
     }
 }
 
-async fn route(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
-    match call.info.api.key {
-        ApiKey::Produce => return produce::begin(call, request, held).await,
-        ApiKey::OffsetCommit => return commits::begin(call, request, held).await,
-        _ => {}
-    }
-    held.set(HELD_PER_BYTE * request.size_bytes());
+fn route(call: Call, request: Request) -> PendingResponse {
     match call.info.api.key {
         ApiKey::Fetch => Box::pin(fetch::handle(call, request)),
         ApiKey::ApiVersions => handle(call, request, api_versions),
@@ -108,7 +127,7 @@ async fn route(call: Call, request: Request, held: &mut Charge) -> PendingRespon
         ApiKey::CreateTopics => handle(call, request, topics::create),
         ApiKey::DeleteTopics => handle(call, request, topics::delete),
         ApiKey::CreatePartitions => handle(call, request, topics::add_partitions),
-        ApiKey::DescribeConfigs => handle(call, request, configs::describe),
+        ApiKey::DescribeConfigs => Box::pin(async move { configs::describe(&call, request) }),
         ApiKey::AlterConfigs => handle(call, request, configs::replace),
         ApiKey::IncrementalAlterConfigs => handle(call, request, configs::alter),
         ApiKey::DescribeAcls => handle(call, request, acls::describe),

@@ -13,7 +13,6 @@ use tidelog_broker::service::log::producer_ids::UNSET_ID;
 use tidelog_broker::service::log::{Acks, AppendInfo};
 use tidelog_broker::service::transactions::MAX_WAIT;
 use tidelog_broker::service::{DecodeResult, TopicRef};
-use tidelog_broker_net::Charge;
 use tidelog_kafka::Request;
 use tidelog_kafka::errors::is_new_dialect;
 use tidelog_kafka::messages::init_producer_id_request::InitProducerIdRequest;
@@ -35,25 +34,16 @@ use crate::retry::retry_until_ready;
 
 /// First Produce version that may carry zstd batches.
 const ZSTD_FROM: i16 = 7;
-/// Maximum size of a request that is decoded on an async worker.
-const MAX_INLINE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The topics and partitions of a request, in the order of their results.
 type TopicKeys = Vec<(TopicName, Vec<i32>)>;
 
-/// Appends a request's batches, and returns a future that waits for their acknowledgement. Sets
-/// `held` to the amount of memory that the future uses, not counting the appended records.
-pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> PendingResponse {
-    let decoded = if request.size_bytes() <= MAX_INLINE_BYTES {
-        read(&call, request)
-    } else {
-        let (cpu, own) = (&call.api.resources.cpu, call.clone());
-        cpu.run(&call.caller.party(), async move { read(&own, request) })
-            .await
-    };
-    let (keys, mut produce) = match decoded {
+/// Appends a request's batches. Returns a future that waits for their acknowledgement, and the
+/// memory of the refusals that it holds.
+pub(crate) async fn begin(call: Call, request: Request) -> (PendingResponse, usize) {
+    let (keys, mut produce) = match read(&call, request) {
         Ok(decoded) => decoded,
-        Err(ended) => return immediate(ended),
+        Err(ended) => return (immediate(ended), 0),
     };
     let acks = produce.acks;
     produce.delays_members = call.connection.serves_member.load(Ordering::Relaxed);
@@ -72,8 +62,8 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> Pe
             refused.record(sent.clone(), was_refused.then_some(()));
         }
     }
-    held.set(accepted.refused_bytes());
-    Box::pin(async move {
+    let refused_bytes = accepted.refused_bytes();
+    let pending: PendingResponse = Box::pin(async move {
         let mut results = accepted.acknowledged().await;
         for (sent, result) in sent.into_iter().zip(&mut results) {
             if let Some(sent) = sent {
@@ -90,7 +80,8 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> Pe
             };
         }
         call.respond::<ProduceRequest>(&encode(&call, keys, results))
-    })
+    });
+    (pending, refused_bytes)
 }
 
 fn read(call: &Call, request: Request) -> Result<(TopicKeys, Produce), Response> {

@@ -196,12 +196,8 @@ impl ChunkEncoder {
         }
     }
 
-    fn varint(&mut self, mut value: usize) {
-        while value >= 0x80 {
-            self.out.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.out.put_u8(value as u8);
+    fn varint(&mut self, value: usize) {
+        put_varint(&mut self.out, value);
     }
 
     fn bytes_of(&self, part: &impl Encodable) -> usize {
@@ -217,6 +213,14 @@ impl ChunkEncoder {
 
 fn varint_bytes(value: usize) -> usize {
     (usize::BITS - value.leading_zeros()).div_ceil(7).max(1) as usize
+}
+
+pub(crate) fn put_varint(out: &mut impl BufMut, mut value: usize) {
+    while value >= 0x80 {
+        out.put_u8(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.put_u8(value as u8);
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@
 //! schemas.
 
 pub mod apis;
+pub mod configs_response;
 pub mod errors;
 pub mod fetch_response;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -147,6 +147,13 @@ impl Request {
         self.body.len()
     }
 
+    /// Counts the entries of all lists, without decoding. A malformed request has none.
+    pub fn entry_count(&self) -> usize {
+        let shape = self.info.api.shape;
+        let mut walk = Walk::new(&self.body, self.info.version, shape);
+        walk.part(shape.fields).map_or(0, |()| walk.entry_count())
+    }
+
     /// Decodes the message. Its strings and records are slices of the frame instead of copies, and
     /// afterwards nothing else refers to the frame. Besides the frame, the message uses at most
     /// [`HELD_PER_BYTE`] times the frame size in memory, plus 256 KiB.

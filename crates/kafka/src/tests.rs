@@ -247,6 +247,17 @@ fn request_may_name_every_partition_of_large_cluster() {
 }
 
 #[test]
+fn entries_are_counted_unless_the_request_is_malformed() {
+    let count = |names: &[u8]| {
+        let mut frame = head(ApiKey::Metadata as i16, 1);
+        frame.extend(b"\xff\xff\0\0\0\x02");
+        frame.extend(names);
+        Request::read(frame.into()).expect("a header").entry_count()
+    };
+    assert_eq!((count(b"\0\x01a\0\x01b"), count(b"\0\x01a")), (2, 0));
+}
+
+#[test]
 fn kafka_w41_tiny_request_with_huge_count_is_refused() {
     let request = |count: i32| {
         let mut frame = head(ApiKey::Metadata as i16, 1);

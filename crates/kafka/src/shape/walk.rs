@@ -71,6 +71,11 @@ impl<'a> Walk<'a> {
         self.rest
     }
 
+    /// Returns the number of entries in the lists that have begun.
+    pub(crate) fn entry_count(&self) -> usize {
+        MAX_ENTRIES - self.entries
+    }
+
     /// Returns the remaining memory budget, in bytes.
     #[cfg(test)]
     pub(crate) fn budget(&self) -> usize {
