@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::admission::{Admission, Caps, ConnectionId, Full};
 use super::log_limiter::LogLimiter;
-use super::memory::{self, Holding, Memory, MemoryCaps, Tally};
+use super::memory::{self, Holder, Memory, MemoryCaps, Tally};
 
 /// Held by an evicted connection until its socket is closed.
 pub(super) type CloseGuard = oneshot::Sender<()>;
@@ -36,12 +36,12 @@ struct Inner {
 }
 
 impl Inner {
-    fn holdings(&self, memory: Memory) -> Vec<Holding<ConnectionId>> {
+    fn holdings(&self, memory: Memory) -> Vec<Holder<ConnectionId>> {
         let holders = self
             .open
             .iter()
             .filter(|(_, open)| open.load.bytes.get(memory) > 0);
-        let holdings = holders.map(|(&connection, OpenConnection { load, .. })| Holding {
+        let holdings = holders.map(|(&connection, OpenConnection { load, .. })| Holder {
             connection,
             party: load.party.lock().clone(),
             is_stranger: load.awaits_login.load(Ordering::Acquire),

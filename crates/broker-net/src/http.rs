@@ -210,7 +210,7 @@ impl Handler {
             poll_fn(|context| Service::<Request<MeteredBody<B>>>::poll_ready(&mut routes, context)).await?;
             let answer = routes.call(request).await?;
             drop(charge);
-            Ok(answer.map(|body| ResponseBody::new(body, in_flight)))
+            Ok(ResponseBody::wrap(answer, in_flight))
         }
     }
 }

@@ -157,7 +157,7 @@ impl HttpBody for LongBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.size.clone()
+        self.size
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tidelog_fair::{Limit, Party};
 
-/// What memory is used for.
+/// The purpose of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Memory {
     /// From a request's first byte until its response begins.
@@ -60,7 +60,7 @@ impl Tally {
 }
 
 /// The memory of one connection.
-pub(super) struct Holding<C> {
+pub(super) struct Holder<C> {
     pub(super) connection: C,
     pub(super) party: Party,
     /// True if it must log in and has not. All of these count as one party, so that they cannot
@@ -70,7 +70,7 @@ pub(super) struct Holding<C> {
 }
 
 /// Returns the largest connection of the largest party, and what that party holds.
-pub(super) fn largest<C>(holdings: &[Holding<C>]) -> Option<(&Holding<C>, usize)> {
+pub(super) fn largest<C>(holdings: &[Holder<C>]) -> Option<(&Holder<C>, usize)> {
     let mut parties = HashMap::new();
     for holding in holdings {
         let party = (!holding.is_stranger).then_some(&holding.party);
@@ -91,13 +91,13 @@ mod tests {
     fn many_small_connections_do_not_get_another_users_closed() {
         let user = |name: &str| Party::User(name.parse().unwrap());
         let closed = |party: &dyn Fn(u16) -> Party, is_stranger| {
-            let crowd = (1..=10).map(|port| Holding {
+            let crowd = (1..=10).map(|port| Holder {
                 connection: port,
                 party: party(port),
                 is_stranger,
                 bytes: port.into(),
             });
-            let other = Holding {
+            let other = Holder {
                 connection: 0,
                 party: user("ada"),
                 is_stranger: false,

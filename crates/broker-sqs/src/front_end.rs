@@ -73,7 +73,7 @@ pub fn routes(services: &Services, hint: &Arc<ListenerHint>) -> Router {
 }
 
 /// A request whose signature has been checked.
-struct Admitted {
+struct AdmittedRequest {
     caller: Caller,
     login: Option<Login>,
     endpoint: String,
@@ -155,14 +155,19 @@ impl FrontEnd {
         response.expect("the status and the headers are valid constants")
     }
 
-    async fn admit(&self, head: &Parts, connection: &HttpConnection, body: Body) -> Result<Admitted, Error> {
+    async fn admit(
+        &self,
+        head: &Parts,
+        connection: &HttpConnection,
+        body: Body,
+    ) -> Result<AdmittedRequest, Error> {
         self.check(head)?;
         let endpoint = endpoint(head, connection.origin.is_encrypted)?;
         let pending = login::begin(&self.services.logins, connection, head)?;
         let bytes = body::read(body, MAX_REQUEST_BYTES).await.map_err(unread)?;
         let login = pending.finish(&bytes)?;
         let envelope = (bytes.len() < MAX_QUICK_BYTES).then(|| Envelope::open(text_of(head, TARGET), &bytes));
-        Ok(Admitted {
+        Ok(AdmittedRequest {
             caller: self.caller(head, connection, login.as_ref()),
             envelope: envelope.transpose()?,
             login,
@@ -172,8 +177,8 @@ impl FrontEnd {
     }
 
     /// Sets `known` as soon as the action is known.
-    async fn answer(&self, head: &Parts, admitted: Admitted, known: &mut Option<Action>) -> Answer {
-        let Admitted {
+    async fn answer(&self, head: &Parts, admitted: AdmittedRequest, known: &mut Option<Action>) -> Answer {
+        let AdmittedRequest {
             caller,
             login,
             endpoint,

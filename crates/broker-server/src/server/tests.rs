@@ -2,6 +2,7 @@
 
 mod fetches;
 mod logins;
+mod memory;
 mod pages;
 mod rights;
 mod sasl;
