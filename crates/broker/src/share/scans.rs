@@ -69,6 +69,7 @@ impl Scans {
 
     pub(super) fn expire_digests(&self) {
         self.digests.lock().expire();
+        self.pace.expire();
     }
 
     /// Describes the records from an offset on, once there are some. `since` is the epoch of the
@@ -121,7 +122,7 @@ impl Scans {
                 .read_range(party, log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
                 .await?;
             if is_paced {
-                self.pace.charge(pace::KIB, kib(&data.batches));
+                self.pace.charge(party, pace::KIB, kib(&data.batches));
             }
             let (batches, until) = (data.batches, data.next_offset);
             runs = self
@@ -156,8 +157,8 @@ impl Scans {
             let is_empty = runs.run_count() == 0 && !runs.is_full();
             let stays = scan.is_lazy && has_moved && is_empty && Instant::now() < deadline;
             if !stays || (next >= log.high_watermark && !grows(partition, log, deadline).await?) {
-                self.pace.charge(pace::RESULT, 1);
-                self.pace.charge(pace::ENTRY, runs.run_count());
+                self.pace.charge(party, pace::RESULT, 1);
+                self.pace.charge(party, pace::ENTRY, runs.run_count());
                 return Ok(runs.finish(next));
             }
         }
@@ -201,7 +202,7 @@ impl Scans {
             let search = move || Ok((part.0.scan(&mut runs), runs));
             let tested;
             (tested, runs) = self.opener.run(party, is_quick, search).await?;
-            self.pace.charge(pace::TEST, tested + 1);
+            self.pace.charge(party, pace::TEST, tested + 1);
             if tested > QUICK_RECORDS {
                 tokio::task::yield_now().await;
             }
@@ -221,7 +222,7 @@ impl Scans {
         let data = partition
             .read_range(party, log.leader_epoch, wanted, Isolation::Committed, STEP_BYTES)
             .await?;
-        self.pace.charge(pace::KIB, kib(&data.batches));
+        self.pace.charge(party, pace::KIB, kib(&data.batches));
         let (batches, until) = (data.batches, data.next_offset);
         let is_quick = are_quick(&batches);
         let make = move || {

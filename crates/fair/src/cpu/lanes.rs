@@ -18,6 +18,9 @@ const CREDIT: Duration = Duration::from_millis(20);
 /// The present advances by at least this fraction of all steps, so that an endless row of new
 /// connections starves nobody.
 const DRIFT: u32 = 1024;
+/// One in this many of a party's steps is kept from resumed work, so that its busy streams do not
+/// starve its new calls.
+const RESUMED_STEPS: u64 = 8;
 
 /// The order of one party's steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +51,7 @@ type Place = (Duration, u64);
 struct Lane<S> {
     clock: Duration,
     running: usize,
+    steps: u64,
     resumed: VecDeque<S>,
     others: VecDeque<S>,
     place: Option<Place>,
@@ -92,6 +96,10 @@ impl<S> Lanes<S> {
         self.present = self.present.max(clock);
         let step = self.change(&party, |lane| {
             lane.running += 1;
+            lane.steps += 1;
+            if lane.steps.is_multiple_of(RESUMED_STEPS) && !lane.others.is_empty() {
+                return lane.others.pop_front();
+            }
             lane.resumed.pop_front().or_else(|| lane.others.pop_front())
         });
         Some((party, step?))
@@ -125,6 +133,7 @@ impl<S> Lanes<S> {
         let lane = self.by_party.entry(party.clone()).or_insert_with(|| Lane {
             clock: self.present.saturating_sub(CREDIT / 2),
             running: 0,
+            steps: 0,
             resumed: VecDeque::new(),
             others: VecDeque::new(),
             place: None,

@@ -65,6 +65,16 @@ fn resumed_work_goes_before_new_work() {
     assert_eq!([(); 3].map(|()| step(&mut lanes).1), [3, 1, 2]);
 }
 
+#[test]
+fn endless_resumed_work_does_not_starve_new_work() {
+    let mut lanes = Lanes::new(1);
+    lanes.push(&user("ada"), 1, Urgency::New);
+    assert!((0..10).any(|_| {
+        lanes.push(&user("ada"), 2, Urgency::Resumed);
+        step(&mut lanes).1 == 1
+    }));
+}
+
 #[tokio::test]
 async fn blocked_steps_leave_threads_to_others() {
     let cpu = Cpu::new(2);

@@ -1,4 +1,4 @@
-//! What each party holds of a pool, and what it waits for.
+//! Records what each party holds of a pool, and what it waits for.
 
 use std::collections::{BTreeMap, HashMap};
 
