@@ -150,6 +150,15 @@ groups:
           summary: Partitions are moving, but nothing is copied. See `tidelog cluster moves`.
           docs: docs/moving-partitions.md#when-a-move-does-not-end
 
+      - alert: TidelogShareReached
+        expr: >-
+          rate(tidelog_shared_shortages_total{limit=~"request_bytes|response_bytes|polls|share_members|groups|group_bytes"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Callers keep being refused or disconnected at a shared limit.
+          docs: docs/troubleshooting.md#a-caller-has-reached-its-share
+
       - alert: TidelogCertificateExpires
         expr: (tidelog_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         for: 0m

@@ -15,6 +15,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogBrokerDown", job="tidelog"}', value: 1}
 
+  - name: ShareReached
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_shared_shortages_total{job="tidelog", instance="a", limit="polls"}', values: 0+5x60}
+      - {series: 'tidelog_shared_shortages_total{job="tidelog", instance="a", limit="disk_reads"}', values: 0+5x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogShareReached", job="tidelog", instance="a", limit="polls"}', value: 1}
+
   - name: AccessKeyExpires
     interval: 1m
     input_series:
