@@ -6,6 +6,7 @@
 //! reports who holds them.
 
 mod cpu;
+mod gather;
 mod limit;
 mod pacer;
 mod party;
@@ -13,6 +14,7 @@ mod pool;
 mod resources;
 
 pub use cpu::{Cpu, Work};
+pub use gather::gather;
 pub use limit::{Full, Limit, Reading};
 pub use pacer::Pacer;
 pub use party::Party;

@@ -245,8 +245,8 @@ async fn read_within(
                     data
                 })
             }
-            (Err(error), _) => Err(error),
-            (Ok(_), Err(error)) => Err(error.clone()),
+            (Err(error), Ok(_)) => Err(error),
+            (_, Err(error)) => Err(error.clone()),
         };
         partitions.push(answer);
     }
@@ -302,7 +302,10 @@ fn bounds(
     fetch: &Result<PartitionFetch<Target>, Refusal>,
     isolation: Isolation,
 ) -> Result<ConsumerRead, Refusal> {
-    let fetch = fetch.as_ref().map_err(Clone::clone)?;
+    // The result takes the message from the request, so a fetch of many refusals copies it once.
+    let fetch = fetch
+        .as_ref()
+        .map_err(|refused| Refusal::new(refused.code, String::new()))?;
     let partition = &fetch.partition;
     let state = partition.state.lock();
     partition.check(&state)?;

@@ -44,6 +44,25 @@ impl HangingTransactions {
         let mut open = Vec::new();
         replicas
             .each(|partition| open.extend(partition.open_transactions().into_iter().filter(&is_selected)));
+        self.unknown(open).await
+    }
+
+    /// Returns the transactions that hang in one log, or only that of `producer`.
+    pub async fn find_in(
+        &self,
+        partition: TopicIdPartition,
+        producer: Option<ProducerId>,
+    ) -> Result<Vec<OpenInLog>, Refusal> {
+        let replicas = &self.markers().replicas;
+        replicas.check_current()?;
+        let mut open = replicas.target(partition)?.open_transactions();
+        open.retain(|open| producer.is_none_or(|id| id == open.transaction.producer.id));
+        self.unknown(open).await
+    }
+
+    /// Keeps the transactions that no coordinator knows, and that are still open.
+    async fn unknown(&self, mut open: Vec<OpenInLog>) -> Result<Vec<OpenInLog>, Refusal> {
+        let replicas = &self.markers().replicas;
         let known = self
             .known(open.iter().map(|open| open.transaction.producer.id).collect())
             .await?;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use tidelog_cluster::level;
+use tidelog_fair::gather;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
+use tokio::time::Instant;
 
 use super::LogService;
 use crate::partition::DeletedRecords;
@@ -13,6 +14,9 @@ use crate::service::{Caller, DecodeResult, TopicRef};
 
 /// Default and maximum time to wait for the in-sync replicas.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of deletions of one request that wait for their replicas together.
+const MAX_CONCURRENT: usize = 1024;
 
 /// The deletion for one partition.
 #[derive(Debug, Clone)]
@@ -33,8 +37,8 @@ impl LogService {
         partitions: Vec<DecodeResult<PartitionDelete>>,
         timeout: Duration,
     ) -> Vec<Result<DeletedRecords, Refusal>> {
-        let timeout = timeout.min(TIMEOUT);
-        let deleted = partitions.into_iter().map(async |wanted| {
+        let (began, timeout) = (Instant::now(), timeout.min(TIMEOUT));
+        let deleted = partitions.into_iter().map(|wanted| async move {
             let wanted = wanted?;
             let target = self.resolve(caller, Operation::Delete, &wanted.topic, wanted.partition)?;
             level::check_record_deletion(&self.image())?;
@@ -48,10 +52,12 @@ impl LogService {
             }
             let is_exact = level::deletes_inside_batches(&self.image());
             let partition = self.shared.replicas.target(target.id)?;
+            // A refusal shows this time, so only whole seconds are taken off.
+            let left = timeout.saturating_sub(Duration::from_secs(began.elapsed().as_secs()));
             partition
-                .delete_records(wanted.leader_epoch, wanted.before, is_exact, timeout)
+                .delete_records(wanted.leader_epoch, wanted.before, is_exact, left)
                 .await
         });
-        join_all(deleted).await
+        gather(deleted, MAX_CONCURRENT, |_| {}).await
     }
 }

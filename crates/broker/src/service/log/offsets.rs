@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use tidelog_fair::gather;
 use tidelog_types::{
     ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, ProducerState, Refusal, TopicIdPartition,
 };
@@ -23,6 +23,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between a change notification and the retry. A broker that becomes the leader of thousands
 /// of partitions sends a notification for each, and the delay combines them into one retry.
 const DEBOUNCE: Duration = Duration::from_millis(20);
+
+/// Maximum number of concurrent lookups of one request.
+const MAX_CONCURRENT: usize = 32;
 
 /// An offset query for one partition.
 #[derive(Debug, Clone)]
@@ -58,8 +61,8 @@ impl LogService {
     ) -> Vec<Result<QueriedOffset, Refusal>> {
         let deadline = Instant::now() + max_wait.min(MAX_WAIT);
         let mut serving = self.shared.replicas.watch_serving();
-        let lookups = queries.iter().map(|query| self.offset(caller, query));
-        let mut answers = join_all(lookups).await;
+        let look_up = |at: usize| self.offset(caller, &queries[at]);
+        let mut answers = gather((0..queries.len()).map(look_up), MAX_CONCURRENT, |_| {}).await;
         while Instant::now() < deadline && answers.iter().any(is_not_yet) {
             let recheck_at = deadline.min(Instant::now() + RECHECK_INTERVAL);
             if let Ok(Err(_)) = timeout_at(recheck_at, serving.changed()).await {
@@ -67,10 +70,13 @@ impl LogService {
             }
             sleep_until(deadline.min(Instant::now() + DEBOUNCE)).await;
             serving.mark_unchanged();
-            let open = queries.iter().zip(&mut answers);
-            let open = open.filter(|(_, answer)| is_not_yet(answer));
-            let lookups = open.map(async |(query, answer)| *answer = self.offset(caller, query).await);
-            join_all(lookups).await;
+            let open: Vec<_> = (0..answers.len())
+                .filter(|at| is_not_yet(&answers[*at]))
+                .collect();
+            let again = gather(open.iter().copied().map(look_up), MAX_CONCURRENT, |_| {}).await;
+            for (at, answer) in open.into_iter().zip(again) {
+                answers[at] = answer;
+            }
         }
         answers
     }

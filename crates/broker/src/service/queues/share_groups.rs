@@ -12,6 +12,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::queue::changes::prepare_new;
 use tidelog_cluster::queue::configs;
 use tidelog_cluster::{level, proposal};
+use tidelog_fair::Pacer;
 use tidelog_share::Request;
 use tidelog_types::{
     ErrorCode, GroupId, Isolation, Offset, QueueId, Refusal, TopicId, TopicIdPartition, TopicName,
@@ -24,6 +25,9 @@ use super::{QueueService, invalid};
 use crate::service::access::Operation;
 use crate::service::topics::ConfigChanges;
 use crate::service::{Caller, MAX_CHANGE_WAIT, TopicRef};
+
+/// Maximum number of partitions whose holds one request discards concurrently.
+const MAX_DISCARDS: usize = 64;
 
 /// Time that a heartbeat may spend on changing its queue. It must stay below the heartbeat
 /// interval of 5 s, after which librdkafka closes the connection.
@@ -210,10 +214,14 @@ impl QueueService {
         self.decide(queue.id, Request::SetStart(starts.clone())).await?;
         // A start that moved back needs records that retention was allowed to delete (Q12).
         let leaders = self.shared.dispatcher.leaders();
-        let discards = starts
-            .iter()
-            .map(|(partition, _)| leaders.discard_holds(*partition));
-        futures::future::try_join_all(discards).await?;
+        let mut pacer = Pacer::start();
+        for part in starts.chunks(MAX_DISCARDS) {
+            let discards = part
+                .iter()
+                .map(|(partition, _)| leaders.discard_holds(*partition));
+            futures::future::try_join_all(discards).await?;
+            pacer.pause().await;
+        }
         tracing::info!(%caller, queue = name.as_str(), partitions = starts.len(), "set a queue's start offsets");
         Ok(())
     }

@@ -155,10 +155,7 @@ impl TransactionService {
         caller.authorize_cluster(Operation::Alter)?;
         let caller = caller.by_cluster_right(Operation::Alter);
         let partition = self.log.led_here(&caller, topic, index)?;
-        let is_meant = |open: &OpenInLog| {
-            open.partition == partition && producer.is_none_or(|id| id == open.transaction.producer.id)
-        };
-        let found = self.hanging.find(is_meant).await?;
+        let found = self.hanging.find_in(partition, producer).await?;
         if found.is_empty() {
             let text = "the partition has no hanging transaction, so nothing was aborted";
             return Err(Refusal::new(ErrorCode::InvalidTxnState, text)
