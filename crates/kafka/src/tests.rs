@@ -258,6 +258,21 @@ fn entries_are_counted_unless_the_request_is_malformed() {
 }
 
 #[test]
+fn overlong_name_with_many_partitions_is_refused() {
+    let walk = |name_bytes: u16, partitions: u32| {
+        let api = Api::serving(ApiKey::OffsetFetch as i16, 5).expect("it is served");
+        let mut body = b"\0\x01g\0\0\0\x01".to_vec();
+        body.put_u16(name_bytes);
+        body.put_bytes(b't', name_bytes.into());
+        body.put_u32(partitions);
+        body.put_bytes(0, 4 * partitions as usize);
+        Walk::new(&body, 5, api.shape).part(api.shape.fields)
+    };
+    assert_eq!((walk(249, 100_000), walk(30_000, 3)), (Ok(()), Ok(())));
+    assert!(matches!(walk(30_000, 100), Err(ShapeError::TooMany(_))));
+}
+
+#[test]
 fn kafka_w41_tiny_request_with_huge_count_is_refused() {
     let request = |count: i32| {
         let mut frame = head(ApiKey::Metadata as i16, 1);

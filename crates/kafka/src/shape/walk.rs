@@ -17,6 +17,9 @@ pub(crate) const HELD_EXTRA_BYTES: usize = 256 * 1024;
 /// one request.
 const MAX_ENTRIES: usize = (MAX_PARTITIONS_PER_CLUSTER + MAX_TOPICS) as usize;
 
+/// Size of the longest valid name of a topic or group, with its length prefix.
+const NAME_BYTES: usize = 257;
+
 /// Memory used by a decoded string or bytes value, in bytes. The value points into the frame.
 const SLICE: usize = 32;
 const LIST: usize = 24;
@@ -52,6 +55,8 @@ pub(crate) struct Walk<'a> {
     budget: usize,
     /// Number of list entries still allowed.
     entries: usize,
+    /// Size of the longest string among the current entry's own fields.
+    longest_text: usize,
 }
 
 impl<'a> Walk<'a> {
@@ -63,6 +68,7 @@ impl<'a> Walk<'a> {
             is_compact: shape.is_compact(version),
             budget: HELD_PER_BYTE * bytes.len() + HELD_EXTRA_BYTES,
             entries: MAX_ENTRIES,
+            longest_text: 0,
         }
     }
 
@@ -100,7 +106,12 @@ impl<'a> Walk<'a> {
         let name = field.name;
         match field.kind {
             Kind::Fixed(bytes) => self.skip(bytes, name),
-            Kind::Text => self.text(name),
+            Kind::Text => {
+                let before = self.rest.len();
+                self.text(name)?;
+                self.longest_text = self.longest_text.max(before - self.rest.len());
+                Ok(())
+            }
             Kind::Bytes => {
                 let bytes = self.count(name)?;
                 self.skip(bytes, name)
@@ -115,7 +126,7 @@ impl<'a> Walk<'a> {
             }
             Kind::List(fields) => {
                 let count = self.entries(held_by(fields), name)?;
-                (0..count).try_for_each(|_| self.part(fields))
+                (0..count).try_for_each(|_| self.entry(fields, name))
             }
             Kind::Part(fields) => self.part(fields),
             Kind::Maybe(fields) => match self.take(name)? {
@@ -123,6 +134,15 @@ impl<'a> Walk<'a> {
                 [_] => Ok(()),
             },
         }
+    }
+
+    /// Walks one entry of a list. Handlers copy or hash a topic's name for each of its partitions,
+    /// so the excess of an overlong name counts for each inner entry.
+    fn entry(&mut self, fields: &[Field], name: &'static str) -> Result<(), ShapeError> {
+        let (outer, entries) = (std::mem::take(&mut self.longest_text), self.entries);
+        self.part(fields)?;
+        let excess = std::mem::replace(&mut self.longest_text, outer).saturating_sub(NAME_BYTES);
+        self.hold(excess.saturating_mul(entries - self.entries), name)
     }
 
     /// Walks the tagged fields at the end of a struct. They are optional, and newer clients may
