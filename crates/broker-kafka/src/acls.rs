@@ -3,9 +3,8 @@
 //! An open broker refuses them with SECURITY_DISABLED, as Kafka does without an authorizer.
 
 use tidelog_broker::service::security::{Editor, Scope};
-use tidelog_cluster::security::{
-    Edit, MAX_RULES, Operation, PatternType, Permission, ResourceType, Rule, SecurityImage,
-};
+use tidelog_cluster::security::{Edit, MAX_RULES, Operation, PatternType, Permission, ResourceType, Rule};
+use tidelog_fair::Pacer;
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::create_acls_request::AclCreation;
 use tidelog_kafka::messages::create_acls_response::AclCreationResult;
@@ -46,7 +45,8 @@ pub(crate) async fn describe(call: Call, request: DescribeAclsRequest) -> Descri
         .with_operation(request.operation)
         .with_permission_type(request.permission_type);
     let found = enabled(&call, call.api.security.view(&call.caller, Scope::Access)).and_then(|security| {
-        let rules = matching(&security, &filter).map_err(|refusal| call.code_and_message(&refusal))?;
+        let rules =
+            matching(security.rules(None), &filter).map_err(|refusal| call.code_and_message(&refusal))?;
         Ok(by_resource(rules))
     });
     match found {
@@ -128,8 +128,12 @@ pub(crate) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAcls
         }
     };
     let (mut found, mut room) = (Vec::new(), MAX_RULES);
+    let mut by_name: Vec<&Rule> = security.rules(None).collect();
+    by_name.sort_by_key(|&rule| &rule.name);
+    let mut pacer = Pacer::start();
     for filter in &request.filters {
-        found.push(matching(&security, filter).and_then(|rules| {
+        let rules = candidates(&by_name, filter).iter().copied();
+        found.push(matching(rules, filter).and_then(|rules| {
             let too_many = || {
                 invalid(format!("the filters match more than {MAX_RULES} ACLs"))
                     .with_advice("send fewer filters per request")
@@ -137,8 +141,7 @@ pub(crate) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAcls
             room = room.checked_sub(rules.len()).ok_or_else(too_many)?;
             Ok(rules)
         }));
-        // Each filter visits all rules, so a long request must not hold the worker thread.
-        tokio::task::yield_now().await;
+        pacer.pause().await;
     }
     let removals = found.iter().map(|rules| {
         let rules = rules.clone()?.into_iter().cloned();
@@ -150,6 +153,17 @@ pub(crate) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAcls
         result(call.outcome(outcome)).with_matching_acls(rules.map(deleted).collect())
     });
     DeleteAclsResponse::default().with_filter_results(results.collect())
+}
+
+/// Narrows the rules, which are sorted by name, to those that a filter's name allows.
+fn candidates<'a, 'r>(by_name: &'a [&'r Rule], filter: &DeleteAclsFilter) -> &'a [&'r Rule] {
+    match filter.resource_name_filter.as_deref() {
+        Some(name) if filter.pattern_type_filter != MATCH => {
+            let rest = &by_name[by_name.partition_point(|rule| *rule.name < *name)..];
+            &rest[..rest.partition_point(|rule| *rule.name == *name)]
+        }
+        _ => by_name,
+    }
 }
 
 fn deleted(rule: &Rule) -> DeleteAclsMatchingAcl {
@@ -231,7 +245,10 @@ fn rule(creation: &AclCreation) -> Result<Rule, Refusal> {
 
 /// Returns the rules that a filter selects, as Kafka's `AclBindingFilter` does. A principal or host
 /// of `*` selects only the rules that have this wildcard.
-fn matching<'a>(security: &'a SecurityImage, filter: &DeleteAclsFilter) -> Result<Vec<&'a Rule>, Refusal> {
+fn matching<'a>(
+    rules: impl Iterator<Item = &'a Rule>,
+    filter: &DeleteAclsFilter,
+) -> Result<Vec<&'a Rule>, Refusal> {
     let codes = [
         (filter.resource_type_filter, LAST_RESOURCE_TYPE),
         (filter.pattern_type_filter, PatternType::Prefixed.code()),
@@ -254,7 +271,7 @@ fn matching<'a>(security: &'a SecurityImage, filter: &DeleteAclsFilter) -> Resul
         return Ok(Vec::new());
     };
     let is = |wanted: i8, code: i8| wanted == ANY || wanted == code;
-    let selected = security.rules(None).filter(|rule| {
+    let selected = rules.filter(|rule| {
         is(filter.resource_type_filter, rule.resource_type.code())
             && is(filter.operation, rule.operation.code())
             && is(filter.permission_type, rule.permission.code())
@@ -278,4 +295,29 @@ fn matches_pattern(filter: &DeleteAclsFilter, rule: &Rule) -> bool {
 
 fn invalid(text: impl Into<String>) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filter_with_a_name_visits_only_its_rules() {
+        let read = AclCreation::default()
+            .with_principal(text("User:ada"))
+            .with_host(text(WILDCARD))
+            .with_resource_type(ResourceType::Topic.code())
+            .with_operation(Operation::Read.code())
+            .with_permission_type(Permission::Allow.code());
+        let rules = ["*", "a", "b", "b", "bc"]
+            .map(|name| rule(&read.clone().with_resource_name(text(name))).unwrap());
+        let visited = |name: Option<&str>, pattern_type| {
+            let filter = DeleteAclsFilter::default()
+                .with_resource_name_filter(name.map(text))
+                .with_pattern_type_filter(pattern_type);
+            candidates(&rules.each_ref(), &filter).len()
+        };
+        assert_eq!((visited(Some("b"), ANY), visited(Some("c"), ANY)), (2, 0));
+        assert_eq!((visited(Some("b"), MATCH), visited(None, ANY)), (5, 5));
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidelog_broker::service::access::authorizer::Direction;
 use tidelog_broker::service::{Caller, Listener, Services};
+use tidelog_broker_net::Usage;
 use tidelog_kafka::apis::ServedRequest;
 use tidelog_kafka::{Request, RequestInfo, StrBytes, errors};
 use tidelog_types::{ErrorCode, Refusal};
@@ -68,6 +69,7 @@ pub(crate) struct Call {
     pub(crate) api: Arc<KafkaApi>,
     pub(crate) caller: Arc<Caller>,
     pub(crate) connection: Arc<Connection>,
+    pub(crate) usage: Arc<Usage>,
     pub(crate) info: RequestInfo,
 }
 

@@ -28,6 +28,7 @@ use uuid::Uuid;
 use crate::authorized;
 use crate::call::Call;
 use crate::convert::text;
+use crate::draft::Draft;
 use crate::groups::group_id;
 
 /// Time to wait for the leaders of an auto-created topic. Some clients give up if the first
@@ -129,20 +130,30 @@ pub(crate) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
             // Skip duplicate topics, because a topic's entry in the response can be many times
             // larger than its name in the request.
             let mut seen = HashSet::new();
-            let named = named
-                .into_iter()
-                .map(|requested| RequestedTopic::of(&call, requested));
-            named
-                .filter(|requested| seen.insert(requested.clone()))
-                .map(|requested| match requested {
+            let (mut draft, mut topics) = (Draft::of(&call), Vec::new());
+            for requested in named {
+                let requested = RequestedTopic::of(&call, requested);
+                if !seen.insert(requested.clone()) {
+                    continue;
+                }
+                let result = match requested {
                     RequestedTopic::Name(name) if uncreatable.contains(name.as_str()) => {
                         MetadataResponseTopic::default()
                             .with_error_code(call.code(ErrorCode::TopicAuthorizationFailed))
                             .with_name(Some(name))
                     }
                     requested => named_topic(&call, &image, &nodes, include_operations, requested),
-                })
-                .collect()
+                };
+                if result.error_code == 0 {
+                    // After a failover all clients ask at once. With a pause, all their responses
+                    // would be in memory together.
+                    draft.count(&result);
+                    topics.push(result);
+                } else {
+                    draft.push(&mut topics, result).await;
+                }
+            }
+            topics
         }
     };
     let brokers = listed.into_values().map(|node| {

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use futures::stream::{self, StreamExt as _};
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::cluster::BrokerConfigs;
 use tidelog_broker::service::topics::ConfigChanges;
@@ -30,6 +29,7 @@ use tracing::{Level, enabled};
 
 use crate::call::Call;
 use crate::convert::text;
+use crate::draft::Draft;
 use crate::moves::Throttle;
 use crate::response::Response;
 
@@ -47,8 +47,6 @@ const FROM_LOGGER: i8 = 6;
 /// Kafka's config source code for a group's own config.
 const FROM_GROUP: i8 = 8;
 const ROOT_LOGGER: &str = "root";
-/// Maximum number of concurrent changes per request.
-const MAX_CONCURRENT: usize = 32;
 
 /// Returns Kafka's config source code: 1 for a topic override, 5 for a default.
 pub(crate) fn source(config: &EffectiveConfig) -> i8 {
@@ -275,7 +273,7 @@ pub(crate) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterCo
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
     });
-    let altered = stream::iter(altered).buffered(MAX_CONCURRENT).collect().await;
+    let altered = Draft::of(call).gather(altered).await;
     AlterConfigsResponse::default().with_responses(altered)
 }
 
@@ -344,7 +342,7 @@ pub(crate) async fn alter(
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
     });
-    let altered = stream::iter(altered).buffered(MAX_CONCURRENT).collect().await;
+    let altered = Draft::of(call).gather(altered).await;
     IncrementalAlterConfigsResponse::default().with_responses(altered)
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use tidelog_broker::service::{Caller, Principal, client_id};
-use tidelog_broker_net::{Charge, ConnectionContext, InFlightGuard, Protocol};
+use tidelog_broker_net::{Charge, ConnectionContext, InFlightGuard, Protocol, Usage};
 use tidelog_kafka::messages::ApiKey;
 use tidelog_kafka::{ProtocolError, Request, versions};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -168,6 +168,7 @@ impl KafkaProtocol {
             api: Arc::clone(&self.api),
             caller: Arc::clone(&client.caller),
             connection: Arc::clone(&client.connection),
+            usage: Arc::clone(&client.usage),
             info: request.info,
         };
         match key {
@@ -182,6 +183,7 @@ impl KafkaProtocol {
 struct Client {
     caller: Arc<Caller>,
     connection: Arc<Connection>,
+    usage: Arc<Usage>,
     sasl: Sasl,
 }
 
@@ -236,7 +238,7 @@ impl KafkaProtocol {
             port: address.port(),
         });
         let invalidated = sasl.invalidated();
-        let frames = Frames::new(reads, usage, message_timeout);
+        let frames = Frames::new(reads, Arc::clone(&usage), message_timeout);
         let connection = Arc::new(Connection {
             number: NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed),
             ..Connection::default()
@@ -244,6 +246,7 @@ impl KafkaProtocol {
         let client = Client {
             caller: Arc::clone(&caller),
             connection: Arc::clone(&connection),
+            usage,
             sasl,
         };
         let read = self.read(frames, client, queue, &shutdown);

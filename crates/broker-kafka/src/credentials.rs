@@ -24,6 +24,7 @@ use tidelog_types::{ErrorCode, Refusal, UserName};
 
 use crate::call::Call;
 use crate::convert::text;
+use crate::draft::Draft;
 
 pub(crate) async fn describe(
     call: Call,
@@ -57,12 +58,13 @@ pub(crate) async fn describe(
                 .collect()
         }
         _ => {
-            let named = mentions.into_iter().map(|(name, count)| {
+            let (mut draft, mut results) = (Draft::of(&call), Vec::new());
+            for (name, count) in mentions {
                 let security = security.as_ref().map_err(Refusal::clone);
                 let user = security.and_then(|security| find(security, &name, count));
-                result(name, user)
-            });
-            named.collect()
+                draft.push(&mut results, result(name, user)).await;
+            }
+            results
         }
     };
     DescribeUserScramCredentialsResponse::default()

@@ -25,7 +25,7 @@ const SARAMA: &str = "sarama";
 /// Maximum number of partitions, topics or members in a request on an async worker.
 const MAX_QUICK_ENTRIES: usize = 1024;
 const MAX_QUICK_BYTES: usize = 4 * 1024 * 1024;
-/// The memory of a produced partition with its result, and of any other entry, in bytes.
+/// The memory of a partition that waits with its result, and of any other entry, in bytes.
 const PARTITION_BYTES: usize = 512;
 const ENTRY_BYTES: usize = 256;
 
@@ -38,6 +38,7 @@ pub(crate) async fn begin(call: Call, request: Request, held: &mut Charge) -> Pe
         ApiKey::Produce => bytes + entries * PARTITION_BYTES,
         // Both the request and the coordinator hold a copy of the offsets.
         ApiKey::OffsetCommit => 2 * HELD_PER_BYTE * bytes,
+        ApiKey::ListOffsets | ApiKey::DeleteRecords => HELD_PER_BYTE * bytes + entries * PARTITION_BYTES,
         _ => (HELD_PER_BYTE * bytes).max(entries * ENTRY_BYTES),
     });
     let is_heavy = entries > MAX_QUICK_ENTRIES || bytes > MAX_QUICK_BYTES;

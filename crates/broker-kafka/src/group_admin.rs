@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{self, StreamExt as _};
 use tidelog_broker::service::groups::MAX_REPLICATION_WAIT;
 use tidelog_group::{GroupSummary, MemberId, Topics, by_topic};
 use tidelog_kafka::StrBytes;
@@ -22,12 +21,11 @@ use tidelog_types::{ErrorCode, Refusal, TopicIdPartition};
 use crate::authorized;
 use crate::call::Call;
 use crate::convert::text;
+use crate::draft::Draft;
 use crate::groups::group_id;
 use crate::share;
 use crate::share::admin::SHARE;
 
-/// Maximum number of groups that one request describes or deletes concurrently.
-const MAX_CONCURRENT: usize = 32;
 /// Kafka's names for the two group types.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
@@ -112,7 +110,7 @@ pub(crate) async fn describe(call: Call, mut request: DescribeGroupsRequest) -> 
         );
         group.with_group_id(id)
     });
-    let groups = stream::iter(described).buffered(MAX_CONCURRENT).collect().await;
+    let groups = Draft::of(call).gather(described).await;
     DescribeGroupsResponse::default().with_groups(groups)
 }
 
@@ -173,7 +171,7 @@ pub(crate) async fn describe_consumers(
         });
         group.with_group_id(id)
     });
-    let groups = stream::iter(described).buffered(MAX_CONCURRENT).collect().await;
+    let groups = Draft::of(call).gather(described).await;
     ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
@@ -255,6 +253,6 @@ pub(crate) async fn delete(call: Call, request: DeleteGroupsRequest) -> DeleteGr
             .with_group_id(id)
             .with_error_code(code)
     });
-    let results = stream::iter(deleted).buffered(MAX_CONCURRENT).collect().await;
+    let results = Draft::of(call).gather(deleted).await;
     DeleteGroupsResponse::default().with_results(results)
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures::future::join_all;
 use tidelog_broker::service::TopicRef;
 use tidelog_broker::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
+use tidelog_fair::gather;
 use tidelog_group::{CommitFailure, InstanceId, MemberEpoch, MemberId, NamedOffset, by_topic};
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::offset_delete_response::{
@@ -23,6 +23,7 @@ use tidelog_types::{
 
 use crate::call::Call;
 use crate::convert::text;
+use crate::draft::{Draft, MAX_CONCURRENT};
 use crate::offsets::EARLIEST;
 
 /// Topics with their partition indexes.
@@ -141,7 +142,7 @@ pub(crate) async fn fetch(call: Call, mut request: OffsetFetchRequest) -> Offset
         let _turn = lists
             .admit(&call.caller, &mut request.groups, |group| group.group_id.clone())
             .await;
-        let mut groups = Vec::with_capacity(request.groups.len());
+        let (mut draft, mut groups) = (Draft::of(&call), Vec::new());
         for group in request.groups {
             let wanted = group.topics.map(|topics| {
                 let topics = topics.into_iter();
@@ -166,12 +167,11 @@ pub(crate) async fn fetch(call: Call, mut request: OffsetFetchRequest) -> Offset
                     .with_partitions(partitions.collect())
             });
             let topics = topics.collect();
-            groups.push(
-                OffsetFetchResponseGroup::default()
-                    .with_group_id(group.group_id)
-                    .with_topics(topics)
-                    .with_error_code(error_code),
-            );
+            let result = OffsetFetchResponseGroup::default()
+                .with_group_id(group.group_id)
+                .with_topics(topics)
+                .with_error_code(error_code);
+            draft.push(&mut groups, result).await;
         }
         return OffsetFetchResponse::default().with_groups(groups);
     }
@@ -362,5 +362,5 @@ async fn log_starts(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec
             log_starts.collect::<Vec<_>>()
         })
     });
-    join_all(lookups).await.concat()
+    gather(lookups, MAX_CONCURRENT, |_| {}).await.concat()
 }

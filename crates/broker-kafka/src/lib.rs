@@ -41,6 +41,7 @@ mod consumer_heartbeat;
 mod convert;
 mod credentials;
 mod dispatch;
+mod draft;
 mod empty_batches;
 mod fetch;
 mod frames;

@@ -20,6 +20,7 @@ use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicId
 use crate::call::Call;
 use crate::cluster::{node_id, nodes};
 use crate::convert::{change_timeout, partition_index, text};
+use crate::draft::Draft;
 use crate::{authorized, cluster};
 
 /// Maximum number of partitions per response, like Kafka's `max.request.partition.size.limit`.
@@ -172,25 +173,27 @@ pub(crate) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
         let after = of(after)?.ok_or_else(missing)?;
         Ok(code(is_preferred, of(&before)?.as_ref(), &after))
     };
-    let results = wanted.into_iter().map(|(name, partitions)| {
-        let results = partitions.into_iter().map(|index| {
+    let mut draft = Draft::of(&call);
+    for (name, partitions) in wanted {
+        let mut topic = ReplicaElectionResult::default().with_topic(KafkaName(text(&name)));
+        for index in partitions {
             let (code, message) = match outcome(&name, index) {
+                // For all partitions, report only the elections that happened or failed.
+                Ok(ELECTION_NOT_NEEDED) if is_of_all => continue,
                 Ok(code) => (code, error_message(code).map(text)),
                 Err(refused) => call.code_and_message(&refused),
             };
-            PartitionResult::default()
+            let result = PartitionResult::default()
                 .with_partition_id(index)
                 .with_error_code(code)
-                .with_error_message(message)
-        });
-        // For a request about all partitions, report only the elections that happened or failed.
-        let results = results.filter(|result| !is_of_all || result.error_code != ELECTION_NOT_NEEDED);
-        ReplicaElectionResult::default()
-            .with_topic(KafkaName(text(&name)))
-            .with_partition_result(results.collect())
-    });
-    let results = results.filter(|topic| !topic.partition_result.is_empty());
-    answer.with_replica_election_results(results.collect())
+                .with_error_message(message);
+            draft.push(&mut topic.partition_result, result).await;
+        }
+        if !topic.partition_result.is_empty() {
+            answer.replica_election_results.push(topic);
+        }
+    }
+    answer
 }
 
 /// Returns those of the named partitions that exist.

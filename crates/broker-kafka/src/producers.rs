@@ -1,6 +1,6 @@
 //! DescribeProducers: the idempotent producers of partitions (KIP-664).
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use tidelog_broker::service::TopicRef;
 use tidelog_kafka::messages::describe_producers_response::{
@@ -11,22 +11,26 @@ use tidelog_types::ProducerState;
 
 use crate::call::Call;
 use crate::convert::partition_index;
+use crate::draft::Draft;
 
 pub(crate) async fn describe(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     // Skip duplicate partitions, because a partition's list of producers in the response is far
     // larger than its index in the request.
-    let mut seen = HashSet::new();
-    let topics = request.topics.into_iter().map(|topic| {
+    let mut seen: HashMap<_, HashSet<i32>> = HashMap::new();
+    let (mut draft, mut topics) = (Draft::of(&call), Vec::new());
+    for topic in request.topics {
         let name = TopicRef::named(topic.name.as_str());
-        let indexes = topic.partition_indexes.into_iter();
-        let partitions = indexes
-            .filter(|index| seen.insert((topic.name.clone(), *index)))
-            .map(|index| of_partition(&call, &name, index));
-        TopicResponse::default()
-            .with_partitions(partitions.collect())
-            .with_name(topic.name)
-    });
-    DescribeProducersResponse::default().with_topics(topics.collect())
+        let seen = seen.entry(topic.name.clone()).or_default();
+        let mut result = TopicResponse::default().with_name(topic.name);
+        for index in topic.partition_indexes {
+            if seen.insert(index) {
+                let partition = of_partition(&call, &name, index);
+                draft.push(&mut result.partitions, partition).await;
+            }
+        }
+        topics.push(result);
+    }
+    DescribeProducersResponse::default().with_topics(topics)
 }
 
 fn of_partition(call: &Call, topic: &TopicRef, index: i32) -> PartitionResponse {

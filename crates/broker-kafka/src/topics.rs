@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use futures::stream::{self, StreamExt as _};
 use tidelog_broker::service::TopicRef;
 use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::topics::{NewPartitions, NewTopic};
@@ -23,10 +22,9 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal};
 use crate::call::Call;
 use crate::configs::{source, trimmed};
 use crate::convert::{brokers, change_timeout, text, topic_ref};
+use crate::draft::Draft;
 use crate::retry::retry_until_ready;
 
-/// Maximum number of concurrent changes per request.
-const MAX_CONCURRENT: usize = 32;
 /// Error code meaning that too few brokers are alive to host the replicas. A change that fails with
 /// it is retried, because a restarting broker is soon back.
 const BROKERS_ARE_MISSING: ErrorCode = ErrorCode::LeaderNotAvailable;
@@ -62,7 +60,7 @@ pub(crate) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTo
         };
         created(call, name, made)
     });
-    let made = stream::iter(made).buffered(MAX_CONCURRENT).collect().await;
+    let made = Draft::of(call).gather(made).await;
     CreateTopicsResponse::default().with_topics(made)
 }
 
@@ -198,7 +196,7 @@ pub(crate) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTo
         let known = known.map(|known| TopicName(text(known.name.as_str())));
         answer.with_name(known.or_else(|| topic.topic_id.is_nil().then_some(name)))
     });
-    let deleted = stream::iter(deleted).buffered(MAX_CONCURRENT).collect().await;
+    let deleted = Draft::of(call).gather(deleted).await;
     DeleteTopicsResponse::default().with_responses(deleted)
 }
 
@@ -216,7 +214,7 @@ pub(crate) async fn add_partitions(call: Call, request: CreatePartitionsRequest)
             .with_error_code(code)
             .with_error_message(message)
     });
-    let added = stream::iter(added).buffered(MAX_CONCURRENT).collect().await;
+    let added = Draft::of(call).gather(added).await;
     CreatePartitionsResponse::default().with_results(added)
 }
 

@@ -23,6 +23,7 @@ use tidelog_types::{ErrorCode, Refusal};
 
 use crate::call::Call;
 use crate::convert::{partition_index, text};
+use crate::draft::Draft;
 
 /// Maximum time for matching a pattern against all ids.
 const MAX_MATCHING: Duration = Duration::from_secs(10);
@@ -144,14 +145,14 @@ pub(crate) async fn describe(
     let _turn = lists
         .admit(&call.caller, &mut request.transactional_ids, Clone::clone)
         .await;
-    let mut states = Vec::new();
+    let (mut draft, mut states) = (Draft::of(&call), Vec::new());
     for id in request.transactional_ids {
         let described = async { call.api.transactions.describe(&call.caller, &id.parse()?).await };
         let state = match described.await {
             Ok(described) => state(described),
             Err(refused) => TransactionState::default().with_error_code(call.code(refused.code)),
         };
-        states.push(state.with_transactional_id(id));
+        draft.push(&mut states, state.with_transactional_id(id)).await;
     }
     DescribeTransactionsResponse::default().with_transaction_states(states)
 }
@@ -177,17 +178,17 @@ fn state(described: TransactionDescription) -> TransactionState {
 
 /// Handles WriteTxnMarkers, which only tools send: between brokers, markers go by gRPC.
 pub(crate) async fn abort_hanging(call: Call, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let mut markers = Vec::new();
+    let (mut draft, mut markers) = (Draft::of(&call), Vec::new());
     for marker in &request.markers {
         let mut topics = Vec::new();
         for topic in &marker.topics {
             let mut result = WritableTxnMarkerTopicResult::default().with_name(topic.name.clone());
             for &index in &topic.partition_indexes {
                 let aborted = abort(&call, marker, &topic.name, index).await;
-                let partition = WritableTxnMarkerPartitionResult::default().with_partition_index(index);
-                result
-                    .partitions
-                    .push(partition.with_error_code(call.outcome(&aborted).0));
+                let partition = WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(index)
+                    .with_error_code(call.outcome(&aborted).0);
+                draft.push(&mut result.partitions, partition).await;
             }
             topics.push(result);
         }

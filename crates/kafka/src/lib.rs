@@ -27,7 +27,7 @@ mod tests;
 pub mod versions;
 
 pub use kafka_protocol::messages;
-pub use kafka_protocol::protocol::StrBytes;
+pub use kafka_protocol::protocol::{Encodable, StrBytes};
 
 pub use self::request::{ProtocolError, Request, RequestInfo};
 pub use self::shape::{HELD_PER_BYTE, ShapeError};

@@ -184,6 +184,12 @@ impl Request {
 }
 
 impl RequestInfo {
+    /// Returns the encoded size of a part of the response, or 0 if it cannot be encoded.
+    pub fn encoded_bytes(&self, part: &impl Encodable) -> usize {
+        part.compute_size(known_version(self.api.key, self.version))
+            .unwrap_or_default()
+    }
+
     /// Encodes the response frame, including its length prefix.
     ///
     /// # Panics

@@ -34,6 +34,7 @@ use super::members::check_coordinator;
 use crate::authorized;
 use crate::call::Call;
 use crate::convert::{partition_index, text};
+use crate::draft::Draft;
 use crate::groups::group_id;
 use crate::response::Response;
 
@@ -86,8 +87,11 @@ pub(crate) async fn delete(call: &Call, group: &GroupId) -> Result<(), Refusal> 
 
 pub(crate) async fn describe(call: Call, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let mut seen = HashSet::new();
-    let ids = request.group_ids.into_iter().filter(|id| seen.insert(id.clone()));
-    let groups = ids.map(|id| {
+    let (mut draft, mut groups) = (Draft::of(&call), Vec::new());
+    for id in request.group_ids {
+        if !seen.insert(id.clone()) {
+            continue;
+        }
         let operations = authorized::group(request.include_authorized_operations, &call.caller, &id);
         let group = describe_one(&call, &id).unwrap_or_else(|error| {
             let (code, message) = call.code_and_message(&error);
@@ -95,9 +99,10 @@ pub(crate) async fn describe(call: Call, request: ShareGroupDescribeRequest) -> 
                 .with_error_code(code)
                 .with_error_message(message)
         });
-        group.with_group_id(id).with_authorized_operations(operations)
-    });
-    ShareGroupDescribeResponse::default().with_groups(groups.collect())
+        let group = group.with_group_id(id).with_authorized_operations(operations);
+        draft.push(&mut groups, group).await;
+    }
+    ShareGroupDescribeResponse::default().with_groups(groups)
 }
 
 fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> {
@@ -147,6 +152,7 @@ pub(crate) async fn describe_offsets(call: Call, request: Request) -> Response {
         .admit(&call.caller, &mut request.groups, |group| group.group_id.clone())
         .await;
     let (mut response, mut lags) = (DescribeShareGroupOffsetsResponse::default(), Vec::new());
+    let mut draft = Draft::of(&call);
     for wanted in &request.groups {
         let mut group = OffsetsGroup::default().with_group_id(wanted.group_id.clone());
         match queue_of(&call, &wanted.group_id).await {
@@ -160,7 +166,7 @@ pub(crate) async fn describe_offsets(call: Call, request: Request) -> Response {
             }
             Err(error) => (group.error_code, group.error_message) = call.code_and_message(&error),
         }
-        response.groups.push(group);
+        draft.push(&mut response.groups, group).await;
     }
     Response::frame(share::encode_offsets(&call.info, &response, &lags))
 }
