@@ -12,6 +12,9 @@ use crate::crowd::row::{Row, kafka};
 
 /// Nearly the most entries that a request may have.
 const MANY: usize = 100_000;
+/// The entries with which a request of every caller fits into the memory for requests. With
+/// [`MANY`], the broker closes most connections before their work begins.
+const ADMITTED: usize = 4000;
 /// The resource type of topics, in configs and in ACLs.
 const TOPIC: i8 = 2;
 const ANY: i8 = 1;
@@ -39,10 +42,10 @@ pub(super) const ROWS: &[Recipe] = &[
     |f| produce("checked", f.costly_batch(), f.n(100)).case("checked").refused(ErrorCode::InvalidRecord),
     |f| fetch(f, "noise", 4).case("noise").returns(f.large()),
     |f| fetch(f, "empty", MANY).case("long poll"),
-    |f| kafka(6, m!(ListOffsetsRequest { topics: vec![m!(list_offsets_request::ListOffsetsTopic {
-        name: s("bombs"),
-        partitions: f.times(MANY, m!(list_offsets_request::ListOffsetsPartition { timestamp: 2 })),
-    })] })).shows("timestamp: 2"),
+    |f| fetch(f, &format!("{:a<249}", absent(0)), MANY)
+        .case("absent").refused(ErrorCode::UnknownTopicOrPartition),
+    |f| list_offsets(f, MANY),
+    |f| list_offsets(f, ADMITTED).case("admitted"),
     |f| kafka(4, m!(OffsetForLeaderEpochRequest {
         topics: vec![m!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
             topic: s("bombs"),
@@ -71,6 +74,7 @@ pub(super) const ROWS: &[Recipe] = &[
     |_| kafka(0, m!(DescribeTopicPartitionsRequest)).shows("many-"),
     |f| create_topics(&f.each(1000, |_| f.fresh()), false),
     |f| create_topics(&f.each(MANY, absent), true).case("validation"),
+    |f| create_topics(&f.each(ADMITTED, absent), true).case("admitted validation"),
     |f| {
         let names = f.each(32, |_| f.fresh());
         let topic_names = names.iter().map(|name| s(name)).collect();
@@ -150,11 +154,8 @@ pub(super) const ROWS: &[Recipe] = &[
     |f| kafka(0, m!(ConsumerGroupDescribeRequest { group_ids: f.times(MANY, s("consumers")) }))
         .after(consume("consumers", &f.each(2000, long_name), None)).shows("many-").changing(),
     |f| commit(f, &f.fresh()),
-    |f| kafka(9, m!(OffsetFetchRequest {
-        groups: f.each(MANY, |at| m!(offset_fetch_request::OffsetFetchRequestGroup {
-            group_id: s(&format!("many-offsets-{}", at % f.n(8))), topics: None,
-        })),
-    })).shows("wide"),
+    |f| fetch_offsets(f, MANY),
+    |f| fetch_offsets(f, 8).case("admitted"),
     |f| kafka(0, m!(OffsetDeleteRequest {
         group_id: s("forgetful"),
         topics: vec![m!(offset_delete_request::OffsetDeleteRequestTopic {
@@ -301,6 +302,31 @@ fn fetch(f: &Fixture, topic: &str, count: usize) -> Row {
             topics: vec![topic]
         }),
     )
+}
+
+fn list_offsets(f: &Fixture, count: usize) -> Row {
+    let partition = m!(list_offsets_request::ListOffsetsPartition { timestamp: 2 });
+    let topic = m!(list_offsets_request::ListOffsetsTopic {
+        name: s("bombs"),
+        partitions: f.times(count, partition)
+    });
+    kafka(6, m!(ListOffsetsRequest { topics: vec![topic] })).shows("timestamp: 2")
+}
+
+fn fetch_offsets(f: &Fixture, count: usize) -> Row {
+    let group = |at: usize| {
+        m!(offset_fetch_request::OffsetFetchRequestGroup {
+            group_id: s(&format!("many-offsets-{}", at % f.n(8))),
+            topics: None
+        })
+    };
+    kafka(
+        9,
+        m!(OffsetFetchRequest {
+            groups: f.each(count, group)
+        }),
+    )
+    .shows("wide")
 }
 
 fn create_topics(names: &[String], only_validates: bool) -> Row {
