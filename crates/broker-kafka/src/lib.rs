@@ -13,6 +13,7 @@
 //! - [`call`]: the context of a request
 //! - [`convert`], [`retry`]: helpers of the handlers
 //! - [`response`]: the outcome of a request
+//! - [`draft`]: the memory of a response that is being built
 //! - [`refused_requests`]: counts the requests that close their connection
 //! - [`cluster`]: discovery of brokers, topics and coordinators
 //! - [`produce`], [`fetch`], [`offsets`]: writing and reading records
