@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition,
-    TopicName,
+    TopicName, UserName,
 };
 
 use crate::broker::BrokerImage;
@@ -36,6 +36,7 @@ pub enum Change {
         configs: TopicConfigs,
         /// Set if the topic is deleted. Holds the deadline for restoring it.
         deletion: Option<Deletion>,
+        creator: Option<UserName>,
     },
     /// A topic was permanently deleted while the cluster was at feature level 1. The topic is not
     /// added to the purged list, so a broker that is down at that moment keeps the topic's records.

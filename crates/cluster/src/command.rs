@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, GroupId, LeaderEpoch, PartitionEpoch, QueueId, TopicId,
-    TopicIdPartition, TopicName,
+    TopicIdPartition, TopicName, UserName,
 };
 
 use crate::broker::DiskPace;
@@ -157,6 +157,8 @@ pub struct CreateTopic {
     /// True if the cluster creates the topic for its own use. Must be true for an internal topic
     /// name, and false for any other name.
     pub internal: bool,
+    /// The caller. It is stored from feature level 5 on.
+    pub creator: Option<UserName>,
 }
 
 /// See [`Command::DeleteTopic`].

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId,
-    TopicId, TopicIdPartition, TopicName,
+    TopicId, TopicIdPartition, TopicName, UserName,
 };
 
 pub use self::delta::ImageDelta;
@@ -63,7 +63,6 @@ pub struct ClusterImage {
     /// The topics of `purged` that do without erasure.
     unerased: OrdSet<TopicId>,
     indexes: Indexes,
-    partition_count: u32,
 }
 
 /// The first unallocated producer id. Starts at 0.
@@ -89,6 +88,8 @@ pub struct TopicImage {
     pub deletion: Option<Deletion>,
     /// True if the topic belongs to the cluster itself. Such a topic is never deleted.
     pub is_internal: bool,
+    /// The user to whose share the topic and its partitions count.
+    pub creator: Option<UserName>,
 }
 
 impl TopicImage {
@@ -110,6 +111,7 @@ impl TopicImage {
             name: self.name.clone(),
             configs: self.configs.clone(),
             deletion: self.deletion,
+            creator: self.creator.clone(),
         }
     }
 
@@ -291,7 +293,7 @@ impl ClusterImage {
 
     /// Returns the total number of partitions, including those of deleted but restorable topics.
     pub const fn partition_count(&self) -> u32 {
-        self.partition_count
+        self.indexes.partitions.total() as u32
     }
 
     /// Applies the changes that were decided at a log index. This is the only method that modifies
@@ -327,6 +329,7 @@ impl ClusterImage {
                 name,
                 configs,
                 deletion,
+                creator,
             } => {
                 let topic = self.take_topic(*topic_id).unwrap_or_else(|| TopicImage {
                     id: *topic_id,
@@ -335,12 +338,14 @@ impl ClusterImage {
                     configs: TopicConfigs::default(),
                     deletion: None,
                     is_internal: false,
+                    creator: None,
                 });
                 let topic = Arc::new(TopicImage {
                     name: name.clone(),
                     configs: configs.clone(),
                     deletion: *deletion,
                     is_internal: deletion.is_none() && self.is_internal(name),
+                    creator: creator.clone(),
                     ..topic
                 });
                 self.indexes.file_topic(&topic, true);
@@ -402,7 +407,6 @@ impl ClusterImage {
 
     fn remove_topic(&mut self, id: TopicId) {
         if let Some(topic) = self.take_topic(id) {
-            self.partition_count -= topic.partitions.len() as u32;
             for (partition, _) in topic.iter() {
                 self.indexes.file_partition(partition, None);
             }
@@ -441,7 +445,7 @@ impl ClusterImage {
                     topic.name
                 );
                 topic.partitions.push(registration.clone());
-                self.partition_count += 1;
+                self.indexes.partitions.change(topic.creator.as_ref(), 0, 1);
             }
         }
     }

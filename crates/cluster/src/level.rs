@@ -379,6 +379,7 @@ mod tests {
             name: "orders".parse().unwrap(),
             configs: TopicConfigs::default(),
             deletion: None,
+            creator: None,
         };
         image.replay(MetadataIndex(3), &[topic]);
         image
@@ -454,6 +455,7 @@ mod tests {
                 placement_start: 0,
                 replicas: Vec::new(),
                 internal: false,
+                creator: None,
             })
         };
         let old = old(false);

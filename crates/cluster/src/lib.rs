@@ -30,6 +30,7 @@
 //! - [`queue`]: a queue's entry in the image, and its settings
 //! - [`security`]: users, tokens, access rules and quotas
 //! - [`schemas`]: the schema registry
+//! - [`holdings`]: stored counts by user
 //! - [`level`]: feature levels, for clusters with brokers of several versions
 //! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
 //! - [`session`]: a broker's view of its own session. Soft state of that broker
@@ -55,6 +56,7 @@ pub mod damage;
 pub mod decide;
 pub mod election;
 pub mod failure_detector;
+pub mod holdings;
 pub mod ids;
 pub mod image;
 pub mod inbound_monitor;

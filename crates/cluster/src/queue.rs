@@ -13,8 +13,6 @@ pub use self::configs::{Precedence, QueueSettings, QueueStart, Tenant};
 pub use self::extras::{MAX_MOVE_TASKS, MAX_NOTES_BYTES, MoveState, MoveTask, QueueExtras, QueueOwner};
 pub use self::filter::Filter;
 
-/// Maximum number of queues in a cluster.
-pub const MAX_QUEUES: usize = 10_000;
 /// Maximum number of topics of one queue.
 pub const MAX_QUEUE_TOPICS: usize = 100;
 

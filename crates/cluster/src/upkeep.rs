@@ -315,6 +315,7 @@ impl InternalTopic {
             placement_start: 0,
             replicas: Vec::new(),
             internal: true,
+            creator: None,
         })
     }
 }

@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use tidelog_types::fair::Holdings;
-use tidelog_types::{ErrorCode, Refusal};
+use tidelog_types::{ErrorCode, Refusal, UserName};
 
 use crate::party::Party;
 
@@ -28,14 +27,15 @@ pub struct Reading {
 
 impl Reading {
     /// Reads a stored count. The cluster itself holds what has no known user.
-    pub fn of_users(limit: Limit, holdings: &Holdings, shortages: u64) -> Self {
-        let users = holdings
-            .holders()
-            .map(|(user, held)| (Party::User(user.clone()), held));
-        let unknown = (Party::Brokers, holdings.held(None));
+    pub fn of_users<'a>(
+        limit: Limit,
+        users: impl Iterator<Item = (Option<&'a UserName>, usize)>,
+        shortages: u64,
+    ) -> Self {
+        let parties = users.map(|(user, held)| (user.cloned().map_or(Party::Brokers, Party::User), held));
         Self {
             limit,
-            holders: users.chain([unknown]).filter(|(_, held)| *held > 0).collect(),
+            holders: parties.filter(|(_, held)| *held > 0).collect(),
             shortages,
         }
     }

@@ -24,8 +24,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::holdings::Holdings;
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
-use tidelog_types::fair::Holdings;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, Refusal, TopicId, TopicIdPartition, TopicPartition};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_types::fair::Holdings;
+use tidelog_cluster::holdings::Holdings;
 use tidelog_types::{ErrorCode, GroupId, Refusal, UserName};
 
 use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS};

@@ -213,6 +213,7 @@ mod tests {
                 deleted_ms: 0,
                 purge_ms: 1,
             }),
+            creator: None,
         };
         let changes = [
             topic(2, "a", false),

@@ -144,6 +144,7 @@ mod tests {
             placement_start: 0,
             replicas: Vec::new(),
             internal: false,
+            creator: None,
         })
     }
 

@@ -34,6 +34,7 @@ use crate::quorum::QuorumAck;
 use crate::quorum_check::{self, InboundCalls};
 use crate::raft_election::Elections;
 use crate::raft_types::{Raft, TypeConfig};
+use crate::spaces::Shortages;
 use crate::step_down::{self, Leadership};
 use crate::store::agreement::Agreement;
 use crate::store::{self, DbError};
@@ -91,6 +92,7 @@ struct Inner {
     /// See [`VoterChanges::changing`].
     changing: Arc<tokio::sync::Mutex<()>>,
     turns: Turns,
+    shortages: Shortages,
     agreement: Agreement,
     /// Set if the leader's log contradicts an entry that this node has applied. Describes the
     /// conflict.
@@ -132,6 +134,7 @@ impl Metadata {
             .map_err(|error| StartError::Raft(error.to_string()))?;
         match runtime.spawn(open(config, peers, Turns::new(resources))).await {
             Ok(Ok(inner)) => {
+                inner.shortages.report(&inner.images, resources);
                 *inner.runtime.lock() = Some(runtime);
                 Ok(Self {
                     inner: Arc::new(inner),
@@ -403,6 +406,10 @@ impl Metadata {
         *self.inner.security_changed.borrow()
     }
 
+    pub(crate) fn shortages(&self) -> &Shortages {
+        &self.inner.shortages
+    }
+
     pub(crate) fn turns(&self) -> &Turns {
         &self.inner.turns
     }
@@ -475,6 +482,7 @@ async fn open(config: MetadataConfig, peers: PeerPool, turns: Turns) -> Result<I
         leadership: Arc::clone(&leadership),
         changing: Arc::default(),
         turns,
+        shortages: Shortages::default(),
         agreement: stores.agreement,
         contradiction: OnceLock::new(),
         supported_levels: Mutex::default(),

@@ -36,6 +36,7 @@
 //! - `contact`: when this node last received a message from the leader
 //! - `raft_election`, `pre_vote`: when this node campaigns, and the pre-vote that comes first
 //! - `leader`: the current leader, even on a node that no other node can reach
+//! - `spaces`: metrics of the limits that users divide
 //! - `step_down`, `quorum_check`: stepping down, and detecting that the leader is cut off
 //! - `quorum`, `sleep`: time since the last quorum acknowledgement, including system suspend
 
@@ -63,6 +64,7 @@ mod reach;
 mod runtime;
 pub mod service;
 mod sleep;
+mod spaces;
 mod step_down;
 mod store;
 mod turns;

@@ -477,6 +477,7 @@ async fn oversized_command_is_refused_before_append() {
             placement_start: 0,
             replicas: Vec::new(),
             internal: false,
+            creator: None,
         })
     };
     let last = |broker| group.node(broker).raft().metrics().borrow().last_log_index;
@@ -517,6 +518,7 @@ async fn refusal_is_outcome_and_missing_leader_is_retriable() {
         placement_start: 0,
         replicas: Vec::new(),
         internal: false,
+        creator: None,
     });
     let alone = group
         .node(1)

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidelog_cluster::holdings::Holdings;
 use tidelog_cluster::queue::QueueImage;
-use tidelog_types::fair::{self, Holdings};
+use tidelog_types::fair;
 use tidelog_types::{GroupId, QueueId, UserName};
 
 /// The open entries of one coordinator's queues.

@@ -8,8 +8,9 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_cluster::holdings::Holdings;
 use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
-use tidelog_types::fair::{self, Holdings};
+use tidelog_types::fair;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, ProducerIdentity, Refusal, TransactionNumber, TransactionalId, UserName};
 

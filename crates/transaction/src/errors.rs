@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use tidelog_cluster::holdings::Holdings;
 use tidelog_coordinator::NotServed;
-use tidelog_types::fair::Holdings;
 use tidelog_types::{ErrorCode, Printable, Refusal, TopicIdPartition, TransactionalId, UserName};
 
 /// Returns `what` as a sentence about the id.

@@ -121,6 +121,7 @@ mod tests {
                 deleted_ms: 0,
                 purge_ms: 1,
             }),
+            creator: None,
         };
         let changes = [
             Change::ClusterNamed(ClusterId::from_slice(&[2; 16]).unwrap()),

@@ -5,6 +5,7 @@ use std::fmt;
 use thiserror::Error;
 
 use crate::advice::{Explanation, HasAdvice};
+use crate::space::Space;
 use crate::{BrokerId, InvalidTransactionalId, LeaderEpoch, Offset};
 
 macro_rules! error_codes {
@@ -294,6 +295,8 @@ pub struct Refusal {
     pub records: Vec<u32>,
     /// The log's end, with OFFSET_MISMATCH.
     pub end_offset: Option<Offset>,
+    /// The space that a metadata command lacked. Clients do not receive it.
+    pub shortage: Option<Space>,
 }
 
 impl From<InvalidTransactionalId> for Refusal {
@@ -319,6 +322,7 @@ impl Refusal {
             leader: None,
             records: Vec::new(),
             end_offset: None,
+            shortage: None,
         }
     }
 

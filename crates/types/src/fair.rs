@@ -7,10 +7,6 @@
 //! A few holders that return nothing would leave almost nothing by that rule. So the last eighth is
 //! kept for holders that have very little.
 
-use std::collections::BTreeMap;
-
-use crate::names::UserName;
-
 /// A holder may have this many times what stays free.
 const FACTOR: usize = 4;
 
@@ -31,86 +27,6 @@ pub fn reserved_room(capacity: usize, used: usize, held: usize) -> usize {
 /// Returns what one holder gets while it is alone: about 70 % of the capacity.
 pub fn most(capacity: usize) -> usize {
     room(capacity, 0, 0)
-}
-
-/// A stored count, by holder. The holder `None` has what was stored without one. Only the capacity
-/// limits it, and the others divide what it leaves.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holdings<K = UserName> {
-    known: BTreeMap<K, usize>,
-    unknown: usize,
-    total: usize,
-}
-
-impl<K> Default for Holdings<K> {
-    fn default() -> Self {
-        Self {
-            known: BTreeMap::new(),
-            unknown: 0,
-            total: 0,
-        }
-    }
-}
-
-impl<K: Ord + Clone> Holdings<K> {
-    /// Records that something of this holder has changed its size from `before` to `after`.
-    pub fn change(&mut self, holder: Option<&K>, before: usize, after: usize) {
-        let held = self.held(holder) + after - before;
-        self.total = self.total + after - before;
-        match holder {
-            None => self.unknown = held,
-            Some(holder) if held == 0 => {
-                self.known.remove(holder);
-            }
-            Some(holder) => {
-                self.known.insert(holder.clone(), held);
-            }
-        }
-    }
-
-    pub fn held(&self, holder: Option<&K>) -> usize {
-        holder.map_or(self.unknown, |holder| {
-            self.known.get(holder).copied().unwrap_or(0)
-        })
-    }
-
-    pub const fn total(&self) -> usize {
-        self.total
-    }
-
-    /// Returns how much more a holder may take.
-    pub fn room(&self, capacity: usize, holder: Option<&K>) -> usize {
-        if holder.is_none() {
-            return capacity.saturating_sub(self.total);
-        }
-        room(
-            capacity.saturating_sub(self.unknown),
-            self.total - self.unknown,
-            self.held(holder),
-        )
-    }
-
-    /// Iterates over the known holders, each with its amount.
-    pub fn holders(&self) -> impl Iterator<Item = (&K, usize)> {
-        self.known.iter().map(|(holder, held)| (holder, *held))
-    }
-
-    /// Finds the known holder that has the most, by looking at each.
-    pub fn largest(&self) -> Option<(&K, usize)> {
-        self.holders().max_by_key(|(_, held)| *held)
-    }
-}
-
-impl Holdings {
-    /// Says why a user has no room within `limit`, such as "the registry's 20,000 schemas".
-    pub fn shortage(&self, user: &UserName, limit: &str) -> String {
-        let most = match self.largest().filter(|(_, held)| *held >= self.unknown) {
-            Some((largest, held)) if largest == user => format!("it holds {held}"),
-            Some((largest, held)) => format!("user {largest} holds {held}"),
-            None => format!("{} have no known user", self.unknown),
-        };
-        format!("user {user} has reached its share of {limit}: {most}")
-    }
 }
 
 #[cfg(test)]
@@ -138,24 +54,6 @@ mod tests {
             held[turn % 3] += room(10_000, held.iter().sum(), held[turn % 3]);
         }
         assert!(held.iter().all(|part| part.abs_diff(2_692) < 10), "{held:?}");
-    }
-
-    #[test]
-    fn users_divide_what_unknown_holders_leave() {
-        let [ada, bob] = ["ada", "bob"].map(|name| name.parse::<UserName>().unwrap());
-        let mut all = Holdings::<UserName>::default();
-        all.change(None, 0, 2_000);
-        all.change(Some(&ada), 0, 7_000);
-        assert_eq!(
-            [Some(&ada), Some(&bob), None].map(|user| all.room(12_000, user)),
-            [0, 1_400, 3_000]
-        );
-        assert_eq!(
-            all.shortage(&bob, "ids"),
-            "user bob has reached its share of ids: user ada holds 7000"
-        );
-        all.change(Some(&ada), 7_000, 0);
-        assert_eq!((all.total(), all.largest()), (2_000, None));
     }
 
     #[test]

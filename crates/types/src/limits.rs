@@ -7,9 +7,9 @@ pub const MAX_MAX_MESSAGE_BYTES: u32 = 16 * 1024 * 1024;
 pub const MAX_GRPC_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum number of partitions in a topic.
 pub const MAX_PARTITIONS_PER_TOPIC: u32 = 10_000;
-/// Maximum number of partitions in a cluster.
+/// Maximum number of partitions in a cluster without logins, and about that of one user.
 pub const MAX_PARTITIONS_PER_CLUSTER: u32 = 100_000;
-/// Maximum number of topics in a cluster.
+/// Maximum number of topics in a cluster without logins, and about that of one user.
 pub const MAX_TOPICS: u32 = 20_000;
 /// Maximum number of partitions in one produce or fetch request.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;

@@ -75,6 +75,7 @@ fn image(leader: u32) -> Arc<ClusterImage> {
         name: TopicName::consumer_offsets(),
         configs,
         deletion: None,
+        creator: None,
     });
     for partition in 0..CONSUMER_OFFSETS_PARTITIONS {
         changes.push(Change::Partition {

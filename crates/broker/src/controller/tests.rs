@@ -370,6 +370,7 @@ async fn r11_leaderships_move_away_before_broker_leaves() {
         placement_start: 0,
         replicas: Vec::new(),
         internal: false,
+        creator: None,
     };
     let topic_id = create.topic_id;
     let outcome = cluster

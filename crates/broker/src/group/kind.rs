@@ -65,7 +65,7 @@ impl Kind for GroupKind {
                 capacity: shared.capacity(),
             };
             let (creators, shortages) = coordinator.shares(shared);
-            Reading::of_users(limit, creators, shortages)
+            Reading::of_users(limit, creators.all(), shortages)
         };
         [
             ("groups", SharedLimit::Groups),

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
+use tidelog_cluster::holdings::Holdings;
 use tidelog_fair::{Full, Limit, Party, Reading};
 use tidelog_types::advice::Explanation;
-use tidelog_types::fair::Holdings;
 use tidelog_types::{ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
 
 use super::key_hasher::KeyHasher;

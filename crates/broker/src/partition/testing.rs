@@ -198,6 +198,7 @@ impl Rig {
             placement_start: u64::from(leader - 1),
             replicas: Vec::new(),
             internal: name.starts_with("__"),
+            creator: None,
         }));
         self.apply();
         TopicIdPartition {

@@ -4,13 +4,12 @@
 //! import, may be read with any login, and changed with the right on `topic:SUBJECT`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
-use tidelog_cluster::schemas::{SchemaEdit, SchemaResult, Space};
+use tidelog_cluster::schemas::{SchemaEdit, SchemaResult};
 use tidelog_cluster::{ClusterImage, MetadataIndex, Outcome, proposal};
-use tidelog_fair::{Limit, Party, Reading, Resources};
+use tidelog_fair::{Party, Resources};
 use tidelog_metadata::{Authorize, Metadata};
 use tidelog_registry::{Calls, Compiler, Host, Need, Registry, Rights};
 use tidelog_types::{ClusterId, Refusal, Subject, UserName};
@@ -21,14 +20,6 @@ use super::change::{MAX_SPREAD_WAIT, refused_proposal};
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 use crate::validator::BatchValidator;
-
-/// The registry's limits, with their names in metrics.
-const SPACES: [(&str, Space); 4] = [
-    ("schema_bytes", Space::Bytes),
-    ("schemas", Space::Schemas),
-    ("schema_subjects", Space::Subjects),
-    ("schema_versions", Space::Versions),
-];
 
 /// Serves clients' calls of the registry. Cheap to clone.
 #[derive(Clone)]
@@ -44,7 +35,6 @@ impl SchemaService {
         let host = Broker {
             metadata: metadata.clone(),
             replicas,
-            shortages: SPACES.map(|(name, space)| (space, report(name, space, &metadata, &resources))),
         };
         Self {
             registry: Registry::new(Arc::new(host), compiler, &resources),
@@ -74,31 +64,9 @@ impl SchemaService {
     }
 }
 
-/// Adds a space to the metrics, and returns its counter of shortages.
-fn report(name: &'static str, space: Space, metadata: &Metadata, resources: &Resources) -> Arc<AtomicU64> {
-    let limit = Limit {
-        name,
-        unit: space.unit(),
-        capacity: space.capacity(),
-    };
-    let (images, counter) = (metadata.subscribe(), Arc::new(AtomicU64::new(0)));
-    let shortages = Arc::clone(&counter);
-    resources.report(move || {
-        let schemas = Arc::clone(&images.borrow().schemas);
-        Some(Reading::of_users(
-            limit,
-            schemas.holdings(space),
-            shortages.load(Ordering::Relaxed),
-        ))
-    });
-    counter
-}
-
 struct Broker {
     metadata: Metadata,
     replicas: Arc<ReplicaManager>,
-    /// Number of this broker's proposals that each space has refused.
-    shortages: [(Space, Arc<AtomicU64>); 4],
 }
 
 impl Host for Broker {
@@ -124,13 +92,7 @@ impl Host for Broker {
             let proposing =
                 self.metadata
                     .propose_authorized(proposal::alter_schemas(edit), &party, again, within);
-            let outcome = proposing.await.map_err(refused_proposal)?;
-            if let Err(refusal) = &outcome.result {
-                for (space, count) in &self.shortages {
-                    count.fetch_add(u64::from(space.has_caused(refusal)), Ordering::Relaxed);
-                }
-            }
-            Ok(outcome)
+            proposing.await.map_err(refused_proposal)
         })
     }
 

@@ -471,6 +471,7 @@ mod tests {
             configs: TopicConfigs::default(),
             deletion: None,
             is_internal: false,
+            creator: None,
         };
         let record = |value: Vec<u8>| QueueRecord {
             value: Some(value.into()),

@@ -61,7 +61,7 @@ impl Kind for TransactionKind {
             unit: "transactional ids",
             capacity,
         };
-        vec![Reading::of_users(limit, creators, shortages)]
+        vec![Reading::of_users(limit, creators.all(), shortages)]
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {

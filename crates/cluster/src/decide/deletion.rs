@@ -50,6 +50,7 @@ pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteT
         name: topic.name.clone(),
         configs: topic.configs.clone(),
         deletion: Some(deletion),
+        creator: topic.creator.clone(),
     }];
     changes.extend(topic.iter().map(|(partition, registration)| Change::Partition {
         partition,
@@ -104,6 +105,7 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
         name: name.clone(),
         configs: topic.configs.clone(),
         deletion: None,
+        creator: topic.creator.clone(),
     }];
     let unclean_allowed = topic.configs.unclean_leader_election();
     changes.extend(topic.iter().map(|(partition, registration)| {

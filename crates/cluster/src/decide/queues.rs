@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidelog_types::space::Space;
 use tidelog_types::{ErrorCode, GroupId, QueueId, Refusal, TopicId};
 
 use super::{Decision, refuse, topics, user_topic};
@@ -12,8 +13,8 @@ use crate::level::FIFTH;
 use crate::outcome::CommandOutput;
 use crate::queue::configs::{DEAD_LETTER_TOPIC, check_name};
 use crate::queue::{
-    MAX_MOVE_TASKS, MAX_NOTES_BYTES, MAX_QUEUE_TOPICS, MAX_QUEUES, MoveState, MoveTask, QueueExtras,
-    QueueImage, QueueOwner, QueueSettings, QueueTopic,
+    MAX_MOVE_TASKS, MAX_NOTES_BYTES, MAX_QUEUE_TOPICS, MoveState, MoveTask, QueueExtras, QueueImage,
+    QueueOwner, QueueSettings, QueueTopic,
 };
 
 /// Returns the error for creating a queue whose name is taken.
@@ -38,22 +39,16 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
             Refusal::new(ErrorCode::InvalidRequest, text).with_advice("send a new random id, or omit it")
         );
     }
-    if image.queues.len() >= MAX_QUEUES {
-        let text = format!(
-            "cannot create queue \"{name}\", because the cluster has reached its limit of {MAX_QUEUES} \
-             queues"
-        );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("delete unused ones"));
+    let caller = create.extras.owner.as_ref().map(|caller| &caller.user);
+    let creator = caller.filter(|_| image.feature_level >= FIFTH);
+    if let Err(full) = image.holdings(Space::Queues).check(Space::Queues, creator, 1) {
+        let full = full.context(format!("cannot create queue \"{name}\""));
+        return Err(full.with_advice("delete unused queues"));
     }
     if create.topics.is_empty() && create.extras.topic.is_none() && !create.follows_members {
         let text = format!("cannot create queue \"{name}\" without a topic");
         return Err(Refusal::new(ErrorCode::InvalidRequest, text).with_advice("specify at least one"));
     }
-    let creator = create
-        .extras
-        .owner
-        .as_ref()
-        .filter(|_| image.feature_level >= FIFTH);
     let mut queue = QueueImage {
         id: create.queue_id,
         name: name.clone(),
@@ -63,7 +58,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateQueue) -> Decision {
         configs: create.configs.clone(),
         extras: QueueExtras {
             notes: create.extras.notes.clone(),
-            creator: creator.map(|caller| caller.user.clone()),
+            creator: creator.cloned(),
             ..QueueExtras::default()
         },
     };

@@ -2,10 +2,11 @@
 //! restoring.
 
 use tidelog_types::advice::Explanation;
-use tidelog_types::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_PARTITIONS_PER_TOPIC, MAX_TOPICS};
+use tidelog_types::limits::MAX_PARTITIONS_PER_TOPIC;
+use tidelog_types::space::Space;
 use tidelog_types::{
     BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, PartitionRegistration, Refusal,
-    TopicIdPartition, TopicName, plural,
+    TopicIdPartition, TopicName, UserName, plural,
 };
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
@@ -23,6 +24,7 @@ use crate::placement::{place, start_of};
 pub const DEFAULT_PARTITIONS: u32 = 3;
 /// Default replication factor, if the cluster has that many brokers.
 pub const DEFAULT_REPLICATION_FACTOR: u32 = 3;
+const MAKE_ROOM: &str = "permanently delete unused topics, including the restorable ones";
 
 /// Creates a topic on the currently active brokers.
 pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
@@ -87,6 +89,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
         name: name.clone(),
         configs,
         deletion: None,
+        creator: creator(image, create).cloned(),
     }];
     changes.extend(
         placed
@@ -184,37 +187,43 @@ fn check_partitions(image: &ClusterImage, create: &CreateTopic, partitions: u32)
         )
         .with_advice(format!("choose 1 to {MAX_PARTITIONS_PER_TOPIC}")));
     }
-    check_cluster_has_room(image, &create.name, partitions)?;
-    let (topics, deleted) = (image.topics().len(), image.deleted_topics().len());
-    if topics + deleted >= MAX_TOPICS as usize && !create.internal {
-        return Err(Refusal::new(
-            ErrorCode::InvalidRequest,
-            format!(
-                "cannot create topic {name}, because the cluster has reached its limit of {MAX_TOPICS} \
-                 topics ({topics} live, {deleted} deleted but restorable)"
-            ),
-        )
-        .with_advice("permanently delete unused topics"));
+    let user = creator(image, create);
+    // Older brokers hold an internal topic to the limit of partitions, and all must decide alike.
+    if !create.internal || image.feature_level < level::FIFTH {
+        check_partition_room(image, name, user, partitions)?;
+    }
+    if !create.internal {
+        let checked = image.holdings(Space::Topics).check(Space::Topics, user, 1);
+        checked.map_err(|full| {
+            full.context(format!("cannot create topic {name}"))
+                .with_advice(MAKE_ROOM)
+        })?;
     }
     Ok(partitions)
 }
 
-/// Refuses new partitions that would exceed the cluster's limit.
-fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> Result<(), Refusal> {
-    let present = image.partition_count();
-    if present + more <= MAX_PARTITIONS_PER_CLUSTER {
-        return Ok(());
-    }
-    let deleted: usize = image.deleted_topics().map(|topic| topic.partitions.len()).sum();
-    Err(Refusal::new(
-        ErrorCode::InvalidPartitions,
-        format!(
-            "cannot add {} for topic {name}, because the cluster already has {present} of at most \
-             {MAX_PARTITIONS_PER_CLUSTER} partitions ({deleted} in deleted but restorable topics)",
-            plural(more, "partition")
-        ),
-    )
-    .with_advice("permanently delete unused topics"))
+/// Returns no creator below level 5, because older brokers skip that field of the command.
+fn creator<'a>(image: &ClusterImage, create: &'a CreateTopic) -> Option<&'a UserName> {
+    create
+        .creator
+        .as_ref()
+        .filter(|_| image.feature_level >= level::FIFTH)
+}
+
+/// Refuses new partitions beyond the share of the user that created their topic.
+fn check_partition_room(
+    image: &ClusterImage,
+    name: &TopicName,
+    user: Option<&UserName>,
+    more: u32,
+) -> Result<(), Refusal> {
+    let holdings = image.holdings(Space::Partitions);
+    holdings
+        .check(Space::Partitions, user, more as usize)
+        .map_err(|full| {
+            let what = format!("cannot add {} for topic {name}", plural(more, "partition"));
+            full.context(what).with_advice(MAKE_ROOM)
+        })
 }
 
 fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: u32) -> Result<u32, Refusal> {
@@ -294,7 +303,7 @@ pub(super) fn add_partitions(image: &ClusterImage, add: &AddPartitions) -> Decis
         )
         .with_advice(format!("the maximum is {MAX_PARTITIONS_PER_TOPIC}")));
     }
-    check_cluster_has_room(image, name, add.total - present)?;
+    check_partition_room(image, name, topic.creator.as_ref(), add.total - present)?;
     let placed = place_added(image, topic, add)?;
     let minimum = topic.configs.min_insync_replicas(topic.partitions[0].factor());
     let new = placed.into_iter().zip(present..);
@@ -390,6 +399,7 @@ pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> 
             name: topic.name.clone(),
             configs,
             deletion: None,
+            creator: topic.creator.clone(),
         });
     }
     Ok((changes, CommandOutput::TopicConfigsAltered))

@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
+use tidelog_types::space::Space;
 use tidelog_types::{PartitionRegistration, QueueId, TopicId, TopicIdPartition, TopicName};
 
 use super::{ClusterImage, TopicImage};
+use crate::holdings::Holdings;
 use crate::maps::{OrdSet, Relation, set_member};
 use crate::queue::QueueImage;
 
@@ -17,11 +19,18 @@ pub(super) struct Indexes {
     purged: OrdSet<TopicId>,
     moving: OrdSet<TopicIdPartition>,
     queues_by_topic: Relation<TopicId, QueueId>,
+    topics: Holdings,
+    pub(super) partitions: Holdings,
+    queues: Holdings,
 }
 
 impl Indexes {
-    /// Adds or removes a topic, without its partitions.
+    /// Adds or removes a topic. Its partitions are only counted.
     pub(super) fn file_topic(&mut self, topic: &TopicImage, is_present: bool) {
+        let (before, after) = (usize::from(!is_present), usize::from(is_present));
+        let (creator, count) = (topic.creator.as_ref(), topic.partitions.len());
+        self.topics.change(creator, before, after);
+        self.partitions.change(creator, before * count, after * count);
         if let Some(deletion) = topic.deletion {
             self.deleted_by_name.set(topic.name.clone(), topic.id, is_present);
             set_member(
@@ -45,6 +54,8 @@ impl Indexes {
     }
 
     pub(super) fn file_queue(&mut self, queue: &QueueImage, is_present: bool) {
+        let (before, after) = (usize::from(!is_present), usize::from(is_present));
+        self.queues.change(queue.extras.creator.as_ref(), before, after);
         for topic in &queue.topics {
             self.queues_by_topic.set(topic.id, queue.id, is_present);
         }
@@ -52,6 +63,18 @@ impl Indexes {
 }
 
 impl ClusterImage {
+    /// Returns the creators that hold a space. Deleted but restorable topics count.
+    pub fn holdings(&self, space: Space) -> &Holdings {
+        match space {
+            Space::Topics => &self.indexes.topics,
+            Space::Partitions => &self.indexes.partitions,
+            Space::Queues => &self.indexes.queues,
+            Space::SchemaBytes | Space::Schemas | Space::Subjects | Space::Versions => {
+                self.schemas.holdings(space)
+            }
+        }
+    }
+
     /// Returns the topics that replicas compact, ordered by id.
     pub fn compacted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.indexes.compacted.iter().filter_map(|id| self.topic(*id))

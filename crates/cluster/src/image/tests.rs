@@ -53,6 +53,7 @@ fn topic(number: u32, variant: u32, is_deleted: bool) -> Vec<Change> {
                 deleted_ms: 0,
                 purge_ms: i64::from(variant),
             }),
+            creator: None,
         },
         Change::Partition {
             partition: TopicIdPartition {

@@ -42,6 +42,7 @@ fn with_topic(mut image: ClusterImage, number: u8, replicas: &[u32]) -> ClusterI
         name,
         configs: TopicConfigs::default(),
         deletion: None,
+        creator: None,
     };
     let registration = PartitionRegistration {
         isr: replicas.clone(),
@@ -95,6 +96,7 @@ fn deleted(mut image: ClusterImage, number: u8) -> ClusterImage {
             deleted_ms: 1,
             purge_ms: 2,
         }),
+        creator: None,
     };
     let retired = Change::Partition {
         partition,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::schema::RECOVERY_ID_JUMP;
+use tidelog_types::space::Space;
 use tidelog_types::{
     ErrorCode, Refusal, SchemaGuid, SchemaId, SchemaMode, SchemaSettings, SchemaVersion, Subject, UserName,
 };
@@ -14,7 +15,6 @@ use super::content::SchemaContent;
 use super::edit::{SchemaEdit, SchemaResult, SettingsEdit, VersionToAdd};
 use super::image::{RegistryState, SchemaChange, SchemaImage, VersionEntry};
 use super::refusals::{forbidden, invalid, no_subject, no_version};
-use super::space::Space;
 use super::switches::Switches;
 use crate::ids::{MetadataIndex, RECOVERY_JUMP};
 
@@ -126,7 +126,7 @@ impl Registry<'_> {
         let (mut changes, result) = self.add(new, version, entry)?;
         if let Some(flawed) = flawed {
             self.check_room(
-                Space::Bytes,
+                Space::SchemaBytes,
                 self.user,
                 content.size_bytes().saturating_sub(flawed.size_bytes()),
             )?;
@@ -144,11 +144,8 @@ impl Registry<'_> {
     }
 
     fn check_room(&self, space: Space, user: Option<&UserName>, more: usize) -> Result<(), Refusal> {
-        let holdings = self.image.holdings(space);
-        if more <= holdings.room(space.capacity(), user) {
-            return Ok(());
-        }
-        Err(space.refusal(holdings, user))
+        let checked = self.image.holdings(space).check(space, user, more);
+        checked.map_err(|full| full.with_advice("delete unused versions permanently"))
     }
 
     /// Returns the user for which a subject counts, or will count once it is created.
@@ -173,7 +170,7 @@ impl Registry<'_> {
         let mut changes = vec![self.touch(&new.subject)?];
         if image.schema(id).is_none() {
             self.check_room(Space::Schemas, self.user, 1)?;
-            self.check_room(Space::Bytes, self.user, new.content.size_bytes())?;
+            self.check_room(Space::SchemaBytes, self.user, new.content.size_bytes())?;
             changes.push(SchemaChange::Schema(
                 id,
                 Some(self.with_own_guid(&new.content, id)),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use tidelog_types::fair::Holdings;
 use tidelog_types::schema::{MAX_REFERENCED_BYTES, MAX_REFERENCES};
+use tidelog_types::space::Space;
 use tidelog_types::{
     Printable, Refusal, SchemaFormat, SchemaGuid, SchemaId, SchemaReference, SchemaSettings, SchemaVersion,
     Subject, UserName,
@@ -13,8 +13,8 @@ use tidelog_types::{
 
 use super::content::SchemaContent;
 use super::refusals::invalid;
-use super::space::Space;
 use super::switches::Switches;
+use crate::holdings::Holdings;
 use crate::ids::MetadataIndex;
 use crate::maps::{OrdMap, OrdSet, Relation};
 
@@ -36,7 +36,7 @@ pub struct SchemaImage {
     /// The schemas that refer to each subject.
     referrers: Relation<Subject, SchemaId>,
     creators: OrdMap<SchemaId, UserName>,
-    /// The holders of each [`Space`].
+    /// The holders of each [`Space`] of the registry.
     holdings: [Holdings; 4],
 }
 
@@ -277,10 +277,10 @@ impl SchemaImage {
     }
 
     pub const fn size_bytes(&self) -> usize {
-        self.holdings(Space::Bytes).total()
+        self.holdings(Space::SchemaBytes).total()
     }
 
-    pub const fn holdings(&self, space: Space) -> &Holdings {
+    pub(crate) const fn holdings(&self, space: Space) -> &Holdings {
         &self.holdings[space as usize]
     }
 
@@ -291,7 +291,7 @@ impl SchemaImage {
             SchemaChange::Schema(id, ..) => {
                 let amounts = [
                     (Space::Schemas, 1),
-                    (Space::Bytes, self.schema(*id)?.size_bytes()),
+                    (Space::SchemaBytes, self.schema(*id)?.size_bytes()),
                 ];
                 Some((self.creators.get(id).cloned(), amounts))
             }

@@ -7,7 +7,6 @@
 //! - `content`: one schema
 //! - `image`: the state, its changes and its lookups
 //! - `switches`: the settings that only Confluent's API has
-//! - `space`: the limits
 //! - `edit`: the command
 //! - `decide`: its rules
 //! - [`refusals`]: the errors that lookups and commands share
@@ -17,7 +16,6 @@ mod decide;
 mod edit;
 mod image;
 pub mod refusals;
-mod space;
 mod switches;
 #[cfg(test)]
 mod tests;
@@ -26,13 +24,7 @@ pub use content::SchemaContent;
 pub(crate) use decide::{after_recovery, decide};
 pub use edit::{SchemaEdit, SchemaResult, SettingsEdit, VersionToAdd};
 pub use image::{RegistryState, SchemaChange, SchemaImage, SubjectImage, VersionEntry};
-pub use space::Space;
 pub use switches::Switches;
 
-/// Maximum size of all schemas, in bytes. Every broker keeps them in memory.
-pub const MAX_REGISTRY_BYTES: usize = 64 * 1024 * 1024;
-pub const MAX_SCHEMAS: usize = 20_000;
-/// Maximum number of versions in all subjects, and of subjects.
-pub const MAX_VERSIONS: usize = 100_000;
 /// The highest id and version. Java's clients have 31 bits for them.
 pub const MAX_NUMBER: u32 = i32::MAX as u32;

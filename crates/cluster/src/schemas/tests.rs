@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use tidelog_types::space::Space;
 use tidelog_types::{
     BrokerId, ClusterId, ErrorCode, SchemaFormat, SchemaGuid, SchemaId, SchemaMode, SchemaReference,
     SchemaSettings, SchemaVersion,
@@ -301,7 +302,7 @@ fn recovery_skips_the_ids_of_the_lost_metadata() {
 fn full_registry_refuses_new_schemas_only() {
     let mut registry = Registry::new();
     let large = |mark| SchemaContent {
-        text: " ".repeat(MAX_REGISTRY_BYTES / 2),
+        text: " ".repeat(Space::SchemaBytes.capacity() / 2),
         ..content(mark, &[])
     };
     for mark in [1, 2] {

@@ -159,6 +159,7 @@ fn with_topic(delay_ms: &str) -> ClusterImage {
         placement_start: 0,
         replicas: Vec::new(),
         internal: false,
+        creator: None,
     };
     apply(&mut image, &Command::CreateTopic(create));
     image

@@ -13,7 +13,7 @@ pub(crate) const HELD_EXTRA_BYTES: usize = 256 * 1024;
 
 /// Maximum total number of entries in all lists of a request. A limit is needed because each entry
 /// also appears in the response, where it may be many times larger. The limit allows for all
-/// partitions and topics that a cluster can have, because a consumer names all its partitions in
+/// partitions and topics that one user can have, because a consumer names all its partitions in
 /// one request.
 const MAX_ENTRIES: usize = (MAX_PARTITIONS_PER_CLUSTER + MAX_TOPICS) as usize;
 

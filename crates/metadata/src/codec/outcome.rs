@@ -9,8 +9,9 @@ use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::command_outcome::{
     Done, Drained, ProducerIds, Result as Kind, TopicCreated, TopicDeleted,
 };
+use tidelog_types::space::Space;
 use tidelog_types::{BrokerEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition};
-use tidelog_types::{SchemaId, SchemaVersion};
+use tidelog_types::{Refusal, SchemaId, SchemaVersion};
 use uuid::Uuid;
 
 use super::command::bytes;
@@ -26,6 +27,7 @@ pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Outcome, DecodeError> {
 }
 
 pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
+    let shortage = outcome.result.as_ref().err().and_then(|refusal| refusal.shortage);
     let kind = match outcome.result {
         Err(refusal) => Kind::Refused(refusal.into()),
         Ok(CommandOutput::Cluster { cluster_id }) => Kind::ClusterId(bytes(cluster_id.as_bytes())),
@@ -82,12 +84,19 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
     pb::CommandOutcome {
         index: outcome.index.0,
         result: Some(kind),
+        shortage: shortage.map_or("", Space::name).to_owned(),
     }
 }
 
 pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, DecodeError> {
+    let shortage = Space::ALL
+        .into_iter()
+        .find(|space| space.name() == message.shortage);
     let result = match message.result.ok_or(DecodeError::Field("outcome"))? {
-        Kind::Refused(refusal) => Err(refusal.into()),
+        Kind::Refused(refusal) => Err(Refusal {
+            shortage,
+            ..Refusal::from(refusal)
+        }),
         Kind::ClusterId(id) => Ok(CommandOutput::Cluster {
             cluster_id: uuid!(ClusterId, id, "cluster id")?,
         }),
@@ -139,4 +148,21 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         index: MetadataIndex(message.index),
         result,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shortage_reaches_the_proposer() {
+        for shortage in Space::ALL.into_iter().map(Some).chain([None]) {
+            let full = Refusal::new(tidelog_types::ErrorCode::PolicyViolation, "full");
+            let sent = to_bytes(Outcome {
+                index: MetadataIndex(1),
+                result: Err(Refusal { shortage, ..full }),
+            });
+            assert_eq!(from_bytes(&sent).unwrap().result.unwrap_err().shortage, shortage);
+        }
+    }
 }

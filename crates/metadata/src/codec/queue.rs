@@ -7,8 +7,9 @@ use tidelog_cluster::queue::{
 };
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::move_task_record::State;
-use tidelog_types::{GroupId, TopicId, UserName};
+use tidelog_types::{GroupId, TopicId};
 
+use super::topic::creator_from;
 use super::{DecodeError, topic, uuid};
 
 pub(super) fn image_to(queue: &QueueImage) -> pb::QueueRecord {
@@ -193,11 +194,6 @@ fn move_from(task: pb::MoveTaskRecord) -> Result<MoveTask, DecodeError> {
     })
 }
 
-pub(super) fn creator_from(name: Option<String>) -> Result<Option<UserName>, DecodeError> {
-    name.map(|name| name.parse().map_err(|_| DecodeError::Field("creator")))
-        .transpose()
-}
-
 fn name_from(name: &str) -> Result<GroupId, DecodeError> {
     name.parse().map_err(|_| DecodeError::Field("queue name"))
 }
@@ -269,6 +265,7 @@ mod tests {
             placement_start: 9,
             replicas: Vec::new(),
             internal: false,
+            creator: "bob".parse().ok(),
         };
         let create = CreateQueue {
             queue_id,

@@ -15,6 +15,7 @@ use tidelog_types::{
 };
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
+use super::topic::creator_from;
 use super::{
     DecodeError, broker_id, broker_ids, broker_numbers, moves, optional_broker, queue, security, uuid,
 };
@@ -45,11 +46,13 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             name,
             configs,
             deletion,
+            creator,
         } => Record::Topic(pb::TopicRecord {
             topic_id: bytes(topic_id.as_bytes()),
             name: name.as_str().to_owned(),
             configs: configs.overrides().clone(),
             retention_chosen: configs.is_retention_chosen(),
+            creator: creator.as_ref().map(ToString::to_string),
             deletion: deletion.map(|deletion| pb::TopicDeletion {
                 deleted_ms: deletion.deleted_ms,
                 purge_ms: deletion.purge_ms,
@@ -165,6 +168,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                     deleted_ms: deletion.deleted_ms,
                     purge_ms: deletion.purge_ms,
                 }),
+                creator: creator_from(topic.creator)?,
             },
             Record::PurgedTopic(purged) => Change::TopicPurged {
                 topic_id: uuid!(TopicId, purged.topic_id, "topic id")?,
@@ -273,6 +277,24 @@ pub(crate) fn partition_from(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stored_topic_keeps_its_creator_or_has_none() {
+        for (field, user) in [(&b""[..], None), (&b"\x32\x03ada"[..], Some("ada"))] {
+            let stored = [&[0x0a_u8, 16][..], &[7; 16], b"\x12\x01t", field].concat();
+            let record = Some(Record::Topic(prost::Message::decode(stored.as_slice()).unwrap()));
+            let change = Change::Topic {
+                topic_id: tidelog_types::TopicId::from_slice(&[7; 16]).unwrap(),
+                name: "t".parse().unwrap(),
+                configs: TopicConfigs::trusted(BTreeMap::new()).with_chosen_retention(false),
+                deletion: None,
+                creator: user.map(|user: &str| user.parse().unwrap()),
+            };
+            let message = to_message(&change);
+            assert_eq!(message.record, record);
+            assert_eq!(from_message(message).unwrap(), StoredRecord::Change(change));
+        }
+    }
 
     #[test]
     fn stored_purge_erases_unless_it_is_marked() {

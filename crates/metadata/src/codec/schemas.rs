@@ -13,7 +13,7 @@ use tidelog_proto::storage::v1::alter_schemas_command::{self as command, Edit};
 use tidelog_proto::storage::v1::registry_record::{self as record, Record};
 use tidelog_types::{SchemaId, SchemaReference, SchemaSettings, SchemaVersion, Subject};
 
-use super::queue::creator_from;
+use super::topic::creator_from;
 use super::{DecodeError, uuid};
 
 /// Returns `None` for a removal, which has no record.

@@ -61,6 +61,7 @@ fn commands() -> Vec<Command> {
             placement_start: 99,
             replicas: Vec::new(),
             internal: false,
+            creator: None,
         }),
         Command::DeleteTopic(DeleteTopic {
             topic_id: topic_id(),

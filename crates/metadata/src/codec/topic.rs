@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tidelog_cluster::command::CreateTopic;
 use tidelog_proto::storage::v1 as pb;
-use tidelog_types::BrokerId;
+use tidelog_types::{BrokerId, UserName};
 
 use super::{DecodeError, broker_ids, broker_numbers, uuid};
 
@@ -16,6 +16,7 @@ pub(super) fn create_to(create: &CreateTopic) -> pb::CreateTopicCommand {
         configs: create.configs.clone(),
         placement_start: create.placement_start,
         replicas: placed_to(&create.replicas),
+        creator: create.creator.as_ref().map(ToString::to_string),
         internal: create.internal,
     }
 }
@@ -33,6 +34,7 @@ pub(super) fn create_from(create: pb::CreateTopicCommand) -> Result<CreateTopic,
         placement_start: create.placement_start,
         replicas: placed_from(create.replicas)?,
         internal: create.internal,
+        creator: creator_from(create.creator)?,
     })
 }
 
@@ -46,4 +48,9 @@ pub(super) fn placed_from(lists: Vec<pb::ReplicaList>) -> Result<Vec<Vec<BrokerI
         .into_iter()
         .map(|list| broker_ids(list.broker_ids))
         .collect()
+}
+
+pub(super) fn creator_from(name: Option<String>) -> Result<Option<UserName>, DecodeError> {
+    name.map(|name| name.parse().map_err(|_| DecodeError::Field("creator")))
+        .transpose()
 }

@@ -23,6 +23,7 @@ fn rules(config: &str, validation: &str) -> Option<TopicRules> {
         ),
         deletion: None,
         is_internal: false,
+        creator: None,
     })
 }
 

@@ -29,6 +29,7 @@ fn with_delayed(delayed: u64, limits: Limits) -> Rig {
             .altered(&set, &[], FeatureLevel::NEWEST)
             .unwrap(),
         deletion: None,
+        creator: None,
     };
     Arc::make_mut(&mut image).replay(MetadataIndex(11), &[compacted]);
     rig.follow(image);

@@ -26,6 +26,7 @@ fn other_topics_and_users_leave_a_queue_at_rest() {
         name: "other".parse().unwrap(),
         configs: TopicConfigs::default(),
         deletion: None,
+        creator: None,
     };
     let user = Change::SecuritySet(Entry::User("ada".parse().unwrap(), Arc::default()));
     let image = after(&rig, 12, &[topic, user]);

@@ -42,6 +42,7 @@ pub(super) fn metadata(index: u64, settings: Option<QueueSettings>) -> Arc<Clust
         name: "orders".parse().unwrap(),
         configs: TopicConfigs::default(),
         deletion: None,
+        creator: None,
     };
     let registration = PartitionRegistration {
         replicas: vec![leader],

@@ -388,5 +388,6 @@ fn create(topic: &TopicSpec, placement_start: u64) -> CreateTopic {
         placement_start,
         replicas: Vec::new(),
         internal: false,
+        creator: None,
     }
 }

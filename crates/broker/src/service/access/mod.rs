@@ -202,7 +202,7 @@ impl Caller {
         topics.filter(|topic| self.may(Operation::Describe, &topic.name))
     }
 
-    /// Returns the user to store with a new group or transactional id, which counts to its share.
+    /// Returns the user to whose share a new topic, group or transactional id counts.
     pub(super) fn creator(&self, image: &ClusterImage) -> Option<UserName> {
         self.user()
             .filter(|_| image.feature_level >= level::FIFTH)

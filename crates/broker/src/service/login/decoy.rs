@@ -74,6 +74,7 @@ mod tests {
             name: TopicName::consumer_offsets(),
             configs: TopicConfigs::default(),
             deletion: None,
+            creator: None,
         };
         let mut image = ClusterImage::default();
         image.replay(MetadataIndex(1), &[offsets]);

@@ -274,6 +274,7 @@ impl TopicService {
             placement_start: rand::random(),
             replicas: topic.replicas,
             internal: false,
+            creator: caller.creator(&self.image()),
         };
         if !command.replicas.is_empty() {
             // Lists of any length must not reach the metadata log.

@@ -10,6 +10,7 @@ mod random;
 mod recovery;
 mod retirement;
 mod security;
+mod shares;
 
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, LeaderEpoch, PartitionIndex,
@@ -158,6 +159,7 @@ fn topic(name: &str, partitions: u32, factor: u32, configs: &[(&str, &str)]) -> 
         placement_start: 0,
         replicas: Vec::new(),
         internal: name.starts_with("__"),
+        creator: None,
     }
 }
 

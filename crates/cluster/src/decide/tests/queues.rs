@@ -146,6 +146,7 @@ fn create_with_topic(number: u32, note_bytes: usize) -> Command {
         placement_start: 0,
         replicas: Vec::new(),
         internal: false,
+        creator: None,
     };
     Command::CreateQueue(CreateQueue {
         queue_id: queue_id(number),

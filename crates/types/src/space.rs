@@ -1,0 +1,72 @@
+//! The limits of the cluster's metadata, which its users divide.
+
+use crate::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_TOPICS};
+
+/// Each entry counts for its creator. A version counts for the creator of its subject, and a
+/// partition for that of its topic. The registry's four spaces come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Space {
+    SchemaBytes,
+    Schemas,
+    Subjects,
+    Versions,
+    Topics,
+    Partitions,
+    Queues,
+}
+
+impl Space {
+    pub const ALL: [Self; 7] = [
+        Self::SchemaBytes,
+        Self::Schemas,
+        Self::Subjects,
+        Self::Versions,
+        Self::Topics,
+        Self::Partitions,
+        Self::Queues,
+    ];
+
+    /// Returns the maximum for the entries without a creator. Below feature level 5, that is all.
+    pub const fn without_creator(self) -> usize {
+        match self {
+            Self::SchemaBytes => 64 * 1024 * 1024,
+            Self::Schemas => 20_000,
+            Self::Subjects | Self::Versions => 100_000,
+            Self::Topics => MAX_TOPICS as usize,
+            Self::Partitions => MAX_PARTITIONS_PER_CLUSTER as usize,
+            Self::Queues => 10_000,
+        }
+    }
+
+    /// Returns the maximum for all entries.
+    pub const fn capacity(self) -> usize {
+        match self {
+            // One user's 70 % are then as much as a cluster without logins has.
+            Self::Topics | Self::Partitions | Self::Queues => self.without_creator() / 100 * 143,
+            _ => self.without_creator(),
+        }
+    }
+
+    /// Returns the name in metrics, and between brokers.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::SchemaBytes => "schema_bytes",
+            Self::Subjects => "schema_subjects",
+            Self::Versions => "schema_versions",
+            _ => self.unit(),
+        }
+    }
+
+    /// Returns the words after a number in messages.
+    pub const fn unit(self) -> &'static str {
+        match self {
+            Self::SchemaBytes => "bytes of schemas",
+            Self::Schemas => "schemas",
+            Self::Subjects => "subjects",
+            Self::Versions => "versions",
+            Self::Topics => "topics",
+            Self::Partitions => "partitions",
+            Self::Queues => "queues",
+        }
+    }
+}
