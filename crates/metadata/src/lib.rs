@@ -36,6 +36,7 @@
 //! - `contact`: when this node last received a message from the leader
 //! - `raft_election`, `pre_vote`: when this node campaigns, and the pre-vote that comes first
 //! - `leader`: the current leader, even on a node that no other node can reach
+//! - `security_gate`: the order of security changes and the commands that they send back
 //! - `spaces`: metrics of the limits that users divide
 //! - `step_down`, `quorum_check`: stepping down, and detecting that the leader is cut off
 //! - `quorum`, `sleep`: time since the last quorum acknowledgement, including system suspend
@@ -62,6 +63,7 @@ mod raft_election;
 mod raft_types;
 mod reach;
 mod runtime;
+mod security_gate;
 pub mod service;
 mod sleep;
 mod spaces;

@@ -387,9 +387,19 @@ impl Metadata {
         if !leads() {
             return LocalProposal::NotLeader;
         }
+        let (gate, turn_by) = (&self.turns().gate, Instant::now() + turn_wait(timeout));
+        let changes_security = matches!(command, Command::AlterSecurity(_));
+        let place = if changes_security || authorized_at.is_some() {
+            match tokio::time::timeout_at(turn_by, gate.enter(&bytes.0, changes_security)).await {
+                Ok(place) => Some(place),
+                Err(_) => return LocalProposal::NotLeader,
+            }
+        } else {
+            None
+        };
         let turn = if proposer::is_for_clients(command) {
             let waiting = Arc::clone(&self.turns().in_raft).acquire_owned();
-            match tokio::time::timeout(turn_wait(timeout), waiting).await {
+            match tokio::time::timeout_at(turn_by, waiting).await {
                 Ok(Ok(turn)) if leads() => Some(turn),
                 _ => return LocalProposal::NotLeader,
             }
@@ -400,13 +410,16 @@ impl Metadata {
         if let Some(authorized_at) = authorized_at
             && let Err(stale) = self.check_authorization(authorized_at, rest).await
         {
+            if let (LocalProposal::SecurityChanged(_), Some(place)) = (&stale, place) {
+                gate.keep(&bytes.0, place);
+            }
             return stale;
         }
         if let Some(refused) = self.refuse_level(command) {
             return LocalProposal::Applied(refused);
         }
         // In a task of its own, the command keeps its turn even if its caller leaves.
-        let writing = tokio::spawn(Self::write(self.raft().clone(), bytes, turn));
+        let writing = tokio::spawn(Self::write(self.raft().clone(), bytes, [place, turn]));
         match tokio::time::timeout_at(deadline, writing).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => LocalProposal::Indeterminate(error.to_string()),
@@ -417,7 +430,7 @@ impl Metadata {
     async fn write(
         raft: Raft,
         command: EncodedCommand,
-        _turn: Option<OwnedSemaphorePermit>,
+        _turns: [Option<OwnedSemaphorePermit>; 2],
     ) -> LocalProposal {
         match tokio::time::timeout(MAX_PROPOSE_TIMEOUT, raft.client_write(command)).await {
             Err(_) => LocalProposal::timed_out(MAX_PROPOSE_TIMEOUT),

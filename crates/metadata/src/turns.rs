@@ -10,6 +10,8 @@ use std::sync::Arc;
 use tidelog_fair::{Limit, Pool, Resources};
 use tokio::sync::Semaphore;
 
+use crate::security_gate::SecurityGate;
+
 const CHANGES: Limit = Limit {
     name: "metadata_changes",
     unit: "metadata changes in flight",
@@ -23,6 +25,8 @@ pub(crate) struct Turns {
     pub(crate) of_callers: Pool,
     /// The commands of all brokers' callers, while this broker leads. It is never closed.
     pub(crate) in_raft: Arc<Semaphore>,
+    /// A command enters this before it waits for `in_raft`.
+    pub(crate) gate: SecurityGate,
 }
 
 impl Turns {
@@ -30,6 +34,7 @@ impl Turns {
         Self {
             of_callers: resources.pool(CHANGES),
             in_raft: Arc::new(Semaphore::new(MAX_IN_RAFT)),
+            gate: SecurityGate::new(),
         }
     }
 }
