@@ -5,21 +5,46 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_types::{GroupId, TopicName};
+use tidelog_cluster::holdings::Holdings;
+use tidelog_types::{GroupId, TopicName, UserName};
 
 use crate::consumer_protocol;
 use crate::ids::{InstanceId, MemberId, RequestId};
 use crate::record::{ClassicMember, ClassicValue, GroupValue};
-use crate::state::GroupPhase;
+use crate::state::{Group, GroupPhase, State};
 
 /// The classic groups of a coordinator, indexed by their next deadline.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroups {
     groups: BTreeMap<GroupId, Arc<ClassicGroup>>,
     deadlines: BTreeSet<(Duration, GroupId)>,
+    /// The creator and the [unstored bytes](ClassicGroup::unstored_bytes) of each rebalance.
+    unstored: BTreeMap<GroupId, (UserName, usize)>,
+    unstored_by_user: Holdings,
 }
 
 impl ClassicGroups {
+    pub(crate) fn unstored_bytes_of(&self, user: &UserName) -> usize {
+        self.unstored_by_user.held(Some(user))
+    }
+
+    /// Counts a group's unstored bytes again, after a decision about it.
+    pub(crate) fn recount(&mut self, id: &GroupId, state: &State) {
+        if let Some((user, bytes)) = self.unstored.remove(id) {
+            self.unstored_by_user.change(Some(&user), bytes, 0);
+        }
+        let Some(user) = state.shares().creator(id) else {
+            return;
+        };
+        let bytes = self
+            .get(id)
+            .map_or(0, |group| group.unstored_bytes(state.group(id)));
+        if bytes > 0 {
+            self.unstored_by_user.change(Some(user), 0, bytes);
+            self.unstored.insert(id.clone(), (user.clone(), bytes));
+        }
+    }
+
     /// Returns the group if it has members or pending joins.
     pub(crate) fn get(&self, id: &GroupId) -> Option<&Arc<ClassicGroup>> {
         self.groups.get(id)
@@ -209,6 +234,21 @@ impl ClassicGroup {
             leader: self.leader.clone(),
             members: members.collect(),
         }
+    }
+
+    /// Estimates the memory beyond the stored generation. A join has no record until its sync.
+    pub(crate) fn unstored_bytes(&self, stored: Option<&Group>) -> usize {
+        const PENDING_ID_BYTES: usize = 256;
+        let members = self
+            .members
+            .values()
+            .map(|member| member.value.memory_bytes(&member.assignment));
+        let bytes = members.sum::<usize>() + PENDING_ID_BYTES * self.pending_ids.len();
+        bytes.saturating_sub(
+            stored
+                .and_then(Group::classic)
+                .map_or(0, |value| value.memory_bytes()),
+        )
     }
 
     /// Number of members, including those that have just joined.

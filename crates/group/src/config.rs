@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidelog_types::limits::COORDINATOR_BYTES;
+
 use crate::limits::{MAX_MEMBERS_PER_GROUP, MIN_LOG_BYTES};
 
 /// Settings that apply to every group.
@@ -18,6 +20,8 @@ pub struct GroupConfig {
     pub offsets_retention: Duration,
     /// Maximum number of members per group.
     pub max_members: usize,
+    /// Maximum memory of a coordinator's groups that have a creator, in bytes.
+    pub max_bytes: usize,
     /// Time that the first members of a classic group wait for others (Kafka's
     /// group.initial.rebalance.delay.ms).
     pub initial_rebalance_delay: Duration,
@@ -36,6 +40,7 @@ impl Default for GroupConfig {
             resume_timeout: Duration::from_secs(3),
             offsets_retention: Duration::from_hours(7 * 24),
             max_members: MAX_MEMBERS_PER_GROUP,
+            max_bytes: COORDINATOR_BYTES,
             initial_rebalance_delay: Duration::from_secs(3),
             classic_session_bounds: (Duration::from_secs(6), Duration::from_mins(30)),
             min_log_bytes: MIN_LOG_BYTES,

@@ -145,6 +145,10 @@ impl Coordinator {
         }
     }
 
+    pub const fn capacity(&self, limit: SharedLimit) -> usize {
+        limit.capacity(&self.config)
+    }
+
     /// Returns the holders of a limit, and how often it has refused a command.
     pub const fn shares(&self, limit: SharedLimit) -> (&Holdings, u64) {
         (
@@ -413,13 +417,13 @@ impl Machine for Coordinator {
 
     fn decide(&self, command: &Command, now: Now) -> Decision {
         let mut decision = decide::decide(self.context(now), command);
-        if let Command::By { user, .. } = command
-            && let Err((limit, error)) = creators::charge(self.context(now), user, &mut decision)
-        {
+        if let Err((limit, error)) = creators::charge(self.context(now), command, &mut decision) {
+            let RefusalOutcome { effects, then } = Self::refused(command, error);
+            let detached = then.map(|then| decide::decide(self.context(now), &then));
             return Decision {
-                effects: Self::refused(command, error).effects,
+                effects,
                 shortage: Some(limit),
-                ..Decision::default()
+                ..detached.unwrap_or_default()
             };
         }
         creators::release(self.context(now), &mut decision);
@@ -472,6 +476,7 @@ impl Machine for Coordinator {
         if let Some(group) = decision.group {
             if let Some(classic) = decision.classic {
                 self.classic.put(&group, classic);
+                self.classic.recount(&group, &self.latest);
             }
             let expires = now.monotonic + self.config.session_timeout;
             for change in decision.sessions {

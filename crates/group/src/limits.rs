@@ -22,8 +22,6 @@ pub const MAX_POLL_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_secs(
 pub const DEFAULT_MAX_POLL_INTERVAL: Duration = Duration::from_mins(5);
 /// Maximum number of groups per coordinator.
 pub const MAX_GROUPS: usize = 100_000;
-/// Maximum size of the records of a coordinator's groups that have a creator, in bytes.
-pub const MAX_GROUP_BYTES: usize = 256 * 1024 * 1024;
 /// Maximum number of protocols that a member of a classic group may offer.
 pub const MAX_CLASSIC_PROTOCOLS: usize = 16;
 /// Maximum size of a classic member's metadata over all its protocols, in bytes. The Java consumer

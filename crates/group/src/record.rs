@@ -15,6 +15,9 @@ use tidelog_types::{
 use crate::ids::{GroupEpoch, InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::{AssignorName, Subscription};
 
+/// Estimated memory of a member with its session, without its topics and partitions, in bytes.
+const MEMBER_BYTES: usize = 2048;
+
 /// A key with its latest value. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
@@ -106,6 +109,38 @@ impl Record {
             Self::Pending { value, .. } => value.as_ref().map_or(0, |value| value.offset.metadata.len()),
         };
         RECORD_OVERHEAD_BYTES + self.group().as_str().len() + value
+    }
+
+    /// Estimates the memory that a coordinator needs for the record, in bytes. It has two states,
+    /// whose trees are about half full.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        const GROUP_BYTES: usize = 3072;
+        const OFFSET_BYTES: usize = 300;
+        const TARGET_BYTES: usize = 40;
+        const OWNED_BYTES: usize = 170;
+        let offset = |value: &CommittedOffset| OFFSET_BYTES + 2 * value.metadata.len();
+        match self {
+            Self::Group { value: Some(_), .. } => GROUP_BYTES,
+            Self::Member {
+                value: Some(value), ..
+            } => MEMBER_BYTES + value.subscription.memory_bytes(),
+            Self::Target {
+                value: Some(value), ..
+            } => TARGET_BYTES * value.len(),
+            Self::Current {
+                value: Some(value), ..
+            } => OWNED_BYTES * (value.assigned.len() + value.revoking.len()),
+            Self::Classic {
+                value: Some(value), ..
+            } => value.memory_bytes(),
+            Self::Offset {
+                value: Some(value), ..
+            } => offset(value),
+            Self::Pending {
+                value: Some(value), ..
+            } => offset(&value.offset),
+            _ => 0,
+        }
     }
 }
 
@@ -203,7 +238,20 @@ pub(crate) fn bytes_of(protocols: &[ClassicProtocol]) -> usize {
         .sum()
 }
 
+impl ClassicMember {
+    pub(crate) fn memory_bytes(&self, assignment: &[u8]) -> usize {
+        MEMBER_BYTES + bytes_of(&self.protocols) + assignment.len()
+    }
+}
+
 impl ClassicValue {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let members = self.members.values();
+        members
+            .map(|(member, assignment)| member.memory_bytes(assignment))
+            .sum()
+    }
+
     fn size_bytes(&self) -> usize {
         const MEMBER_OVERHEAD_BYTES: usize = 128;
         let members = self.members.values().map(|(member, assignment)| {

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use tidelog_cluster::holdings::Holdings;
-use tidelog_types::{ErrorCode, GroupId, Refusal, UserName};
+use tidelog_types::{ErrorCode, GroupId, Refusal, UserName, fair};
 
-use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS};
+use crate::config::GroupConfig;
+use crate::limits::MAX_GROUPS;
 use crate::record::Record;
 
 /// A limit that the creators of groups divide.
@@ -16,10 +17,10 @@ pub enum SharedLimit {
 }
 
 impl SharedLimit {
-    pub const fn capacity(self) -> usize {
+    pub const fn capacity(self, config: &GroupConfig) -> usize {
         match self {
             Self::Groups => MAX_GROUPS,
-            Self::Bytes => MAX_GROUP_BYTES,
+            Self::Bytes => config.max_bytes,
         }
     }
 
@@ -80,16 +81,31 @@ impl Shares {
     /// Refuses `more` if it exceeds the user's share.
     pub(crate) fn check(
         &self,
+        config: &GroupConfig,
         limit: SharedLimit,
         user: &UserName,
         more: usize,
     ) -> Result<(), (SharedLimit, Refusal)> {
-        let (holdings, capacity) = (self.holdings(limit), limit.capacity());
+        let (holdings, capacity) = (self.holdings(limit), limit.capacity(config));
         if more <= holdings.room(capacity, Some(user)) {
             return Ok(());
         }
+        // A growing topic enlarges assignments without a request. That excess stops only its user.
+        if limit == SharedLimit::Bytes {
+            let used = holdings
+                .holders()
+                .map(|(_, held)| held.min(fair::most(capacity)))
+                .sum();
+            if more <= fair::room(capacity, used, holdings.held(Some(user))) {
+                return Ok(());
+            }
+        }
         let text = holdings.shortage(user, &format!("this coordinator's {capacity} {}", limit.unit()));
         let refusal = Refusal::new(ErrorCode::GroupMaxSizeReached, text);
-        Err((limit, refusal.with_advice("delete unused groups")))
+        let advice = match limit {
+            SharedLimit::Groups => "delete unused groups",
+            SharedLimit::Bytes => "delete unused groups, or raise broker.memory_budget above 512MiB",
+        };
+        Err((limit, refusal.with_advice(advice)))
     }
 }

@@ -37,7 +37,7 @@ impl State {
         &self.shares
     }
 
-    /// Returns the size of the record that is stored under this record's key, or 0.
+    /// Returns the memory of the record that is stored under this record's key, or 0.
     pub(crate) fn stored_bytes(&self, record: &Record) -> usize {
         fn set<T: Clone>(value: &mut Option<T>, stored: Option<&T>) -> Option<()> {
             *value = Some(stored?.clone());
@@ -63,7 +63,7 @@ impl State {
                 value,
             } => set(value, self.pending.get(group, (*partition, *producer))),
         };
-        look_up().map_or(0, |()| stored.size_bytes())
+        look_up().map_or(0, |()| stored.memory_bytes())
     }
 
     /// Returns the groups in which a member subscribes to this topic. A group may come twice.

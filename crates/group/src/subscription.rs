@@ -104,6 +104,17 @@ impl Subscription {
         }
     }
 
+    /// Estimates the memory of the names and of the compiled expression, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        const NAME_BYTES: usize = 48;
+        let names = self.topics.iter().map(|name| NAME_BYTES + name.as_str().len());
+        let compiled = self
+            .pattern
+            .as_ref()
+            .and_then(|pattern| pattern.compiled.as_ref());
+        names.sum::<usize>() + compiled.map_or(0, Regex::memory_usage)
+    }
+
     /// Returns the subscribed topic names.
     pub fn topics(&self) -> &BTreeSet<TopicName> {
         &self.topics

@@ -16,7 +16,7 @@ use tidelog_types::{Offset, ProducerIdentity, Refusal, TransactionNumber, Transa
 
 use crate::command::{Command, Effect, End, EndCause, IdQuery, Reply, Request, RequestId};
 use crate::errors;
-use crate::record::{IdState, Record};
+use crate::record::{IdState, Record, memory_bytes};
 use crate::requests::Draft;
 use crate::schedule::Schedule;
 use crate::view::{Settings, View};
@@ -48,8 +48,10 @@ pub struct Coordinator {
     /// The [one-off](IdState::is_one_off) ids, by creator and by the time of their last use.
     one_offs: BTreeMap<Option<UserName>, BTreeSet<(i64, TransactionalId)>>,
     creators: Holdings,
-    /// Number of new ids that found no room.
-    shortages: u64,
+    /// The memory of the ids that have a creator.
+    bytes: Holdings,
+    /// Number of refusals for each [`Shortage`].
+    shortages: [u64; 2],
     end: Offset,
     high_watermark: Offset,
     /// Effects, each with the offset that the high watermark must reach first.
@@ -67,6 +69,12 @@ pub struct Coordinator {
     /// The producer and the connection of each id's last end in the old dialect.
     connections: BTreeMap<TransactionalId, (ProducerIdentity, u64)>,
     forget_at: Duration,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Shortage {
+    Ids,
+    Bytes,
 }
 
 #[derive(Debug, Clone)]
@@ -87,7 +95,7 @@ pub struct Decision {
     released: Vec<RequestId>,
     /// True if the command reports written markers.
     are_markers_written: bool,
-    lacks_room: bool,
+    shortage: Option<Shortage>,
     connection: Option<(TransactionalId, (ProducerIdentity, u64))>,
 }
 
@@ -100,7 +108,8 @@ impl Coordinator {
             unfinished: BTreeSet::new(),
             one_offs: BTreeMap::new(),
             creators: Holdings::default(),
-            shortages: 0,
+            bytes: Holdings::default(),
+            shortages: [0; 2],
             end: Offset::ZERO,
             high_watermark: Offset::ZERO,
             pending: VecDeque::new(),
@@ -132,7 +141,20 @@ impl Coordinator {
 
     /// Returns the maximum number of ids, their creators, and how many new ids found no room.
     pub const fn shares(&self) -> (usize, &Holdings, u64) {
-        (self.settings.max_ids, &self.creators, self.shortages)
+        (
+            self.settings.max_ids,
+            &self.creators,
+            self.shortages[Shortage::Ids as usize],
+        )
+    }
+
+    /// Like [`Self::shares`], for the memory of the ids and their transactions.
+    pub const fn byte_shares(&self) -> (usize, &Holdings, u64) {
+        (
+            self.settings.max_bytes,
+            &self.bytes,
+            self.shortages[Shortage::Bytes as usize],
+        )
     }
 
     /// Iterates over the states with something open or owed.
@@ -192,12 +214,16 @@ impl Coordinator {
         let mut draft = self.draft(id, now);
         let room = match body {
             Request::Init(init) if draft.state.is_none() => self.make_room(id, init.user.as_ref(), now),
-            _ => Ok(None),
+            Request::Join(_) => self.check_join(id).map(|()| Vec::new()),
+            _ => Ok(Vec::new()),
         };
-        let (lacks_room, displaced) = (room.is_err(), room.clone().unwrap_or_default());
+        let (room, displaced, shortage) = match room {
+            Ok(displaced) => (Ok(()), displaced, None),
+            Err((shortage, refusal)) => (Err(refusal), Vec::new(), Some(shortage)),
+        };
         let reply = match body {
-            Request::Init(init) => draft.init(init, room.map(drop)),
-            Request::Join(join) => draft.join(join),
+            Request::Init(init) => draft.init(init, room),
+            Request::Join(join) => draft.join(join, room),
             Request::End(end) if self.is_late(id, end) => Ok(Reply::Late),
             Request::End(end) => draft.end(end),
             Request::Abort => draft.abort(EndCause::Abort),
@@ -209,9 +235,11 @@ impl Coordinator {
         let ended = draft.state.as_ref().map(|state| state.ended);
         let owed = ended.filter(|ended| draft.owed().any(|(number, _)| number == *ended));
         let mut decision = self.finish(draft);
-        decision.lacks_room = lacks_room;
-        if let (Some(id), Ok(Reply::Producer(_))) = (displaced, &reply) {
-            decision.records.insert(0, Record { id, state: None });
+        decision.shortage = shortage.filter(|_| reply.is_err());
+        if matches!(reply, Ok(Reply::Producer(_))) {
+            for id in displaced {
+                decision.records.insert(0, Record { id, state: None });
+            }
         }
         if let (Request::End(end), Ok(Reply::Producer(_))) = (body, &reply) {
             decision.connection = (!end.raises).then(|| (id.clone(), (end.producer, end.connection)));
@@ -231,28 +259,70 @@ impl Coordinator {
         decision
     }
 
-    /// If the user has no room for a new id, returns the idle id to forget for it. That is never
-    /// the id of a user that has fewer.
+    /// If the user has no room for a new id, returns the idle ids to forget for it. Those are never
+    /// the ids of a user that holds less.
     fn make_room(
         &self,
         new: &TransactionalId,
         user: Option<&UserName>,
         now: Now,
-    ) -> Result<Option<TransactionalId>, Refusal> {
+    ) -> Result<Vec<TransactionalId>, (Shortage, Refusal)> {
+        let (max_bytes, needed) = (self.settings.max_bytes, memory_bytes(new, None));
+        if let Some(user) = user
+            && needed > self.bytes.room(max_bytes, Some(user))
+        {
+            return self
+                .bytes
+                .largest()
+                .and_then(|(largest, _)| self.idle_ids(Some(largest), needed, now))
+                .or_else(|| self.idle_ids(Some(user), needed, now))
+                .ok_or_else(|| {
+                    (
+                        Shortage::Bytes,
+                        errors::no_memory(new, max_bytes, &self.bytes, user),
+                    )
+                });
+        }
         let (max, creators) = (self.settings.max_ids, &self.creators);
         if creators.room(max, user) > 0 {
-            return Ok(None);
+            return Ok(Vec::new());
         }
-        let idle_of = |creator: Option<&UserName>| {
-            let (used_ms, id) = self.one_offs.get(&creator.cloned())?.first()?;
-            (now.wall_ms.saturating_sub(*used_ms) >= MIN_IDLE.as_millis() as i64).then(|| id.clone())
-        };
-        idle_of(None)
+        self.idle_ids(None, 1, now)
             .filter(|_| user.is_none() || creators.held(user) < fair::most(max))
-            .or_else(|| idle_of(Some(creators.largest()?.0)))
-            .or_else(|| idle_of(user))
-            .map(Some)
-            .ok_or_else(|| errors::too_many_ids(new, max, creators, user))
+            .or_else(|| self.idle_ids(Some(creators.largest()?.0), 1, now))
+            .or_else(|| self.idle_ids(user, 1, now))
+            .ok_or_else(|| (Shortage::Ids, errors::too_many_ids(new, max, creators, user)))
+    }
+
+    /// Returns enough of a creator's idle one-off ids to free `bytes`, the longest unused first.
+    fn idle_ids(
+        &self,
+        creator: Option<&UserName>,
+        mut bytes: usize,
+        now: Now,
+    ) -> Option<Vec<TransactionalId>> {
+        let (mut oldest, mut idle) = (self.one_offs.get(&creator.cloned())?.iter(), Vec::new());
+        while bytes > 0 {
+            let (used_ms, id) = oldest.next()?;
+            if now.wall_ms.saturating_sub(*used_ms) < MIN_IDLE.as_millis() as i64 {
+                return None;
+            }
+            bytes = bytes.saturating_sub(memory_bytes(id, None));
+            idle.push(id.clone());
+        }
+        Some(idle)
+    }
+
+    /// Refuses more partitions once the id's creator holds four fifths of the memory. That is above
+    /// its share, so that a user with all its ids can still use them.
+    fn check_join(&self, id: &TransactionalId) -> Result<(), (Shortage, Refusal)> {
+        let max = self.settings.max_bytes;
+        match self.ids.get(id).and_then(|state| state.creator.as_ref()) {
+            Some(user) if self.bytes.held(Some(user)) >= max / 5 * 4 => {
+                Err((Shortage::Bytes, errors::no_memory(id, max, &self.bytes, user)))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn is_late(&self, id: &TransactionalId, end: &End) -> bool {
@@ -374,6 +444,9 @@ impl Machine for Coordinator {
         };
         if let Some(before) = before {
             self.creators.change(before.creator.as_ref(), 1, 0);
+            if let Some(user) = &before.creator {
+                self.bytes.change(Some(user), memory_bytes(id, Some(&before)), 0);
+            }
             if let Some(own) = self.one_offs.get_mut(&before.creator) {
                 own.remove(&(before.used_ms, id.clone()));
                 if own.is_empty() {
@@ -383,6 +456,9 @@ impl Machine for Coordinator {
         }
         if let Some(state) = state {
             self.creators.change(state.creator.as_ref(), 0, 1);
+            if let Some(user) = &state.creator {
+                self.bytes.change(Some(user), 0, memory_bytes(id, Some(state)));
+            }
             if state.is_one_off() {
                 let own = self.one_offs.entry(state.creator.clone()).or_default();
                 own.insert((state.used_ms, id.clone()));
@@ -459,7 +535,9 @@ impl Machine for Coordinator {
             self.replay(record);
             self.set_timers(&record.id, before.as_deref(), now);
         }
-        self.shortages += u64::from(decision.lacks_room);
+        if let Some(shortage) = decision.shortage {
+            self.shortages[shortage as usize] += 1;
+        }
         self.connections.extend(decision.connection);
         if let Some((request, wait)) = decision.wait {
             self.waiters.entry(wait.id.clone()).or_default().push(request);

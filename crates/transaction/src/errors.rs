@@ -67,6 +67,16 @@ pub(crate) fn too_wide(id: &TransactionalId, max: usize) -> Refusal {
     about(id, ErrorCode::PolicyViolation, &what).with_advice("abort it, and use smaller ones")
 }
 
+pub(crate) fn no_memory(id: &TransactionalId, max: usize, bytes: &Holdings, user: &UserName) -> Refusal {
+    let why = bytes.shortage(user, &format!("the coordinator's {max} bytes"));
+    about(
+        id,
+        ErrorCode::PolicyViolation,
+        &format!("needs more memory, but {why}"),
+    )
+    .with_advice("reuse ids, end open transactions, or raise broker.memory_budget above 512MiB")
+}
+
 pub(crate) fn too_many_ids(
     id: &TransactionalId,
     max: usize,

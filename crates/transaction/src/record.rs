@@ -33,6 +33,15 @@ impl Record {
     }
 }
 
+/// Estimates the memory of an id in a coordinator and its indexes, in bytes.
+pub(crate) fn memory_bytes(id: &TransactionalId, state: Option<&IdState>) -> usize {
+    const STATE_BYTES: usize = 400;
+    const PARTITION_BYTES: usize = 40;
+    STATE_BYTES
+        + 2 * id.as_str().len()
+        + PARTITION_BYTES * state.map_or(0, |state| state.partitions().count())
+}
+
 /// The state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdState {

@@ -108,7 +108,7 @@ impl Draft<'_> {
         Reply::Producer(self.state.insert(next).producer)
     }
 
-    pub(crate) fn join(&mut self, join: &Join) -> Result<Reply, Refusal> {
+    pub(crate) fn join(&mut self, join: &Join, room: Result<(), Refusal>) -> Result<Reply, Refusal> {
         let state = self.present(join.producer)?;
         if let Some(unknown) = join
             .partitions
@@ -132,6 +132,7 @@ impl Draft<'_> {
         if !join.adds {
             return Err(errors::not_added(self.id));
         }
+        room?;
         let mut partitions = joined.cloned().unwrap_or_default();
         partitions.extend(&join.partitions);
         if partitions.len() > self.settings.max_partitions {

@@ -644,3 +644,37 @@ fn user_at_its_share_leaves_ids_to_others() {
         [46, 21]
     );
 }
+
+#[test]
+fn long_ids_and_open_partitions_count_as_memory() {
+    let mut rig = Rig::with(Settings {
+        max_bytes: 10_000,
+        ..Settings::default()
+    });
+    rig.change_view(View {
+        topics: vec![(topic(), 100_u32)].into(),
+        ..View::default()
+    });
+    let create = |rig: &mut Rig, user: &str, name: &str| {
+        let init = Request::Init(Init {
+            user: user.parse().ok(),
+            timeout: TIMEOUT,
+            has: None,
+            fresh: Some(ProducerId(1_000 + rig.next_id)),
+        });
+        rig.submit(|request| Command::Request(request, name.parse().unwrap(), init))
+            .unwrap()
+    };
+    let created = (10..40).filter(|number| create(&mut rig, "ada", &format!("{number:050}")).is_ok());
+    assert_eq!(created.count(), 14);
+    rig.pass(MIN_IDLE);
+    assert!(create(&mut rig, "ada", &"x".repeat(1_000)).is_ok());
+    assert_eq!(rig.executor.machine_mut().ids().len(), 14 - 5 + 1);
+    let Ok(Reply::Producer(own)) = create(&mut rig, "ada", id().as_str()) else {
+        panic!("an idle id makes room");
+    };
+    assert!(rig.join(own, &(0..30).collect::<Vec<_>>()).is_ok());
+    assert_eq!(rig.join(own, &[30]), Err(ErrorCode::PolicyViolation));
+    assert!(rig.join(own, &[0]).is_ok());
+    assert!(create(&mut rig, "bob", "b").is_ok());
+}

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_cluster::maps::{OrdMap, OrdSet, set_member};
+use tidelog_types::limits::COORDINATOR_BYTES;
 use tidelog_types::{ClusterId, TopicId, TopicIdPartition, UserName};
 
 use crate::record::IdState;
@@ -17,6 +18,8 @@ pub struct Settings {
     pub id_expiration: Duration,
     /// Maximum number of ids per coordinator.
     pub max_ids: usize,
+    /// Maximum memory of a coordinator's ids that have a creator, in bytes.
+    pub max_bytes: usize,
     /// Maximum number of partitions per transaction.
     pub max_partitions: usize,
     /// The epoch that only markers get. A producer that would get it gets a new id.
@@ -31,6 +34,7 @@ impl Default for Settings {
             max_timeout: Duration::from_hours(1),
             id_expiration: Duration::from_hours(7 * 24),
             max_ids: 100_000,
+            max_bytes: COORDINATOR_BYTES,
             max_partitions: 10_000,
             last_epoch: i16::MAX.cast_unsigned(),
             min_log_bytes: 1024 * 1024,

@@ -34,3 +34,6 @@ pub const TRANSACTION_STATE_PARTITIONS: u32 = 16;
 pub const MAX_OFFSET_METADATA_BYTES: usize = 4096;
 /// Maximum total size of the metadata in one offset commit, in bytes.
 pub const MAX_COMMIT_METADATA_BYTES: usize = 256 * 1024;
+/// Memory that users divide at each coordinator of groups or transactions, in bytes. A large
+/// memory budget raises it.
+pub const COORDINATOR_BYTES: usize = 16 * 1024 * 1024;

@@ -31,6 +31,7 @@ use tidelog_fair::Resources;
 use tidelog_group::GroupConfig;
 use tidelog_metadata::Metadata;
 use tidelog_tls::BrokerCerts;
+use tidelog_types::limits::{CONSUMER_OFFSETS_PARTITIONS, COORDINATOR_BYTES, TRANSACTION_STATE_PARTITIONS};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -96,12 +97,12 @@ impl Components<'_> {
             Arc::clone(&validator),
             authorizer.clone(),
         );
-        let (coordinators, hanging, markers) = transaction::start(
-            self.coordinators,
-            &host,
-            groups.clone(),
-            (config.transactions, metrics),
-        );
+        let transactions = tidelog_transaction::Settings {
+            max_bytes: coordinator_bytes(config),
+            ..config.transactions
+        };
+        let (coordinators, hanging, markers) =
+            transaction::start(self.coordinators, &host, groups.clone(), (transactions, metrics));
         let log = LogService::new(
             Arc::clone(replicas),
             metadata.clone(),
@@ -216,12 +217,19 @@ impl Components<'_> {
     }
 }
 
+/// Divides the memory budget between the coordinators, because one broker may run all of them.
+fn coordinator_bytes(config: &Config) -> usize {
+    let coordinators = CONSUMER_OFFSETS_PARTITIONS + TRANSACTION_STATE_PARTITIONS;
+    (config.memory_budget_bytes as usize / coordinators as usize).max(COORDINATOR_BYTES)
+}
+
 fn group_config(config: &Config) -> GroupConfig {
     GroupConfig {
         heartbeat_interval: config.groups.heartbeat,
         session_timeout: config.groups.session,
         offsets_retention: config.groups.offsets_retention,
         initial_rebalance_delay: config.groups.initial_rebalance_delay,
+        max_bytes: coordinator_bytes(config),
         ..GroupConfig::default()
     }
 }

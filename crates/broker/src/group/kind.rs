@@ -62,7 +62,7 @@ impl Kind for GroupKind {
             let limit = Limit {
                 name,
                 unit: shared.unit(),
-                capacity: shared.capacity(),
+                capacity: coordinator.capacity(shared),
             };
             let (creators, shortages) = coordinator.shares(shared);
             Reading::of_users(limit, creators.all(), shortages)

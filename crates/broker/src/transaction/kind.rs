@@ -55,13 +55,18 @@ impl Kind for TransactionKind {
     }
 
     fn readings(coordinator: &Coordinator) -> Vec<Reading> {
-        let (capacity, creators, shortages) = coordinator.shares();
-        let limit = Limit {
-            name: "transactional_ids",
-            unit: "transactional ids",
-            capacity,
-        };
-        vec![Reading::of_users(limit, creators.all(), shortages)]
+        let limits = [
+            ("transactional_ids", "transactional ids", coordinator.shares()),
+            (
+                "transaction_bytes",
+                "bytes of ids and transactions",
+                coordinator.byte_shares(),
+            ),
+        ];
+        let readings = limits.map(|(name, unit, (capacity, creators, shortages))| {
+            Reading::of_users(Limit { name, unit, capacity }, creators.all(), shortages)
+        });
+        readings.into()
     }
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {

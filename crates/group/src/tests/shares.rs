@@ -110,3 +110,67 @@ fn creator_survives_a_snapshot_and_goes_with_its_group() {
     });
     assert_eq!(bench.coordinator.latest(), &State::default());
 }
+
+#[test]
+fn wider_subscription_without_room_ends_its_stream() {
+    let mut bench = Bench::new(&[1]);
+    let config = GroupConfig {
+        max_bytes: 20_000,
+        ..GroupConfig::default()
+    };
+    bench.coordinator = Coordinator::new(config, Arc::clone(&bench.topics));
+    bench.coordinator.start(Offset::ZERO, bench.now);
+    let stream = StreamId(1);
+    let first = Command::Join {
+        stream,
+        join: Box::new(join(1)),
+    };
+    assert_eq!(refusal(&bench.run(first.by("ada".parse().ok()))), None);
+    for (count, expected) in [(2, None), (500, Some(ErrorCode::GroupMaxSizeReached))] {
+        let names = (1..=count).map(|number| name(&format!("t{number}"))).collect();
+        let subscription = Subscription::new(names, None, AssignorName::Uniform).unwrap();
+        assert_eq!(
+            refusal(&bench.run(Command::Subscribe { stream, subscription })),
+            expected
+        );
+        assert_eq!(bench.serves(1, stream), expected.is_none());
+    }
+}
+
+#[test]
+fn classic_joins_count_before_they_are_stored() {
+    let mut bench = Bench::new(&[1]);
+    let protocol = ClassicProtocol {
+        name: "range".into(),
+        metadata: vec![0_u8; 1_000_000].into(),
+    };
+    for (number, user) in ["ada"; 20].into_iter().chain(["bob"]).enumerate() {
+        let command = Command::Classic {
+            request: RequestId(number as u64),
+            group: format!("g{number}").parse().unwrap(),
+            body: ClassicRequest::Join(Box::new(ClassicJoin {
+                protocols: vec![protocol.clone()],
+                ..classic::new(1)
+            })),
+        };
+        bench.run(command.by(user.parse().ok()));
+    }
+    let groups = bench.coordinator.shares(SharedLimit::Groups).0.holders();
+    assert_eq!(groups.map(|(_, held)| held).collect::<Vec<_>>(), [11, 1]);
+}
+
+#[test]
+fn member_with_10_000_partitions_and_offsets_has_room() {
+    let mut bench = Bench::new(&[10_000]);
+    for first in (0..10_000).step_by(2_500) {
+        let offsets = (first..first + 2_500).map(|index| to_commit("t1", None, index, 5));
+        assert_eq!(commit_all(&mut bench, "ada", "g", offsets.collect()), None);
+    }
+    for member in 1..=2_u8 {
+        let command = Command::Join {
+            stream: StreamId(member.into()),
+            join: Box::new(join(member)),
+        };
+        assert_eq!(refusal(&bench.run(command.by("ada".parse().ok()))), None);
+    }
+}
