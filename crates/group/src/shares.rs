@@ -92,11 +92,11 @@ impl Shares {
         }
         // A growing topic enlarges assignments without a request. That excess stops only its user.
         if limit == SharedLimit::Bytes {
-            let used = holdings
+            let within_shares = holdings
                 .holders()
                 .map(|(_, held)| held.min(fair::most(capacity)))
                 .sum();
-            if more <= fair::room(capacity, used, holdings.held(Some(user))) {
+            if more <= fair::room(capacity, within_shares, holdings.held(Some(user))) {
                 return Ok(());
             }
         }
