@@ -80,9 +80,12 @@ impl Calls {
             SchemaValidation::Json => false,
             _ if content.format == SchemaFormat::Json => versions().is_empty(),
             _ => {
-                let reasons =
-                    self.registry
-                        .objections((image, settings), content, versions(), self.deadline());
+                let reasons = self.registry.objections(
+                    (image, settings),
+                    content,
+                    versions(),
+                    (&self.party, self.deadline()),
+                );
                 reasons.await?.is_empty()
             }
         };

@@ -674,7 +674,7 @@ fn long_ids_and_open_partitions_count_as_memory() {
         panic!("an idle id makes room");
     };
     assert!(rig.join(own, &(0..30).collect::<Vec<_>>()).is_ok());
-    assert_eq!(rig.join(own, &[30]), Err(ErrorCode::PolicyViolation));
+    assert_eq!(rig.join(own, &[30]), Err(PolicyViolation));
     assert!(rig.join(own, &[0]).is_ok());
     assert!(create(&mut rig, "bob", "b").is_ok());
 }

@@ -5,6 +5,7 @@ use crate::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_TOPICS};
 /// Each entry counts for its creator. A version counts for the creator of its subject, and a
 /// partition for that of its topic. The registry's four spaces come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`unit` describes each")]
 pub enum Space {
     SchemaBytes,
     Schemas,
@@ -16,6 +17,7 @@ pub enum Space {
 }
 
 impl Space {
+    /// Every space, in the order of its declaration.
     pub const ALL: [Self; 7] = [
         Self::SchemaBytes,
         Self::Schemas,
