@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tidelog_broker::metrics::ConnectionCounts;
 use tidelog_fair::{Full as NoRoom, Party, Reading, Resources};
-use tokio::sync::oneshot;
+use tidelog_metadata::peer::STREAM_WINDOW_BYTES;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use super::admission::{Admission, Caps, ConnectionId, Full};
 use super::log_limiter::LogLimiter;
@@ -27,6 +28,8 @@ pub struct Gate {
     used: Tally,
     /// The number of connections that were closed for memory.
     shed: Tally,
+    /// The busy gRPC connections whose windows may be widened.
+    wide: Semaphore,
     log_limiter: LogLimiter,
 }
 
@@ -102,6 +105,7 @@ impl Gate {
             memory_caps,
             used: Tally::default(),
             shed: Tally::default(),
+            wide: Semaphore::new(memory_caps.full_windows()),
             log_limiter: LogLimiter::default(),
             inner: Mutex::new(Inner {
                 admission: Admission::new(caps),
@@ -258,9 +262,22 @@ impl Slot {
         }
     }
 
-    /// True if more than half of the memory for requests is in use.
-    pub(super) fn is_crowded(&self) -> bool {
-        self.gate.used.get(Memory::Requests) > self.gate.memory_caps.requests / 2
+    /// Waits until the connection may have full windows.
+    pub(super) async fn widened(&self) -> Option<SemaphorePermit<'_>> {
+        self.gate.wide.acquire().await.ok()
+    }
+
+    /// Returns the stream window with which a gRPC connection starts. Few get the full one, so that
+    /// many fast producers get back-pressure before their unread data fills the memory.
+    pub(super) fn first_window(&self) -> u32 {
+        let (gate, caps) = (&self.gate, self.gate.memory_caps);
+        if gate.used.get(Memory::Requests) > caps.requests / 4 * 3 {
+            STREAM_WINDOW_BYTES / 32
+        } else if gate.inner.lock().open.len() > caps.full_windows() {
+            STREAM_WINDOW_BYTES / 8
+        } else {
+            STREAM_WINDOW_BYTES
+        }
     }
 
     /// Releases the slot after the connection's socket is closed.

@@ -18,7 +18,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
-use tidelog_metadata::peer::{CertifiedBroker, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES};
+use tidelog_metadata::peer::{CertifiedBroker, MAX_FRAME_BYTES};
 use tidelog_proto::framing::SplitPrefixBody;
 use tidelog_tls::Holder;
 use tonic::codegen::Service;
@@ -57,9 +57,6 @@ const FRAME_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 /// data of a request. The limit on the overhead of small frames follows from the connection window.
 const HTTP_STREAM_WINDOW_BYTES: u32 = 32 * 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// The stream window of a gRPC connection that opens while requests have little memory left. So a
-/// producer that was closed for its unread data returns with less of it, and gets back-pressure.
-const CROWDED_STREAM_WINDOW_BYTES: u32 = 512 * 1024;
 
 /// A request's connection. Every request carries it as an extension.
 pub struct HttpConnection {
@@ -140,15 +137,13 @@ impl Http {
                     )
                 };
                 let mut server = server.clone();
-                if handler.usage.slot().is_crowded() {
-                    server.initial_window_size(CROWDED_STREAM_WINDOW_BYTES);
-                }
+                server.initial_window_size(handler.usage.slot().first_window());
                 let served = http2::serve(
                     &server,
                     io,
                     *keep_alive,
                     &shutdown,
-                    handler.usage.admitted(),
+                    (handler.usage.admitted(), handler.usage.widened()),
                     answer,
                 )
                 .await;
@@ -224,7 +219,6 @@ pub fn grpc(keep_alive: Duration, routes: Router) -> Http {
 pub(super) fn grpc_server() -> h2::server::Builder {
     let mut server = h2::server::Builder::new();
     server
-        .initial_window_size(STREAM_WINDOW_BYTES)
         .max_frame_size(MAX_FRAME_BYTES)
         .data_frame_budget(FRAME_BUDGET_BYTES)
         .max_concurrent_streams(MAX_STREAMS)

@@ -16,7 +16,7 @@ use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use hyper::body::Body;
 use hyper::{Request, Response};
-use tidelog_metadata::peer::CONNECTION_WINDOW_BYTES;
+use tidelog_metadata::peer::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +27,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// and the connection ends when the accepted requests have finished.
 ///
 /// Until `admitted` completes, the client has only HTTP/2's initial window of 64 KiB. That bounds
-/// the unread data of a stranger.
+/// the unread data of a stranger. Once `widened` completes, its streams get the full window, and its
+/// result is kept.
 ///
 /// `handle` is called for each request, in order. It returns two futures: one yields the response,
 /// and the other is background work that is polled until the response has been sent.
@@ -36,7 +37,7 @@ pub(super) async fn serve<A, B, C>(
     io: impl AsyncRead + AsyncWrite + Unpin,
     keep_alive: Duration,
     shutdown: &CancellationToken,
-    admitted: impl Future<Output = ()>,
+    (admitted, widened): (impl Future<Output = ()>, impl Future),
     handle: impl Fn(Request<RecvStream>) -> (A, C),
 ) -> Result<(), h2::Error>
 where
@@ -47,6 +48,7 @@ where
     let mut connection = server.handshake(io).await?;
     let mut silence = pin!(silence(connection.ping_pong(), keep_alive));
     let (mut admitted, mut is_admitted, mut is_closing) = (pin!(admitted), false, false);
+    let (mut widened, mut wide) = (pin!(widened), None);
     loop {
         tokio::select! {
             accepted = connection.accept() => {
@@ -63,6 +65,11 @@ where
             () = admitted.as_mut(), if !is_admitted => {
                 is_admitted = true;
                 connection.set_target_window_size(CONNECTION_WINDOW_BYTES);
+            }
+            permit = widened.as_mut(), if wide.is_none() => {
+                wide = Some(permit);
+                // This fails only for a client that has not acknowledged the first settings.
+                let _ = connection.set_initial_window_size(STREAM_WINDOW_BYTES);
             }
             () = shutdown.cancelled(), if !is_closing => {
                 is_closing = true;
@@ -193,6 +200,7 @@ mod tests {
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_mins(1);
+    const FIRST_WINDOW: u32 = 1024 * 1024;
     /// Stand-in for a gRPC message that holds one small record.
     const FRAME: [u8; 28] = [7; 28];
 
@@ -201,6 +209,7 @@ mod tests {
     fn start(
         io: tokio::io::DuplexStream,
         admitted: impl Future<Output = ()> + Send + 'static,
+        widen: CancellationToken,
     ) -> Arc<Notify> {
         let read = Arc::new(Notify::new());
         let resume = Arc::clone(&read);
@@ -224,9 +233,16 @@ mod tests {
                 (pending, ahead)
             };
             let shutdown = CancellationToken::new();
-            serve(&grpc_server(), io, TIMEOUT, &shutdown, admitted, handle)
-                .await
-                .unwrap();
+            serve(
+                grpc_server().initial_window_size(FIRST_WINDOW),
+                io,
+                TIMEOUT,
+                &shutdown,
+                (admitted, widen.cancelled()),
+                handle,
+            )
+            .await
+            .unwrap();
         });
         read
     }
@@ -240,7 +256,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn fast_small_message_sender_is_throttled_by_window() {
         let (near, far) = tokio::io::duplex(1024 * 1024);
-        let read = start(far, async {});
+        let widen = CancellationToken::new();
+        let read = start(far, async {}, widen.clone());
         let (mut client, connection) = h2::client::handshake(near).await.unwrap();
         tokio::spawn(connection);
         let mut send_request = async |path: &str, ends| {
@@ -254,7 +271,10 @@ mod tests {
         // Send as much as the window allows while the handler is not reading.
         let (handle, mut stream) = send_request("/slow", false).await;
         let mut sent = 0;
-        while sent < tidelog_metadata::peer::STREAM_WINDOW_BYTES as usize {
+        while sent < STREAM_WINDOW_BYTES as usize {
+            if sent == FIRST_WINDOW as usize {
+                widen.cancel();
+            }
             stream.reserve_capacity(FRAME.len());
             if stream.capacity() == 0 {
                 let more = poll_fn(|context| stream.poll_capacity(context));
@@ -285,7 +305,7 @@ mod tests {
     #[tokio::test]
     async fn stranger_has_only_the_initial_window() {
         let ((near, far), login) = (tokio::io::duplex(1024 * 1024), CancellationToken::new());
-        start(far, login.clone().cancelled_owned());
+        start(far, login.clone().cancelled_owned(), CancellationToken::new());
         let (mut client, connection) = h2::client::handshake(near).await.unwrap();
         tokio::spawn(connection);
         let request = |path| Request::post(format!("http://broker{path}")).body(()).unwrap();

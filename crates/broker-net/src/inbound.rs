@@ -47,7 +47,7 @@ struct BodyBuffer {
 impl BodyBuffer {
     fn put(&mut self, data: Bytes) {
         if let Some(charge) = &mut self.charge {
-            charge.add(data.len());
+            charge.receive(data.len());
         }
         if data.len() <= SMALL_BYTES {
             self.small.extend_from_slice(&data);

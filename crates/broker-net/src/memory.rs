@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tidelog_fair::{Limit, Party};
+use tidelog_metadata::peer::STREAM_WINDOW_BYTES;
 
 /// The purpose of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +36,11 @@ pub struct MemoryCaps {
 }
 
 impl MemoryCaps {
+    /// Returns how many streams with a full window fit into a quarter of the memory for requests.
+    pub(super) const fn full_windows(self) -> usize {
+        self.requests / 4 / STREAM_WINDOW_BYTES as usize
+    }
+
     pub(super) const fn limit(self, memory: Memory) -> Limit {
         let (name, unit, capacity) = match memory {
             Memory::Requests => ("request_bytes", "bytes for unanswered requests", self.requests),

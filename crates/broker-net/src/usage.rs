@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tidelog_broker::service::login::Login;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SemaphorePermit};
 use tokio::time::Instant;
 
 use super::deadlines::Activity;
@@ -16,6 +16,8 @@ use super::memory::Memory;
 pub(super) const CALL_BYTES: usize = 12 * 1024;
 /// The calls of each connection that the limit on connections already accounts for.
 const FREE_CALLS: usize = 64;
+/// A connection that has sent this much asks for full windows.
+const BUSY_BYTES: usize = 8 * 1024 * 1024;
 
 /// The request activity of one connection.
 pub struct Usage {
@@ -23,6 +25,9 @@ pub struct Usage {
     slot: Slot,
     requested: AtomicBool,
     login: Notify,
+    received_bytes: AtomicUsize,
+    /// Notified when `received_bytes` reaches [`BUSY_BYTES`].
+    busy: Notify,
     /// Last time a request started or ended, in milliseconds since the connection was accepted.
     changed_ms: AtomicU64,
 }
@@ -35,6 +40,8 @@ impl Usage {
             slot,
             requested: AtomicBool::new(false),
             login: Notify::new(),
+            received_bytes: AtomicUsize::new(0),
+            busy: Notify::new(),
             changed_ms: AtomicU64::new(0),
         })
     }
@@ -98,6 +105,12 @@ impl Usage {
         }
     }
 
+    /// Waits until the client has sent much, and may have full windows. Only one task may wait.
+    pub(super) async fn widened(&self) -> Option<SemaphorePermit<'_>> {
+        self.busy.notified().await;
+        self.slot.widened().await
+    }
+
     /// Counts bytes as this connection's memory, until the charge is dropped.
     pub fn charge(self: &Arc<Self>, memory: Memory, bytes: usize) -> Charge {
         let mut charge = Charge {
@@ -130,6 +143,15 @@ pub struct Charge {
 impl Charge {
     pub(super) fn add(&mut self, bytes: usize) {
         self.set(self.bytes + bytes);
+    }
+
+    /// Adds bytes that have just arrived.
+    pub(super) fn receive(&mut self, bytes: usize) {
+        self.add(bytes);
+        let before = self.usage.received_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if before < BUSY_BYTES && before + bytes >= BUSY_BYTES {
+            self.usage.busy.notify_one();
+        }
     }
 
     pub(super) fn subtract(&mut self, bytes: usize) {
