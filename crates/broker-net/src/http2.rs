@@ -27,8 +27,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// and the connection ends when the accepted requests have finished.
 ///
 /// Until `admitted` completes, the client has only HTTP/2's initial window of 64 KiB. That bounds
-/// the unread data of a stranger. Once `widened` completes, its streams get the full window, and its
-/// result is kept.
+/// the unread data of a stranger. Once `widened` completes, its streams get the full window, and
+/// its result is kept.
 ///
 /// `handle` is called for each request, in order. It returns two futures: one yields the response,
 /// and the other is background work that is polled until the response has been sent.
