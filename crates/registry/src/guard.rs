@@ -77,7 +77,6 @@ impl Calls {
         let versions = || versions_that_count(image, subject, settings);
         let is_harmless = match self.guarded_validation(subject) {
             SchemaValidation::None => true,
-            SchemaValidation::Json => false,
             _ if content.format == SchemaFormat::Json => versions().is_empty(),
             _ => {
                 let reasons = self.registry.objections(

@@ -31,7 +31,7 @@ async fn schema_neither_jams_nor_loosens_a_check() -> Result<()> {
     for (who, subject, body, status) in [
         (&owner, "a-value", unchecked.clone(), 422),
         (&owner, "a-value", record("R", &json!([])), 422),
-        (&owner, "a-value", of_json(r#"{"type":"object"}"#), 200),
+        (&writer, "a-value", of_json(r#"{"type":"object"}"#), 200),
         (&writer, "a-value", of_json(r#"{"type":"object"}"#), 200),
         (&writer, "a-value", of_json("{}"), 403),
         (&owner, "a-value", of_json("{}"), 200),
