@@ -6,7 +6,7 @@ use tidelog_tests::sqs::client::arn;
 
 use super::grpc_calls::{add_rules, create_queue, create_topic, init, register};
 use super::http_calls::set_level;
-use super::kafka_calls::{commit, produce};
+use super::kafka_calls::{commit_with, produce};
 use super::sqs_calls;
 use crate::crowd::fixture::{Fixture, batch, long_name, random_name};
 use crate::crowd::row::{Row, grpc};
@@ -31,6 +31,11 @@ pub(crate) fn stages(f: &Fixture) -> Vec<Vec<Row>> {
         f.each(1000, |at| init(&random_name(at, 1000))),
     ]);
     stages
+}
+
+/// Four such groups fit a user's share of one coordinator.
+fn commit(f: &Fixture, group: &str) -> Row {
+    commit_with(f, group, 1024)
 }
 
 /// The topics `orders` and `events` are those of the other user.

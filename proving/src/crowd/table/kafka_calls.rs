@@ -387,9 +387,13 @@ fn consume(group: &str, topics: &[String], pattern: Option<&str>) -> Row {
     kafka(1, request)
 }
 
-pub(super) fn commit(f: &Fixture, group: &str) -> Row {
+fn commit(f: &Fixture, group: &str) -> Row {
+    commit_with(f, group, 4096)
+}
+
+pub(super) fn commit_with(f: &Fixture, group: &str, metadata_bytes: usize) -> Row {
     let partition = m!(offset_commit_request::OffsetCommitRequestPartition {
-        committed_metadata: Some(s(&f.text(4096)))
+        committed_metadata: Some(s(&f.text(metadata_bytes)))
     });
     let topic = m!(offset_commit_request::OffsetCommitRequestTopic {
         name: s("wide"),
