@@ -45,6 +45,10 @@ const STARTUP_WAIT: Duration = Duration::from_millis(1500);
 /// drops a response that arrives together with the end, and then cannot report the reason.
 const CLOSE_DELAY: Duration = Duration::from_millis(250);
 
+/// Time after which an unread response stops shrinking the fetches of others. It stays charged, so
+/// its connection is closed if they need the memory.
+const SLOW_READER: Duration = Duration::from_secs(5);
+
 /// The number of the next connection, to any listener.
 static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(0);
 
@@ -295,9 +299,12 @@ async fn write(mut queue: mpsc::Receiver<QueuedRequest>, mut io: impl AsyncWrite
                 let mut answer = Rope::new(pieces);
                 drop(held);
                 let _unsent = in_flight.response(answer.remaining());
+                if let Ok(written) = timeout(SLOW_READER, io.write_all_buf(&mut answer)).await {
+                    written?;
+                }
+                drop(permit);
                 io.write_all_buf(&mut answer).await?;
                 io.flush().await?;
-                drop(permit);
             }
             Response::Nothing => {}
             Response::Close => break,

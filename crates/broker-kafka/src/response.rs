@@ -14,7 +14,7 @@ pub(crate) enum Response {
     Frame {
         /// The response frame, in chunks.
         pieces: Vec<Bytes>,
-        /// Share of the memory budget for fetch responses, held until the last chunk is written.
+        /// Share of the memory budget for fetch responses, held while the chunks are written.
         permit: Option<FetchPermit>,
     },
     /// No response, for a produce with acks=0.
