@@ -12,6 +12,7 @@
 //!
 //! Time is passed in as the duration since an arbitrary fixed instant.
 
+mod deletions;
 mod heartbeats;
 
 use std::fmt;
@@ -24,6 +25,7 @@ use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::sessions::HeartbeatReply;
 
+pub use deletions::DeletionLease;
 pub use heartbeats::Heartbeats;
 
 /// Delay before a failed proposal is retried, unless the metadata leader changes first.
@@ -106,6 +108,8 @@ struct Registration {
     /// Time of the registration, or of its latest confirmation by a heartbeat response.
     last_confirmed: Duration,
     serves_until: Duration,
+    /// The highest metadata index that a heartbeat response has reported.
+    leader_index: MetadataIndex,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -151,12 +155,14 @@ impl BrokerSession {
             .map_or(Duration::ZERO, |registered| registered.serves_until)
     }
 
-    /// Returns the time until which retention may delete. Failed dials can fence a broker long
-    /// before its session ends. Its writes then fail for lack of followers, but a deletion needs
-    /// none, and would overlook a new queue or a longer retention.
-    pub fn deletes_until(&self) -> Duration {
+    /// Returns retention's permission to delete.
+    pub fn deletion_lease(&self) -> DeletionLease {
         let margin = self.timeout.saturating_sub(GONE_AFTER);
-        self.serves_until().saturating_sub(margin)
+        let lease = self.known().map(|registered| DeletionLease {
+            until: registered.serves_until.saturating_sub(margin),
+            metadata_index: registered.leader_index,
+        });
+        lease.unwrap_or_default()
     }
 
     /// Returns the time at which the next timer expires.
@@ -213,6 +219,7 @@ impl BrokerSession {
             is_reached: false,
             last_confirmed: now,
             serves_until: Duration::ZERO,
+            leader_index: index,
         });
     }
 
@@ -275,6 +282,7 @@ impl BrokerSession {
             return self.lose(LossReason::Superseded);
         }
         registered.is_reached = answer.is_reached;
+        registered.leader_index = registered.leader_index.max(answer.metadata_index);
         let confirmed = sent.saturating_sub(answer.since_quorum_ack);
         // Do not extend the session if the leader reports a previously unfenced broker as fenced.
         // Either the broker really was fenced and its local image lags, or a new leader has not

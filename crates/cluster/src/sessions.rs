@@ -20,7 +20,7 @@ use std::time::Duration;
 use tidelog_types::mutant::{self, Mutant};
 
 use crate::ids::BrokerIncarnation;
-use crate::image::ClusterImage;
+use crate::image::{ClusterImage, MetadataIndex};
 
 /// Time without heartbeats after which a broker is fenced.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -76,6 +76,8 @@ pub struct HeartbeatReply {
     /// session timers. This guarantees that the broker has stopped serving by the time the new
     /// leader fences it, even across a network partition.
     pub since_quorum_ack: Duration,
+    /// Index of the metadata leader's image.
+    pub metadata_index: MetadataIndex,
 }
 
 impl HeartbeatReply {
@@ -92,6 +94,7 @@ impl HeartbeatReply {
             fenced: !image.is_unfenced_as(incarnation),
             is_reached: is_reached || mutant::is_on(Mutant::OneWaySession),
             since_quorum_ack,
+            metadata_index: image.index,
         }
     }
 

@@ -11,7 +11,7 @@ use tidelog_broker::partition::{DiskRoom, Hooks, RoleChange};
 use tidelog_cluster::damage;
 use tidelog_metadata::Metadata;
 use tidelog_replica::{IsrChangeOutcome, IsrProposal};
-use tidelog_types::TopicIdPartition;
+use tidelog_types::{LeaderEpoch, TopicIdPartition};
 use tokio::sync::watch;
 
 use super::disk::DiskHandle;
@@ -95,8 +95,9 @@ impl Hooks for BrokerHooks {
             .is_some_and(|registration| self.session.get_or_init(|| registration.self_fence()).serves())
     }
 
-    fn may_delete(&self) -> bool {
-        self.serves() && self.session.get().is_some_and(SelfFence::may_delete)
+    fn may_delete(&self, partition: TopicIdPartition, epoch: LeaderEpoch) -> bool {
+        let allows = |session: &SelfFence| session.may_delete(&self.metadata.image(), partition, epoch);
+        self.serves() && self.session.get().is_some_and(allows)
     }
 
     fn has_successor(&self, partition: TopicIdPartition) -> bool {

@@ -410,8 +410,9 @@ impl SessionTask {
                 let until = self.session.serves_until();
                 if until > before {
                     self.fence.extend(sent, self.started + until);
-                    self.fence
-                        .allow_deletions(self.started + self.session.deletes_until());
+                    let mut lease = self.session.deletion_lease();
+                    lease.until += self.started;
+                    self.fence.allow_deletions(lease);
                 }
                 lost
             }

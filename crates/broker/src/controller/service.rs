@@ -200,6 +200,7 @@ impl Session {
             time_ms: time.map(|time| time.ms),
             alone: time.is_some_and(|time| time.is_alone),
             since_quorum_ms: answer.since_quorum_ack.as_millis() as u32,
+            metadata_index: answer.metadata_index.0,
         })
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidelog_cluster::FeatureLevel;
 use tidelog_cluster::clocks::ClusterTime;
+use tidelog_cluster::image::MetadataIndex;
 use tidelog_cluster::session::Heartbeats;
 use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_metadata::peer::Lane;
@@ -104,45 +105,46 @@ impl SessionStream {
             let since_opened = || since_boot().saturating_sub(self.opened);
             let due = wake.unwrap_or_default().saturating_sub(since_opened());
             tokio::select! {
-                answer = self.responses.message() => {
-                    let Ok(Some(answer)) = answer else { return StreamEvent::Broken(self.leader) };
-                    if let Some(sent) = self.heartbeats.answered(answer.sequence) {
-                        if let Some(ms) = answer.time_ms {
-                            let is_alone = answer.alone;
-                            let time = ClusterTime { ms, is_alone };
-                            self.sources.clock.set_cluster_time(time, self.opened + sent);
+                            answer = self.responses.message() => {
+                                let Ok(Some(answer)) = answer else { return StreamEvent::Broken(self.leader) };
+                                if let Some(sent) = self.heartbeats.answered(answer.sequence) {
+                                    if let Some(ms) = answer.time_ms {
+                                        let is_alone = answer.alone;
+                                        let time = ClusterTime { ms, is_alone };
+                                        self.sources.clock.set_cluster_time(time, self.opened + sent);
+                                    }
+                                    let unreached = Some(answer.unreached).filter(|why| !why.is_empty());
+                                    return StreamEvent::Answered {
+                                        sent: self.opened + sent,
+                                        answer: HeartbeatReply {
+                                            stale_epoch: answer.stale_epoch,
+                                            fenced: answer.fenced,
+                                            is_reached: unreached.is_none(),
+                                            since_quorum_ack: Duration::from_millis(answer.since_quorum_ms.into()),
+            metadata_index: MetadataIndex(answer.metadata_index),
+                                        },
+                                        unreached,
+                                    };
+                                }
+                            }
+                            () = sleep(due), if wake.is_some() => {
+                                let Some(sequence) = self.heartbeats.beat(since_opened()) else { continue };
+                                let unreachable = metadata.peers().unreachable();
+                                let heartbeat = pb::SessionRequest {
+                                    broker_epoch: epoch.0,
+                                    metadata_index: metadata.applied_index().0,
+                                    sequence,
+                                    unreachable: unreachable.into_iter().map(BrokerId::get).collect(),
+                                    median_sync_us: self.sources.disk.median_sync().map_or(0, |median| median.as_micros() as u64),
+                                    acted_index: self.sources.purged.get().0,
+                                    wall_ms: Some(machine_ms()),
+                                    speaks: FeatureLevel::NEWEST.0,
+                                };
+                                if self.requests.try_send(heartbeat).is_err() {
+                                    return StreamEvent::Broken(self.leader);
+                                }
+                            }
                         }
-                        let unreached = Some(answer.unreached).filter(|why| !why.is_empty());
-                        return StreamEvent::Answered {
-                            sent: self.opened + sent,
-                            answer: HeartbeatReply {
-                                stale_epoch: answer.stale_epoch,
-                                fenced: answer.fenced,
-                                is_reached: unreached.is_none(),
-                                since_quorum_ack: Duration::from_millis(answer.since_quorum_ms.into()),
-                            },
-                            unreached,
-                        };
-                    }
-                }
-                () = sleep(due), if wake.is_some() => {
-                    let Some(sequence) = self.heartbeats.beat(since_opened()) else { continue };
-                    let unreachable = metadata.peers().unreachable();
-                    let heartbeat = pb::SessionRequest {
-                        broker_epoch: epoch.0,
-                        metadata_index: metadata.applied_index().0,
-                        sequence,
-                        unreachable: unreachable.into_iter().map(BrokerId::get).collect(),
-                        median_sync_us: self.sources.disk.median_sync().map_or(0, |median| median.as_micros() as u64),
-                        acted_index: self.sources.purged.get().0,
-                        wall_ms: Some(machine_ms()),
-                        speaks: FeatureLevel::NEWEST.0,
-                    };
-                    if self.requests.try_send(heartbeat).is_err() {
-                        return StreamEvent::Broken(self.leader);
-                    }
-                }
-            }
         }
     }
 }

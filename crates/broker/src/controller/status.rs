@@ -5,8 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidelog_cluster::ClusterImage;
+use tidelog_cluster::session::DeletionLease;
 use tidelog_metadata::since_boot;
-use tidelog_types::BrokerEpoch;
+use tidelog_types::{BrokerEpoch, LeaderEpoch, TopicIdPartition};
 
 /// This broker's status in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -77,8 +79,7 @@ impl UnreachableReason {
 pub struct SelfFence {
     /// The deadline, in milliseconds since boot. 0 means fenced.
     until_ms: Arc<AtomicU64>,
-    /// The earlier deadline for retention, in the same unit.
-    deletion_deadline: Arc<AtomicU64>,
+    deletions: Arc<Mutex<DeletionLease>>,
     /// Send time of the last answered heartbeat, in milliseconds since boot. It is stored plus one,
     /// so that 0 can mean that no response has arrived yet.
     last_ack_ms: Arc<AtomicU64>,
@@ -91,13 +92,14 @@ impl SelfFence {
     }
 
     /// True if retention may delete right now, provided that the broker serves.
-    pub fn may_delete(&self) -> bool {
-        (since_boot().as_millis() as u64) < self.deletion_deadline.load(Ordering::Acquire)
+    pub fn may_delete(&self, newest: &ClusterImage, partition: TopicIdPartition, epoch: LeaderEpoch) -> bool {
+        self.deletions
+            .lock()
+            .allows(since_boot(), newest, partition, epoch)
     }
 
-    pub(super) fn allow_deletions(&self, until: Duration) {
-        self.deletion_deadline
-            .store(until.as_millis() as u64, Ordering::Release);
+    pub(super) fn allow_deletions(&self, lease: DeletionLease) {
+        *self.deletions.lock() = lease;
     }
 
     fn serves_at(&self, now: Duration) -> bool {

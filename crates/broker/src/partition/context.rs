@@ -71,8 +71,8 @@ pub trait Hooks: Send + Sync + 'static {
     /// produce and read, so it must be as cheap as an atomic load.
     fn serves(&self) -> bool;
 
-    /// True if the session was confirmed recently enough for retention to delete.
-    fn may_delete(&self) -> bool;
+    /// True if this leadership was confirmed recently enough for retention to delete.
+    fn may_delete(&self, partition: TopicIdPartition, epoch: LeaderEpoch) -> bool;
 
     /// True if another replica takes over the partition when this broker finds damage.
     fn has_successor(&self, partition: TopicIdPartition) -> bool;

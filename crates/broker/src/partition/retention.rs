@@ -197,7 +197,7 @@ impl Partition {
         let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);
         let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
         if let Some(expired) = plan.expired {
-            if !self.context.hooks.may_delete() {
+            if !self.context.hooks.may_delete(self.id(), bounds.leader_epoch) {
                 return Ok(nothing(Some(NextCheck::after(moment))));
             }
             self.trim(bounds.leader_epoch, expired.log_start)?;

@@ -103,7 +103,7 @@ impl Hooks for TestHooks {
         panic!("{reason}");
     }
 
-    fn may_delete(&self) -> bool {
+    fn may_delete(&self, _: TopicIdPartition, _: LeaderEpoch) -> bool {
         true
     }
 

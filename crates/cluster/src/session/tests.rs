@@ -34,6 +34,7 @@ fn answer(stale_epoch: bool, fenced: bool) -> HeartbeatReply {
         fenced,
         is_reached: true,
         since_quorum_ack: Duration::ZERO,
+        metadata_index: MetadataIndex(9),
     }
 }
 
@@ -276,4 +277,12 @@ fn result_for_earlier_registration_is_ignored() {
     session.unfenced(earlier, MetadataIndex(8));
     assert_eq!(session.advance(ms(2) + RETRY, &image(8, EPOCH, true)), None);
     assert_eq!(session.epoch(), Some(EPOCH));
+}
+
+#[test]
+fn q12_response_allows_deletions_for_a_second_at_its_index() {
+    let mut session = registered();
+    session.heartbeat_answered(ms(500), answer(false, false));
+    let lease = session.deletion_lease();
+    assert_eq!((lease.until, lease.metadata_index), (ms(1_500), MetadataIndex(9)));
 }

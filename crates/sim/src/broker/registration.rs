@@ -8,7 +8,7 @@ use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::session::{BrokerSession, Heartbeats, LossReason, RETRY, Step};
 use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_cluster::{ClusterImage, Command, CommandOutput};
-use tidelog_types::{BrokerEpoch, BrokerId};
+use tidelog_types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicIdPartition};
 
 use super::metadata::{MaybeOutcome, Purpose};
 use super::{ConnectionUse, Process};
@@ -71,8 +71,14 @@ impl Process {
         !self.registration.leaving && self.local(context) < self.registration.session.serves_until()
     }
 
-    pub(super) fn may_delete(&self, context: &Context) -> bool {
-        self.local(context) < self.registration.session.deletes_until()
+    pub(super) fn may_delete(
+        &self,
+        partition: TopicIdPartition,
+        epoch: LeaderEpoch,
+        context: &Context,
+    ) -> bool {
+        let lease = self.registration.session.deletion_lease();
+        lease.allows(self.local(context), &self.applied.image, partition, epoch)
     }
 
     /// True once a graceful stop is complete.

@@ -56,7 +56,7 @@ impl Process {
         let Some(expired) = plan.expired else {
             return plan.next;
         };
-        if !self.may_delete(context) {
+        if !self.may_delete(id, bounds.leader_epoch, context) {
             return Some(NextCheck::after(moment));
         }
         let retry = NextCheck {

@@ -1,9 +1,12 @@
 //! The changes that the mark of a sick broker makes.
 
+use std::time::Duration;
+
 use tidelog_types::sickness::{Sickness, Stage, Symptom};
 
 use super::*;
 use crate::command::MarkSick;
+use crate::session::DeletionLease;
 
 fn mark(log: &mut Log, broker: u32, stage: Option<Stage>) -> bool {
     let sickness = stage.map(|stage| Sickness {
@@ -58,4 +61,22 @@ fn r27_only_one_active_broker_is_marked() {
     assert!(mark(&mut log, 1, None) && mark(&mut log, 2, mild));
     log.fence(2);
     assert!(!mark(&mut log, 2, mild) && mark(&mut log, 3, mild));
+}
+
+#[test]
+fn q12_deposed_leader_deletes_nothing_on_old_or_new_metadata() {
+    let mut log = Log::with_brokers(3);
+    log.topic(&[]);
+    let (old, epoch) = (log.image.clone(), log.partition().leader_epoch);
+    let allows = |reported: &ClusterImage, own: &ClusterImage| {
+        let lease = DeletionLease {
+            until: Duration::from_secs(1),
+            metadata_index: reported.index,
+        };
+        lease.allows(Duration::ZERO, own, partition(), epoch)
+    };
+    assert!(allows(&old, &old));
+    assert!(mark(&mut log, 1, Some(Stage::Severe)));
+    assert!(!allows(&log.image, &old));
+    assert!(!allows(&old, &log.image));
 }

@@ -19,8 +19,7 @@ impl Process {
         until: Offset,
         context: &mut Context,
     ) -> Offset {
-        let image = self.manager.applied.image();
-        let queues = image.map_or_else(Vec::new, |image| holders(image, partition.topic_id));
+        let queues = holders(&self.applied.image, partition.topic_id);
         let queue = match queues[..] {
             [] => return Offset::MAX,
             [queue] => queue,
