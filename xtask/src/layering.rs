@@ -15,6 +15,7 @@ use crate::sizes::sources;
 /// Crates that hold protocol rules and do no I/O.
 const PURE: &[&str] = &[
     "tidelog-amqp",
+    "tidelog-archive",
     "tidelog-cluster",
     "tidelog-coordinator",
     "tidelog-group",
@@ -89,6 +90,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-transaction", &["types", "cluster", "coordinator"]),
     ("tidelog-producer", &["types"]),
     ("tidelog-replica", &["types"]),
+    ("tidelog-archive", &["types", "cluster", "replica"]),
+    ("tidelog-bucket", &["types", "fair", "record", "cluster", "archive", "proto"]),
     ("tidelog-history", &["types"]),
     ("tidelog-log", &["types"]),
     // Only tests use it.
@@ -98,7 +101,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-sim",
         &[
-            "types",
+            "types","archive",
             "cluster",
             "coordinator",
             "group",
@@ -124,7 +127,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-broker",
         &[
-            "types",
+            "types","archive", "bucket",
             "fair",
             "record",
             "cluster",
@@ -202,7 +205,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-broker-server",
         &[
-            "types",
+            "types","archive", "bucket",
             "fair",
             "cluster",
             "group",

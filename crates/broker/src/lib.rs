@@ -9,6 +9,7 @@
 //! - [`coordinator`]: runs state machines on internal topics; [`group`] is one kind
 //! - [`share`]: queues, which are another
 //! - [`transaction`]: transactions, which are a third
+//! - [`points`]: writes restore points to the bucket, and deletes its dead objects
 //! - [`recovery`]: compares and extends the logs of a recovered directory
 //! - [`metrics`], [`health`]: the state that operators see
 //! - [`clock`], [`ticks`]: the cluster's time, and timers
@@ -22,6 +23,7 @@ pub mod group;
 pub mod health;
 pub mod metrics;
 pub mod partition;
+pub mod points;
 pub mod recovery;
 pub mod replication;
 pub mod service;

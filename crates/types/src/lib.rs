@@ -12,6 +12,7 @@
 //! - [`names`]: topic names, group ids and user names, valid by construction
 //! - [`batch`]: batch metadata that is readable without parsing the payload
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
+//! - [`archive`]: a partition's records in the bucket
 //! - [`transaction`]: markers, outcomes, and a log's notes of aborts
 //! - [`schema`]: subjects, schema ids and the registry's settings
 //! - [`setting`]: the configs of queues and topics, with their defaults and meanings
@@ -37,6 +38,7 @@ mod access_key_id;
 mod acl_host;
 mod actor;
 pub mod advice;
+pub mod archive;
 pub mod batch;
 pub mod crash;
 pub mod error_code;
