@@ -2,6 +2,7 @@
 
 use tidelog_types::TopicId;
 
+use crate::bucket;
 use crate::change::Change;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, MetadataIndex};
@@ -29,5 +30,6 @@ pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[Topic
             erases: topic.is_none_or(|topic| topic.configs.erases_on_delete()),
         }
     });
-    forgotten.into_iter().chain(purged).collect()
+    let counted = bucket::after_purge(image, topics);
+    forgotten.into_iter().chain(purged).chain(counted).collect()
 }

@@ -67,6 +67,20 @@ impl SavedMetadata {
         Ok(Some(Self(state)))
     }
 
+    /// Wraps the image of a restore point. It has no position and no voters.
+    pub fn of_image(image: Arc<ClusterImage>) -> Self {
+        Self(SnapshotState {
+            last_applied: None,
+            membership: StoredMembership::default(),
+            image,
+        })
+    }
+
+    /// Decodes the result of [`Self::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DbError> {
+        Ok(Self(SnapshotState::from_bytes(bytes)?.1))
+    }
+
     /// Returns the content of [`SAVED_FILE`].
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.to_bytes()
