@@ -17,6 +17,7 @@ pub fn target(data: &[u8]) {
     crate::group::codec::fuzz::target(data);
     crate::service::log::plain::fuzz::target(data);
     crate::service::login::sigv4::fuzz::target(data);
+    crate::points::fuzz_target(data);
     crate::share::fuzz_records(data);
     crate::share::fuzz_calls(data);
     crate::transaction::fuzz_records(data);

@@ -75,6 +75,7 @@ mod voters;
 #[cfg(test)]
 mod tests;
 
+pub use codec::archives::{decode_record as decode_archive, encode_record as encode_archive};
 pub use codec::sickness::{pulse_from, pulse_to};
 pub use config::{MetadataConfig, RaftConfig};
 pub use forming::{FormError, Formation};

@@ -39,12 +39,15 @@
 //! - `timers`: one timer for all partitions
 //! - `retention`, `retention_schedule`: delete the oldest records of logs that exceed their
 //!   retention
+//! - `points`, `cuts`: the calls and the state of restore points
 //! - `holds`: lets retention wait for queues
 //! - `compaction`: removes records that newer records have superseded
+//! - `tier`, `tier_state`: upload old records to the bucket, and evict them
 
 mod compaction;
 mod context;
 mod copy_pace;
+mod cuts;
 mod damage;
 mod delete_records;
 mod effects;
@@ -66,6 +69,7 @@ mod offsets;
     reason = "the folder is about partitions, the file about one"
 )]
 mod partition;
+mod points;
 mod produce;
 mod producers;
 mod purged_index;
@@ -85,6 +89,8 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod tier;
+mod tier_state;
 mod timers;
 mod traffic;
 mod transactions;
@@ -107,6 +113,7 @@ pub use scrub::ScrubPace;
 pub use stage_times::{ProduceStage, ProduceStages};
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;
+pub use tidelog_archive::tier::DiskState;
 pub use tidelog_types::RecordOffset;
 pub use traffic::Traffic;
 pub use transactions::OpenInLog;
