@@ -1,0 +1,196 @@
+//! Derives a point from the previous one, and empties the packs that must go.
+//!
+//! Live pieces are copied from pack to pack. So a partition without a leader holds up no erasure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidelog_cluster::bucket::Lag;
+use tidelog_cluster::image::ClusterImage;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{ClusterId, TopicIdPartition};
+
+use super::claim::list;
+use super::host::{Host, Store, is_lost, is_older};
+use super::point::{PackName, Point, Row};
+use super::writer::PackWriter;
+use crate::objects::{BucketError, Folder};
+
+/// Packs are emptied once they are this many times as large as their live pieces.
+const MAX_WASTE: u64 = 4;
+
+/// The point that a round will write.
+pub(super) struct Draft {
+    pub(super) point: Point,
+    cluster: ClusterId,
+    round: u64,
+    /// The dead bytes of the packs from this round on may be erased records.
+    erases_from: Option<u64>,
+}
+
+impl Draft {
+    pub(super) const fn new(point: Point, cluster: ClusterId, round: u64) -> Self {
+        Self {
+            point,
+            cluster,
+            round,
+            erases_from: None,
+        }
+    }
+
+    /// Adds and removes rows to match a newer image.
+    pub(super) fn set_image(&mut self, image: Arc<ClusterImage>) {
+        let old = std::mem::replace(&mut self.point.image, Arc::clone(&image));
+        let has_purged = old.bucket.purged_partitions != image.bucket.purged_partitions
+            || old.cluster_id != image.cluster_id;
+        if has_purged {
+            self.erase(None);
+        }
+        let mut gone = std::mem::take(&mut self.point.rows);
+        let topics = image.topics().chain(image.deleted_topics());
+        let saved = topics.filter(|topic| topic.is_internal || topic.configs.uses_bucket());
+        for (id, _) in saved.flat_map(|topic| topic.iter()) {
+            let row = gone.remove(&id).unwrap_or_else(|| Row {
+                lag: Some(Lag::Backlog),
+                ..Row::default()
+            });
+            self.point.rows.insert(id, row);
+        }
+        for (id, row) in gone {
+            // A topic that opts out is erased now, because no later point knows its packs.
+            if has_purged || image.kept_partition(id).is_some() {
+                self.erase(row.packed_since);
+            }
+        }
+    }
+
+    pub(super) fn set_row(&mut self, id: TopicIdPartition, result: Result<Row, Lag>) {
+        let Some(mut row) = self.point.rows.remove(&id) else {
+            return;
+        };
+        // A broker may also have packed records that its row does not name in the end.
+        let may_have_packed = !result
+            .as_ref()
+            .is_ok_and(|new| new.end == row.end && new.pieces.is_empty());
+        let mut since = row.packed_since;
+        match result {
+            Ok(new) => {
+                let has_changed =
+                    new.revision != row.revision || new.archive.generation != row.archive.generation;
+                if has_changed && self.point.compaction_erases(id.topic_id) {
+                    self.erase(since.take());
+                }
+                row = new;
+            }
+            Err(lag) => row.fall_behind(lag, self.point.image.archive(id)),
+        }
+        row.packed_since = since.or(may_have_packed.then_some(self.round));
+        self.point.rows.insert(id, row);
+    }
+
+    fn erase(&mut self, packed_since: Option<u64>) {
+        self.point.erasure_round = self.round;
+        if !mutant::is_on(Mutant::KeepErasedPacks) {
+            self.erases_from = self.erases_from.into_iter().chain(packed_since).min();
+        }
+    }
+
+    /// Drops the pieces whose packs the bucket has lost, so that the cut packs them again.
+    pub(super) async fn drop_lost(&mut self, store: &impl Store) -> Result<(), BucketError> {
+        let clusters: BTreeSet<_> = self.point.packs.keys().map(|name| name.cluster).collect();
+        let mut sizes = BTreeMap::new();
+        for cluster in clusters {
+            let listed = list(store, Folder::Packs(cluster)).await?;
+            sizes.extend(listed.iter().map(|object| (object.name, object.size_bytes)));
+        }
+        let Point { rows, packs, .. } = &mut self.point;
+        packs.retain(|name, pack| sizes.get(&name.object()) == Some(&pack.size_bytes));
+        for row in rows.values_mut() {
+            if let Some(index) = row
+                .pieces
+                .iter()
+                .position(|piece| !packs.contains_key(&piece.pack))
+            {
+                row.lose_piece(index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the packs that no row names. Returns the live bytes of the others.
+    fn live_bytes(&mut self) -> BTreeMap<PackName, u64> {
+        let mut live = BTreeMap::new();
+        for piece in self.point.rows.values().flat_map(|row| &row.pieces) {
+            *live.entry(piece.pack).or_default() += u64::from(piece.extent.size_bytes);
+        }
+        self.point.packs.retain(|name, _| live.contains_key(name));
+        live
+    }
+
+    /// Returns the packs to empty with their sizes, the most urgent first.
+    fn choose(&mut self, host: &impl Host) -> Vec<(PackName, u64)> {
+        if self.point.packs.values().any(|pack| pack.must_go) {
+            self.point.erasure_round = self.round;
+        }
+        let (live, settings) = (self.live_bytes(), host.settings());
+        let all_bytes: u64 = self.point.packs.values().map(|pack| pack.size_bytes).sum();
+        let is_wasteful = all_bytes > MAX_WASTE * live.values().sum::<u64>() + settings.pack_bytes;
+        let mut chosen = Vec::new();
+        for (name, pack) in &mut self.point.packs {
+            let has_dead = live[name] < pack.size_bytes;
+            pack.must_go |= has_dead && self.erases_from.is_some_and(|round| name.round >= round);
+            let is_sparse = is_wasteful && pack.size_bytes > MAX_WASTE * live[name];
+            let is_stale = has_dead && is_older(host, pack.written_ms, settings.audit_interval);
+            if pack.must_go || is_sparse || is_stale || name.cluster != self.cluster {
+                chosen.push((*name, pack.size_bytes));
+            }
+        }
+        chosen.sort_by_key(|(name, _)| !self.point.packs[name].must_go);
+        chosen
+    }
+
+    /// Empties packs for a limited time. After an error the draft is still valid.
+    pub(super) async fn empty_packs(&mut self, host: &impl Host) -> Result<(), BucketError> {
+        let until = host.now() + host.settings().pack_time / 6;
+        let chosen = self.choose(host);
+        let mut places = BTreeMap::<_, Vec<_>>::new();
+        for (id, row) in &self.point.rows {
+            for (index, piece) in row.pieces.iter().enumerate() {
+                places.entry(piece.pack).or_default().push((*id, index, *piece));
+            }
+        }
+        let mut writer = PackWriter::new(host, self.cluster, self.round);
+        let mut moves = Vec::new();
+        for (name, size_bytes) in chosen {
+            let mut pieces = places.remove(&name).unwrap_or_default();
+            pieces.sort_by_key(|(_, _, piece)| piece.extent.at);
+            for (id, index, piece) in pieces {
+                let place = match host.store().read_piece(piece, size_bytes).await {
+                    Ok(batches) => Some(writer.add(batches).await?),
+                    Err(error) if is_lost(&error) => None,
+                    Err(error) => return Err(error),
+                };
+                moves.push((id, index, place));
+            }
+            if host.now() >= until {
+                break;
+            }
+        }
+        self.point.packs.extend(writer.finish().await?);
+        for (id, index, place) in moves {
+            match (
+                self.point
+                    .rows
+                    .get_mut(&id)
+                    .filter(|row| index < row.pieces.len()),
+                place,
+            ) {
+                (Some(row), Some(place)) => (row.pieces[index].pack, row.pieces[index].extent) = place,
+                (Some(row), None) => row.lose_piece(index),
+                (None, _) => {}
+            }
+        }
+        self.live_bytes();
+        Ok(())
+    }
+}
