@@ -1,6 +1,7 @@
 //! Performs a transaction coordinator's effects: it delivers replies, and sends markers.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use tidelog_transaction::{Command, Coordinator, Effect, EndCause, IdQuery, Reply, Request, RequestId};
 use tidelog_types::{PartitionIndex, Printable, Refusal, TransactionNumber, TransactionalId};
@@ -42,6 +43,20 @@ impl Jobs {
             sending: HashSet::new(),
         }
     }
+
+    /// A permit waits for the end of a restore point's cut.
+    fn reply(&self, waiter: ReplySender<Reply>, reply: Result<Reply, Refusal>) {
+        let replicas = &self.markers.replicas;
+        if matches!(reply, Ok(Reply::Number(_))) && replicas.cuts().delay().is_some() {
+            let replicas = Arc::clone(replicas);
+            tokio::spawn(async move {
+                replicas.cuts().pass().await;
+                let _ = waiter.send(reply);
+            });
+        } else {
+            let _ = waiter.send(reply);
+        }
+    }
 }
 
 impl Replies<Coordinator> for Jobs {
@@ -61,7 +76,7 @@ impl Replies<Coordinator> for Jobs {
         match effect {
             Effect::Reply(request, reply) => {
                 if let Some(waiter) = self.waiters.remove(&request) {
-                    let _ = waiter.send(reply);
+                    self.reply(waiter, reply);
                 }
             }
             Effect::Send {

@@ -36,6 +36,7 @@ impl Markers {
         marker: Marker,
         partitions: Vec<TopicIdPartition>,
     ) -> Vec<TopicIdPartition> {
+        self.replicas.cuts().pass().await;
         let mut images = self.metadata.subscribe();
         let mut by_leader: BTreeMap<BrokerId, Vec<TopicIdPartition>> = BTreeMap::new();
         let image = Arc::clone(&images.borrow_and_update());
