@@ -6,6 +6,7 @@
 //! - [`segment`]: the contents of a segment, and the traits that read and write one
 //! - [`objects`]: the names of objects, and the errors of requests
 //! - [`list`]: finds segments through their footers
+//! - [`read`]: chooses between the disk and the bucket
 //! - [`tier`]: uploads, retention, eviction and resets of one partition
 //! - [`points`]: rounds, packs, the sweep, and a restore
 
@@ -15,5 +16,6 @@
 pub mod list;
 pub mod objects;
 pub mod points;
+pub mod read;
 pub mod segment;
 pub mod tier;

@@ -7,8 +7,17 @@ use tidelog_types::{BrokerId, ClusterId, TopicId, TopicIdPartition};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectName {
     Segment(TopicIdPartition, SegmentName),
-    Pack { cluster: ClusterId, round: u64, broker: BrokerId, random: u64 },
-    Point { cluster: ClusterId, round: u64, random: u64 },
+    Pack {
+        cluster: ClusterId,
+        round: u64,
+        broker: BrokerId,
+        random: u64,
+    },
+    Point {
+        cluster: ClusterId,
+        round: u64,
+        random: u64,
+    },
 }
 
 /// A set of objects that one listing returns.
@@ -38,6 +47,24 @@ pub enum FailureKind {
     Unavailable,
 }
 
+impl FailureKind {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Missing => "missing",
+            Self::Damaged => "damaged",
+            Self::Forbidden => "forbidden",
+            Self::Full => "full",
+            Self::Timeout => "timeout",
+            Self::Unavailable => "unavailable",
+        }
+    }
+
+    /// True if the store works, but the object is unusable.
+    pub const fn is_loss(self) -> bool {
+        matches!(self, Self::Missing | Self::Damaged)
+    }
+}
+
 /// A failed request. A failed write may still take effect, even much later.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
@@ -49,14 +76,21 @@ pub struct BucketError {
 
 impl BucketError {
     pub fn new(kind: FailureKind, text: impl Into<String>) -> Self {
-        Self { kind, text: text.into() }
+        Self {
+            kind,
+            text: text.into(),
+        }
     }
 }
 
 /// Lists and deletes objects.
 pub trait Folders {
     /// Visits a folder's objects in no order. Names of another form are left out.
-    async fn list(&self, folder: Folder, visit: &mut (impl FnMut(ListedObject) + Send)) -> Result<(), BucketError>;
+    async fn list(
+        &self,
+        folder: Folder,
+        visit: &mut (impl FnMut(ListedObject) + Send),
+    ) -> Result<(), BucketError>;
 
     /// Returns the topics that have objects in a cluster's folder.
     async fn topics(&self, cluster: ClusterId) -> Result<Vec<TopicId>, BucketError>;

@@ -44,6 +44,55 @@ pub struct Footer {
     pub levels: Vec<Vec<Entry>>,
 }
 
+impl Footer {
+    pub fn start(&self) -> Offset {
+        self.blocks.first().map_or(Offset::ZERO, |block| block.start)
+    }
+
+    pub fn end(&self) -> Offset {
+        self.blocks.last().map_or(Offset::ZERO, |block| block.end)
+    }
+
+    /// Returns the size of the segment's batches.
+    pub fn size_bytes(&self) -> u64 {
+        size_bytes(&self.blocks)
+    }
+
+    pub fn max_timestamp_ms(&self) -> i64 {
+        self.blocks
+            .iter()
+            .map(|block| block.max_timestamp_ms)
+            .max()
+            .unwrap_or(-1)
+    }
+
+    /// Returns the index of the first block that ends after `offset`, or the number of blocks.
+    pub fn block_index(&self, offset: Offset) -> usize {
+        self.blocks.partition_point(|block| block.end <= offset)
+    }
+
+    /// Returns the bytes of batches that the generation had before the block of `offset`.
+    pub fn position_of(&self, offset: Offset) -> u64 {
+        self.position
+            .saturating_add(size_bytes(&self.blocks[..self.block_index(offset)]))
+    }
+
+    /// Returns the notes that may cover a block's batches.
+    pub fn aborts_in(&self, block: Block) -> impl Iterator<Item = Abort> {
+        self.aborts
+            .iter()
+            .copied()
+            .filter(move |note| note.from < block.end && note.marker >= block.start)
+    }
+}
+
+fn size_bytes(blocks: &[Block]) -> u64 {
+    blocks
+        .iter()
+        .map(|block| u64::from(block.extent.size_bytes))
+        .sum()
+}
+
 /// A segment to write. The writer fills in the footer's extents.
 #[derive(Debug, Clone)]
 pub struct NewSegment<B> {
@@ -56,22 +105,49 @@ pub struct NewSegment<B> {
 
 pub trait Footers {
     /// Returns a verified footer, perhaps from a cache.
-    async fn footer(&self, partition: TopicIdPartition, segment: SegmentRef) -> Result<Arc<Footer>, BucketError>;
+    async fn footer(
+        &self,
+        partition: TopicIdPartition,
+        segment: SegmentRef,
+    ) -> Result<Arc<Footer>, BucketError>;
 
     /// Like [`Self::footer`], but shows that the object still exists.
-    async fn fresh_footer(&self, partition: TopicIdPartition, segment: SegmentRef) -> Result<Arc<Footer>, BucketError>;
+    async fn fresh_footer(
+        &self,
+        partition: TopicIdPartition,
+        segment: SegmentRef,
+    ) -> Result<Arc<Footer>, BucketError>;
 }
 
 pub trait Segments: Footers {
     /// A batch's bytes, or the simulation's model of them.
     type Batch;
 
+    /// A segment that is ready for its upload.
+    type Encoded;
+
+    /// Lays out a segment, without a request. Its successor can then point to it.
+    async fn encode(
+        &self,
+        partition: TopicIdPartition,
+        segment: NewSegment<Self::Batch>,
+    ) -> Result<(SegmentRef, Arc<Footer>, Self::Encoded), BucketError>;
+
     /// Writes a segment with one request, and reads it back.
-    async fn write(&self, partition: TopicIdPartition, segment: NewSegment<Self::Batch>) -> Result<SegmentRef, BucketError>;
+    async fn upload(&self, segment: Self::Encoded) -> Result<(), BucketError>;
 
     /// Returns the producers at a segment's end.
-    async fn producers(&self, partition: TopicIdPartition, segment: SegmentRef) -> Result<Vec<ProducerState>, BucketError>;
+    async fn producers(
+        &self,
+        partition: TopicIdPartition,
+        segment: SegmentRef,
+    ) -> Result<Vec<ProducerState>, BucketError>;
 
     /// Returns the verified batches of each of these adjacent blocks, without caching them.
-    async fn blocks(&self, partition: TopicIdPartition, segment: SegmentName, blocks: &[Block]) -> Result<Vec<Vec<Self::Batch>>, BucketError>;
+    async fn blocks(
+        &self,
+        partition: TopicIdPartition,
+        segment: SegmentName,
+        blocks: &[Block],
+    ) -> Result<Vec<Vec<Self::Batch>>, BucketError>;
 }
