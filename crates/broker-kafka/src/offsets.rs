@@ -29,6 +29,8 @@ const NEWEST: i64 = -3;
 /// Special timestamp that requests the first offset on the broker's local disk, as opposed to
 /// tiered storage.
 const EARLIEST_LOCAL: i64 = -4;
+/// Special timestamp that requests the last offset in tiered storage.
+const LATEST_TIERED: i64 = -5;
 /// Maximum time that ListOffsets waits for a partition to get a leader. Clients look up offsets as
 /// soon as a topic is created.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
@@ -80,13 +82,17 @@ pub(crate) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsets
 fn at(timestamp: i64) -> DecodeResult<OffsetQuery> {
     match timestamp {
         LATEST => Ok(OffsetQuery::Latest),
-        EARLIEST | EARLIEST_LOCAL => Ok(OffsetQuery::Earliest),
+        EARLIEST => Ok(OffsetQuery::Earliest),
+        EARLIEST_LOCAL => Ok(OffsetQuery::EarliestLocal),
+        LATEST_TIERED => Ok(OffsetQuery::ArchiveEnd),
         NEWEST => Ok(OffsetQuery::Newest),
         0.. => Ok(OffsetQuery::Timestamp(timestamp)),
         _ => {
             let text = format!("ListOffsets does not support timestamp {timestamp}");
-            Err(Refusal::new(ErrorCode::UnsupportedVersion, text)
-                .with_advice("use milliseconds since 1970, -1 (latest), -2 (earliest) or -3 (max timestamp)"))
+            Err(Refusal::new(ErrorCode::UnsupportedVersion, text).with_advice(
+                "use milliseconds since 1970, -1 (latest), -2 (earliest), -3 (max timestamp), \
+                 -4 (earliest local) or -5 (latest tiered)",
+            ))
         }
     }
 }
@@ -102,6 +108,7 @@ fn listed(
     match answer {
         // No record is at or after the timestamp, or the log is empty.
         Ok(found) if (timestamp >= 0 || timestamp == NEWEST) && found.timestamp_ms.is_none() => listed,
+        Ok(found) if timestamp == LATEST_TIERED => listed.with_offset(found.offset.0.cast_signed() - 1),
         Ok(found) => {
             let listed = listed
                 .with_offset(found.offset.0.cast_signed())

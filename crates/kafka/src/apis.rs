@@ -59,14 +59,14 @@ macro_rules! apis {
 //
 // - Produce 13, OffsetCommit 10 and OffsetFetch 10 identify topics by id only.
 // - Fetch 17 and 18 are for followers.
-// - ListOffsets 9 queries remote storage.
+// - ListOffsets 11 is unknown to kafka-protocol.
 // - FindCoordinator 6 finds share coordinators, which only brokers ask for.
 // - AddPartitionsToTxn 4 and 5 are for brokers.
 // - Metadata 13 only adds an error.
 apis! {
     Produce 0 (3) to 12, ProduceRequest => ProduceResponse, records::PRODUCE;
     Fetch 4 to 16, FetchRequest => FetchResponse, records::FETCH;
-    ListOffsets 1 to 8, ListOffsetsRequest => ListOffsetsResponse, records::LIST_OFFSETS;
+    ListOffsets 1 to 10, ListOffsetsRequest => ListOffsetsResponse, records::LIST_OFFSETS;
     Metadata 0 to 12, MetadataRequest => MetadataResponse, cluster::METADATA;
     OffsetCommit 2 to 9, OffsetCommitRequest => OffsetCommitResponse, groups::OFFSET_COMMIT;
     OffsetFetch 1 to 9, OffsetFetchRequest => OffsetFetchResponse, groups::OFFSET_FETCH;

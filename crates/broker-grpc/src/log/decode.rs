@@ -248,12 +248,14 @@ pub(crate) fn offset_query_message(query: PartitionOffsetQuery) -> v1::Partition
         partition: query.partition.0,
         leader_epoch: query.leader_epoch.map(|epoch| epoch.0),
         committed: query.isolation == Isolation::Committed,
-        at: Some(match query.at {
-            OffsetQuery::Earliest => At::Earliest(true),
-            OffsetQuery::Latest => At::Latest(true),
-            OffsetQuery::Timestamp(timestamp_ms) => At::TimestampMs(timestamp_ms),
-            OffsetQuery::Newest => At::Newest(true),
-        }),
+        at: match query.at {
+            OffsetQuery::Earliest => Some(At::Earliest(true)),
+            OffsetQuery::Latest => Some(At::Latest(true)),
+            OffsetQuery::Timestamp(timestamp_ms) => Some(At::TimestampMs(timestamp_ms)),
+            OffsetQuery::Newest => Some(At::Newest(true)),
+            // Only Kafka's clients ask for these, and their requests are not forwarded.
+            OffsetQuery::EarliestLocal | OffsetQuery::ArchiveEnd => None,
+        },
     }
 }
 
