@@ -109,8 +109,14 @@ impl AppliedImage {
             .filter(|(id, registration)| registration.has_removed(local) && exists(*id) && !keeps_removed)
             .map(|(id, _)| id)
             .collect();
-        let notify = if delta.brokers.is_empty() {
-            NotifyScope::Only(changed().chain(retired()).map(|(id, _)| id).collect())
+        let begins_tiering =
+            before.is_some_and(|before| before.bucket.is_active() != image.bucket.is_active());
+        let notify = if delta.brokers.is_empty() && !begins_tiering {
+            let archived = before
+                .into_iter()
+                .flat_map(|before| image.changed_archives(before));
+            let ids = changed().chain(retired()).map(|(id, _)| id);
+            NotifyScope::Only(ids.chain(archived).collect())
         } else {
             NotifyScope::All
         };

@@ -52,11 +52,30 @@ pub struct Archive {
     pub start_position: u64,
     /// Bytes of batches that this generation has had before `end`.
     pub end_position: u64,
-    /// True once replicas may lack archived records.
+    /// True once replicas may lack archived records. Until then, a local start marks a deletion.
     pub is_evictable: bool,
+    /// The segments have no superseded record below this offset (R36).
+    pub clean_end: Offset,
+    /// The generation that is being uploaded to replace this one.
+    pub next_generation: Option<u64>,
+    /// True from the end of the topic's compaction until the next generation.
+    pub was_compacted: bool,
 }
 
 impl Archive {
+    /// Deletes the records below `start`. Raising the start past the end raises both.
+    pub fn trim(&mut self, start: Offset) {
+        self.start = self.start.max(start);
+        if self.start >= self.end {
+            (self.end, self.start_position) = (self.start, self.end_position);
+        }
+    }
+
+    /// Returns the leader epoch of the record before `end`, unless that record is deleted.
+    pub fn live_epoch(&self) -> Option<LeaderEpoch> {
+        self.live_segment().and(self.last_epoch)
+    }
+
     /// Returns the size of its batches.
     pub const fn size_bytes(&self) -> u64 {
         self.end_position.saturating_sub(self.start_position)

@@ -52,7 +52,7 @@ pub(super) fn refusals_from(
     partitions.collect()
 }
 
-fn partition_from(topic_id: &[u8], index: u32) -> Result<TopicIdPartition, DecodeError> {
+pub(super) fn partition_from(topic_id: &[u8], index: u32) -> Result<TopicIdPartition, DecodeError> {
     Ok(TopicIdPartition {
         topic_id: uuid!(TopicId, topic_id, "topic id")?,
         partition: PartitionIndex(index),
