@@ -289,6 +289,13 @@ impl CleanerState {
         }
     }
 
+    /// Returns the offset below which the last pass left no superseded record, and the offset after
+    /// its last tombstone. Returns `None` if the log was cut since, or could not be decoded.
+    pub(crate) fn last_pass(&self, cleanable: &CleanableRange) -> Option<(Offset, Offset)> {
+        (self.cuts == cleanable.cuts && self.left.unread_bytes == 0)
+            .then_some((self.until, self.left.deletions_end))
+    }
+
     /// Records a finished pass. The log is compacted up to [`OffsetMap::until`], and the result is
     /// on stable storage.
     pub fn done(&mut self, cleanable: &CleanableRange, newest: &OffsetMap, left: RetainedStats) {

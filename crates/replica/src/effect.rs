@@ -79,6 +79,8 @@ pub enum Effect {
     /// Fetch again. Either a truncation that blocked fetching is done, or the durable offsets
     /// reported in the last fetch are out of date.
     FetchAgain,
+    /// The tasks of tiered storage may have new work for this replica.
+    ArchiveWork,
     /// Committed records were truncated. This cannot happen (P23) unless an unclean election was
     /// allowed. Log it prominently and count it.
     TruncatedCommitted {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, BrokerId, LeaderEpoch, Offset, PartitionEpoch, ProducerId, ProducerState};
 
+use crate::archived::{TailNeed, TailStart};
 use crate::effect::Effect;
 use crate::fetch_result::{DivergingEpoch, FetchResult, LeaderProgress};
 use crate::log::ReplicaLog;
@@ -20,6 +21,11 @@ pub struct Follower {
     /// True once the leader has answered a fetch with `FetchResult::Batches`. That confirms that
     /// this log is a prefix of the leader's log, which stays true for the rest of the leader epoch.
     is_prefix: bool,
+    /// True if the log began this epoch empty and below the archive's end, and was not reset there.
+    is_new: bool,
+    /// True from a reset to the archive's end until the next batches. A response to an earlier
+    /// fetch may still come.
+    has_skipped: bool,
 }
 
 /// A truncation or reset that waits until no write is in progress. Fetching is paused until then.
@@ -27,8 +33,11 @@ pub struct Follower {
 enum PendingCut {
     /// Remove everything from `to` on.
     Truncate { to: Offset, producers: ProducerScan },
-    /// Empty the log and restart it at `start`.
+    /// Empty the log and restart it at `start`. If that would leave out archived records, this
+    /// waits until it is replaced by `ToTail`.
     Reset { start: Offset },
+    /// Empty the log and restart it at a segment's end (R34).
+    ToTail(TailStart),
 }
 
 /// Progress of the log scan that rebuilds producer state. A truncation needs this scan if the
@@ -41,14 +50,39 @@ enum ProducerScan {
 }
 
 impl Follower {
-    pub(crate) fn new(leader: BrokerId, epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> Self {
+    pub(crate) fn new(
+        leader: BrokerId,
+        epoch: LeaderEpoch,
+        partition_epoch: PartitionEpoch,
+        log: &ReplicaLog,
+    ) -> Self {
+        let is_behind = log.archive().is_some_and(|archive| log.log_end < archive.end);
         Self {
             leader,
             epoch,
             partition_epoch,
             pending: None,
             is_prefix: false,
+            is_new: is_behind && log.local_start == log.log_end,
+            has_skipped: false,
         }
+    }
+
+    /// Returns this follower's use for a reset to `end`, which the archive has reached. A log that
+    /// ends before that is in no ISR.
+    pub(crate) fn tail_need(&self, log: &ReplicaLog, end: Offset) -> Option<TailNeed> {
+        match self.pending {
+            Some(PendingCut::Reset { start }) if skips_archived(log, start) => {
+                let is_evictable = log.archive().is_some_and(|archive| archive.is_evictable);
+                (is_evictable && start <= end).then_some(TailNeed::Required)
+            }
+            Some(PendingCut::ToTail(_)) => None,
+            _ => (log.log_end < end).then_some(TailNeed::Optional { is_new: self.is_new }),
+        }
+    }
+
+    pub(crate) fn start_from(&mut self, tail: TailStart) {
+        self.pending = Some(PendingCut::ToTail(tail));
     }
 
     /// True if the leader has confirmed in this epoch that this log is a prefix of its own.
@@ -68,7 +102,8 @@ impl Follower {
             fetch_offset: log.log_end,
             last_fetched_epoch: log.epochs.latest(),
             durable_end: log.durable_end,
-            log_start: log.log_start,
+            // The leader responds at once to a follower that does not know its start.
+            log_start: log.local_start.max(log.deferred_start),
             durable_start: log.durable_start,
             clean_end: log.clean_end,
             is_prefix: self.is_prefix,
@@ -88,9 +123,19 @@ impl Follower {
         }
         match fetched.response {
             FetchResult::Batches { batches, progress } => {
+                if self.has_skipped
+                    && batches
+                        .first()
+                        .is_some_and(|first| first.end_offset() <= log.local_start)
+                {
+                    return Ok(AcceptedFetch::default());
+                }
                 self.validate(log, batches)?;
-                self.is_prefix = true;
+                self.has_skipped &= batches.is_empty();
                 let mut accepted = append(log, batches, fetched.now);
+                if !std::mem::replace(&mut self.is_prefix, true) && log.tier.is_some() {
+                    accepted.effects.push(Effect::ArchiveWork);
+                }
                 follow_up(log, progress, &mut accepted.effects);
                 Ok(accepted)
             }
@@ -121,7 +166,7 @@ impl Follower {
                 // Skip the reset only if the log is already empty at `log_start` and has no cached
                 // epoch. A cached epoch must be cleared, because the leader does not know it.
                 let has_no_epoch = log.epochs.latest().is_none();
-                let is_there = has_no_epoch && log.log_start == log_start && log.log_end == log_start;
+                let is_there = has_no_epoch && log.local_start == log_start && log.log_end == log_start;
                 if !is_there {
                     self.pending = Some(PendingCut::Reset { start: log_start });
                 }
@@ -148,7 +193,16 @@ impl Follower {
         }
         match &mut self.pending {
             None => return,
-            Some(PendingCut::Reset { start }) => log.reset(*start, effects),
+            Some(PendingCut::Reset { start }) if skips_archived(log, *start) => {
+                effects.push(Effect::ArchiveWork);
+                return;
+            }
+            Some(PendingCut::Reset { start }) => log.reset(*start, None, now, effects),
+            Some(PendingCut::ToTail(tail)) => {
+                log.reset(tail.end, tail.producers.take(), now, effects);
+                // The leader's log continues the archive (R35), so a late response cuts nothing.
+                (self.is_prefix, self.is_new, self.has_skipped) = (true, false, true);
+            }
             Some(PendingCut::Truncate { to, producers }) => {
                 let to = *to;
                 let changes = if log.producers.can_truncate(to) {
@@ -161,7 +215,7 @@ impl Follower {
                         ProducerScan::Requested => return,
                         ProducerScan::NotRequested => {
                             effects.push(Effect::RebuildProducers {
-                                from: log.log_start,
+                                from: log.local_start,
                                 until: to,
                             });
                             return;
@@ -202,7 +256,7 @@ impl Follower {
         let mut end = log.log_end;
         let mut latest = log.epochs.latest();
         for batch in batches {
-            if !batch.continues(log.log_start, end) {
+            if !batch.continues(log.local_start, end) {
                 return Err(InvalidFetch::Gap {
                     base_offset: batch.base_offset,
                     log_end: end,
@@ -221,6 +275,11 @@ impl Follower {
         }
         Ok(())
     }
+}
+
+/// True if a log that begins at `start` lacks records which are not known to be deleted.
+fn skips_archived(log: &ReplicaLog, start: Offset) -> bool {
+    log.archive().is_some_and(|archive| start > archive.start)
 }
 
 /// Adopts the leader's high watermark, log start and delete horizon.
@@ -254,9 +313,10 @@ fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> Accepte
 /// earlier epoch, and the follower then fetches again. The leader's end offset cannot be used in
 /// that case, because it may fall inside a batch of this log.
 fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> PendingCut {
-    if diverging.end_offset < log.log_start {
+    if diverging.end_offset < log.local_start {
+        let kept = log.archive().map_or(Offset::MAX, |archive| archive.start);
         return PendingCut::Reset {
-            start: diverging.end_offset,
+            start: diverging.end_offset.min(kept),
         };
     }
     let (own_epoch, own_end) = log.epochs.end_of(diverging.epoch, log.log_end);
@@ -267,7 +327,7 @@ fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> PendingCut {
     } else {
         own_end
     };
-    let to = target.min(own_end).min(log.log_end).max(log.log_start);
+    let to = target.min(own_end).min(log.log_end).max(log.local_start);
     PendingCut::Truncate {
         to,
         producers: ProducerScan::NotRequested,

@@ -268,10 +268,24 @@ impl Leader {
     ) -> Result<FetchResult<LogRange>, ErrorCode> {
         self.check_follower(fetch.broker, fetch.broker_epoch, log.log_end, now)?;
         let is_prefix = fetch.is_prefix || self.has_validated(fetch.broker);
-        if fetch.fetch_offset < log.log_start || (!is_prefix && shares_nothing(log, fetch)) {
-            return Ok(FetchResult::BeforeLogStart {
-                log_start: log.log_start,
-            });
+        let log_start = log.local_start;
+        if fetch.fetch_offset < log_start {
+            return Ok(FetchResult::BeforeLogStart { log_start });
+        }
+        if !is_prefix && shares_nothing(log, fetch) {
+            // The archive knows the epoch before a log that begins at its end. A follower that is
+            // in sync then needs no reset, and so no bucket.
+            let archive = log.archive().filter(|archive| archive.end == log_start);
+            match archive.and_then(|archive| archive.live_epoch()) {
+                Some(epoch) if Some(epoch) == fetch.last_fetched_epoch => {}
+                Some(epoch) if Some(epoch) < fetch.last_fetched_epoch => {
+                    return Ok(FetchResult::Diverging(DivergingEpoch {
+                        epoch,
+                        end_offset: log_start,
+                    }));
+                }
+                _ => return Ok(FetchResult::BeforeLogStart { log_start }),
+            }
         }
         if let Some(diverging) = diverging(log, fetch, self.epoch) {
             return Ok(FetchResult::Diverging(diverging));
@@ -345,7 +359,8 @@ impl Leader {
         log.advance_high_watermark(lowest, effects);
         if lowest_start > self.committed_start {
             self.committed_start = lowest_start;
-            effects.push(Effect::CommittedStart(lowest_start));
+            // On a tiered partition, only the metadata commits a deletion (R32).
+            effects.extend(log.tier.is_none().then_some(Effect::CommittedStart(lowest_start)));
         }
     }
 
@@ -364,7 +379,7 @@ impl Leader {
 
     /// Raises the delete horizon, the offset below which no replica needs tombstones. All replicas
     /// count, even dead ones, because a replica that has an old value and never receives its
-    /// tombstone would bring the key back.
+    /// tombstone would bring the key back. So would the bucket (R36).
     ///
     /// The horizon is sent to the followers even if it did not rise, because a follower that has
     /// restarted no longer knows it.
@@ -373,7 +388,8 @@ impl Leader {
             |broker: &BrokerId| !mutant::is_on(Mutant::ForgetDeadReplicas) || self.isr.contains(broker);
         let replicas = self.followers.iter().filter(|(broker, _)| counts(broker));
         let lowest = replicas.map(|(_, progress)| progress.clean_end).min();
-        log.raise_delete_horizon(lowest.unwrap_or(log.clean_end));
+        let in_bucket = log.tier.as_ref().map_or(Offset::MAX, |tier| tier.clean_end());
+        log.raise_delete_horizon(lowest.unwrap_or(log.clean_end).min(in_bucket));
         if log.delete_horizon > Offset::ZERO {
             effects.push(Effect::DeleteHorizon(log.delete_horizon));
         }
@@ -655,7 +671,7 @@ fn with_epochs(
 /// below the leader's log start (P16).
 fn shares_nothing(log: &ReplicaLog, fetch: &FollowerFetch) -> bool {
     let first = log.epochs.entries().first();
-    log.log_start > Offset::ZERO
+    log.local_start > Offset::ZERO
         && fetch
             .last_fetched_epoch
             .is_some_and(|last| first.is_none_or(|first| last < first.epoch))

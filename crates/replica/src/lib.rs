@@ -34,6 +34,7 @@
 //! - [`transactions`]: permits, markers, and the filter of aborted batches
 //! - [`retention`]: deletion of old records by age or log size
 //! - [`compaction`]: selection of the newest record of each key
+//! - [`archived`]: a log whose older records are in the bucket
 //!
 //! A follower broker has one stream to each leader broker, shared by all partitions that it
 //! replicates from that leader. These modules handle the streams:
@@ -44,6 +45,7 @@
 //! - [`subscriptions`]: the streams that a leader partition notifies of its progress
 //! - [`silence`]: detection of brokers that have gone silent
 
+pub mod archived;
 pub mod compaction;
 pub mod copying;
 pub mod effect;

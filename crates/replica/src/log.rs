@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use tidelog_types::archive::Archive;
 use tidelog_types::mutant::{self, Mutant};
-use tidelog_types::{Abort, BatchInfo, EpochEntry, Offset, PartitionLog};
+use tidelog_types::{Abort, BatchInfo, EpochEntry, LeaderEpoch, Offset, PartitionLog, ProducerState};
 
+use crate::archived::{self, CompactionMark, CutHold, TierState};
 use crate::compaction::CleanableRange;
 use crate::effect::Effect;
 use crate::fetch_result::LeaderProgress;
@@ -13,14 +15,16 @@ use crate::{EpochCache, ProducerTable};
 /// The in-memory state of a replica's log. On a leader, the offsets are ordered as follows:
 ///
 /// ```text
-/// log start ≤ high watermark ≤ durable end ≤ written end ≤ log end
+/// log start ≤ local start ≤ high watermark ≤ durable end ≤ written end ≤ log end
 /// ```
 ///
 /// A follower adopts the leader's high watermark, capped at its own log end. Its high watermark may
 /// therefore be past its durable end.
 #[derive(Debug, Clone)]
 pub struct ReplicaLog {
-    pub(crate) log_start: Offset,
+    pub(crate) local_start: Offset,
+    /// A local start that waits for newer metadata (R31), or for the release of a cut.
+    pub(crate) deferred_start: Offset,
     /// The log start offset that is on stable storage. Records below it stay deleted even after a
     /// crash.
     pub(crate) durable_start: Offset,
@@ -43,6 +47,11 @@ pub struct ReplicaLog {
     cut: Option<Offset>,
     /// Number of times that committed records were truncated or the log was reset.
     cuts: u64,
+    /// `None` unless the partition is tiered.
+    pub(crate) tier: Option<Box<TierState>>,
+    pub(crate) hold: Option<CutHold>,
+    pub(crate) compaction: CompactionMark,
+    appended_bytes: u64,
 }
 
 impl ReplicaLog {
@@ -60,7 +69,8 @@ impl ReplicaLog {
         let mut log = Self {
             stable_offset: Offset::ZERO,
             aborts_end: state.aborts_end,
-            log_start: state.log_start,
+            local_start: state.log_start,
+            deferred_start: Offset::ZERO,
             durable_start: state.log_start,
             high_watermark: state.high_watermark.clamp(state.log_start, state.log_end),
             durable_end: state.log_end,
@@ -72,14 +82,78 @@ impl ReplicaLog {
             delete_horizon: Offset::ZERO,
             cut: None,
             cuts: 0,
+            tier: None,
+            hold: None,
+            compaction: CompactionMark::default(),
+            appended_bytes: 0,
         };
         log.stabilize();
         log
     }
 
-    /// The first readable offset.
+    /// Returns the first readable offset, which may be only in the bucket (R32).
     pub fn log_start(&self) -> Offset {
-        self.log_start
+        let Some(tier) = &self.tier else {
+            return self.local_start;
+        };
+        let start = tier.archive.start.max(tier.raised_start).min(self.high_watermark);
+        if tier.archive.is_evictable {
+            start
+        } else {
+            start.max(self.local_start)
+        }
+    }
+
+    /// Returns the first offset on this broker's disk.
+    pub fn local_start(&self) -> Offset {
+        self.local_start
+    }
+
+    /// Returns the archive in this broker's applied metadata, if the partition is tiered.
+    pub fn archive(&self) -> Option<Archive> {
+        self.tier.as_ref().map(|tier| tier.archive)
+    }
+
+    /// See [`archived::continues`].
+    pub fn continues(&self, end: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
+        archived::continues(&self.epochs, self.local_start..self.log_end, end, last_epoch)
+    }
+
+    /// True unless the log fails R35.
+    pub fn continues_archive(&self) -> bool {
+        self.archive()
+            .is_none_or(|archive| self.continues(archive.end, archive.live_epoch()))
+    }
+
+    /// Returns the size of all batches that were appended since this replica was loaded.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes
+    }
+
+    /// Estimates how much of this log's `size_bytes` a new replica would copy (R34).
+    pub fn copy_bytes(&self, size_bytes: u64) -> u64 {
+        let Some(tier) = self.tier.as_ref().filter(|tier| !tier.keeps_all()) else {
+            return size_bytes;
+        };
+        let all = self.log_end.distance_from(self.local_start).max(1);
+        let tail = self.log_end.0.saturating_sub(tier.archive.end.0).min(all);
+        (u128::from(size_bytes) * u128::from(tail) / u128::from(all)) as u64
+    }
+
+    pub fn compaction(&self) -> CompactionMark {
+        self.compaction
+    }
+
+    /// Returns the offset below which this replica needs no tombstones.
+    pub fn clean_end(&self) -> Offset {
+        self.clean_end
+    }
+
+    /// On a leader, true if the bucket may have records that compaction has erased here.
+    pub fn awaits_erasure(&self) -> bool {
+        self.tier
+            .as_ref()
+            .is_some_and(|tier| tier.archived_erasures < self.compaction.erasures)
     }
 
     /// Returns the offset up to which consumers may read.
@@ -97,9 +171,9 @@ impl ReplicaLog {
     fn stabilize(&mut self) {
         let settled = self.high_watermark.min(self.durable_end);
         self.producers.settle(settled);
-        let first = self.producers.first_unstable(self.log_start);
+        let first = self.producers.first_unstable(self.local_start);
         let stable = first.map_or(settled, |first| first.min(settled));
-        self.stable_offset = self.stable_offset.max(stable).max(self.log_start);
+        self.stable_offset = self.stable_offset.max(stable).max(self.local_start);
     }
 
     /// Returns the offset up to which the log is on this broker's stable storage.
@@ -131,7 +205,7 @@ impl ReplicaLog {
     pub(crate) const fn leader_progress(&self) -> LeaderProgress {
         LeaderProgress {
             high_watermark: self.high_watermark,
-            log_start: self.log_start,
+            log_start: self.local_start,
             delete_horizon: self.delete_horizon,
         }
     }
@@ -145,11 +219,15 @@ impl ReplicaLog {
         } else {
             self.stable_offset
         };
+        let hold = self.hold.filter(|_| !mutant::is_on(Mutant::CompactPastCut));
+        let committed = hold.map_or(committed, |hold| committed.min(hold.cleanable_end));
         CleanableRange {
-            log_start: self.log_start,
+            log_start: self.local_start,
             // A follower's high watermark may be past what it has written.
             until: committed.min(self.durable_end),
-            delete_horizon: self.delete_horizon,
+            delete_horizon: hold
+                .map_or(Offset::MAX, |hold| hold.delete_horizon)
+                .min(self.delete_horizon),
             cuts: self.cuts,
         }
     }
@@ -157,7 +235,7 @@ impl ReplicaLog {
     /// True if all enqueued appends, trims and truncations are durable, so that no report from the
     /// store is outstanding.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.durable_end == self.log_end && self.durable_start == self.log_start && self.cut.is_none()
+        self.durable_end == self.log_end && self.durable_start == self.local_start && self.cut.is_none()
     }
 
     /// True if a crash may bring back records that lie beyond the durable end.
@@ -175,14 +253,14 @@ impl ReplicaLog {
     /// note of the batches that it aborts.
     pub(crate) fn push(&mut self, batch: &BatchInfo, now: Duration) -> (Option<EpochEntry>, Option<Abort>) {
         assert!(
-            batch.continues(self.log_start, self.log_end),
+            batch.continues(self.local_start, self.log_end),
             "a batch must begin at the log end offset"
         );
         let abort = self.producers.replay(batch, now);
         if abort.is_some() {
             self.aborts_end = batch.end_offset();
         }
-        if batch.base_offset < self.log_start {
+        if batch.base_offset < self.local_start {
             // The batch starts below the log start, so some of its records were deleted. Only
             // committed records are deleted, so the batch must be committed.
             self.producers.committed(batch.end_offset());
@@ -192,6 +270,7 @@ impl ReplicaLog {
             ..*batch
         };
         self.log_end = batch.end_offset();
+        self.appended_bytes += u64::from(batch.size_bytes);
         (self.epochs.replay(&readable), abort)
     }
 
@@ -218,7 +297,7 @@ impl ReplicaLog {
     /// Advances the durable log start. An older report changes nothing.
     pub(crate) fn start_durable(&mut self, log_start: Offset) -> bool {
         let moved = log_start > self.durable_start;
-        self.durable_start = self.durable_start.max(log_start.min(self.log_start));
+        self.durable_start = self.durable_start.max(log_start.min(self.local_start));
         moved
     }
 
@@ -272,6 +351,7 @@ impl ReplicaLog {
                 high_watermark: self.high_watermark,
             });
             self.high_watermark = to;
+            self.deferred_start = Offset::ZERO;
             self.lose_compaction();
             self.stable_offset = Offset::ZERO;
             self.stabilize();
@@ -282,19 +362,33 @@ impl ReplicaLog {
     /// Invalidates the compaction state, because the records that it was based on are gone.
     pub(crate) const fn lose_compaction(&mut self) {
         self.cuts += 1;
+        self.compaction.until = Offset::ZERO;
         self.clean_end = Offset::ZERO;
         self.delete_horizon = Offset::ZERO;
     }
 
-    /// Empties the log and restarts it at `start`.
-    pub(crate) fn reset(&mut self, start: Offset, effects: &mut Vec<Effect>) {
+    /// Empties the log and restarts it at `start`, with the producers there if they are known.
+    pub(crate) fn reset(
+        &mut self,
+        start: Offset,
+        producers: Option<Vec<ProducerState>>,
+        now: Duration,
+        effects: &mut Vec<Effect>,
+    ) {
         assert!(
             self.is_quiet(),
             "R5: a log must not be reset while writes are in flight"
         );
-        let producers = self.producers.reset(start);
+        let producers = match producers.filter(|_| !mutant::is_on(Mutant::ResetWithoutProducers)) {
+            Some(known) => {
+                self.producers = ProducerTable::recovered(known.clone(), start, now);
+                known
+            }
+            None => self.producers.reset(start),
+        };
+        self.deferred_start = Offset::ZERO;
         self.epochs.clear();
-        self.log_start = start;
+        self.local_start = start;
         self.log_end = start;
         self.written_end = start;
         // Until the reset is durable, a crash may restore the old log. Report nothing as durable,
@@ -308,15 +402,25 @@ impl ReplicaLog {
         effects.push(Effect::ResetLog { start, producers });
     }
 
-    /// Advances the log start, at most to the high watermark.
+    /// Returns the highest local start that the archive (R31) and a cut allow.
+    pub(crate) fn trim_limit(&self) -> Offset {
+        let held = self.hold.map_or(Offset::MAX, |hold| hold.kept_from);
+        let tier = self.tier.as_ref();
+        tier.map_or(held, |tier| tier.trim_limit().min(held).max(tier.archive.start))
+    }
+
+    /// Advances the local start, at most to the high watermark. The part beyond the limit is
+    /// deferred.
     pub(crate) fn trim(&mut self, log_start: Offset, effects: &mut Vec<Effect>) {
         let log_start = if mutant::is_on(Mutant::DeleteUncommitted) {
             log_start.min(self.log_end)
         } else {
             log_start.min(self.high_watermark)
         };
-        if log_start > self.log_start {
-            self.log_start = log_start;
+        self.deferred_start = self.deferred_start.max(log_start);
+        let log_start = log_start.min(self.trim_limit());
+        if log_start > self.local_start {
+            self.local_start = log_start;
             self.epochs.trim(log_start);
             self.stabilize();
             effects.push(Effect::Trim { log_start });
@@ -326,7 +430,7 @@ impl ReplicaLog {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use tidelog_types::{BatchKind, LeaderEpoch};
+    use tidelog_types::BatchKind;
 
     use super::*;
 

@@ -14,6 +14,8 @@ pub enum Idle {
     /// The metadata image predates this broker's current registration, or its leader epoch was
     /// assigned to this broker under an earlier registration (R3).
     NotRegistered,
+    /// This replica is elected, but must first reset its log to the archive's end (R35).
+    BehindArchive,
 }
 
 /// A replica that keeps its log and waits for metadata.

@@ -379,6 +379,15 @@ impl ProducerTable {
         changes.sorted()
     }
 
+    /// Returns the entries that a log ending at `end` would persist. `replayed` comes from a replay
+    /// up to there, and is needed only for the producers that have appended since.
+    pub fn stored_at(mut self, replayed: Vec<ProducerState>, end: Offset) -> Vec<ProducerState> {
+        self.rebuilt(replayed, end, Duration::ZERO);
+        let mut states = self.states();
+        states.extend(self.forgotten.stored());
+        states
+    }
+
     /// Drops all producer state, for a log that is reset to `start`. Returns the entries to persist
     /// in its place: a marker which records that any producer's state may have been dropped.
     pub fn reset(&mut self, start: Offset) -> Vec<ProducerState> {

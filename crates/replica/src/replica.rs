@@ -1,8 +1,11 @@
 //! One partition replica: its role, its log state, and the methods through which the driver passes
 //! events to it.
 
+mod archive;
 mod ids;
 mod reads;
+mod refusals;
+mod takeover;
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -13,6 +16,8 @@ use tidelog_types::{
     BatchKind, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionLog, ProducerState, Refusal,
 };
 
+use self::refusals::{mismatch, refusal};
+use self::takeover::Takeover;
 use crate::compaction::CleanableRange;
 use crate::effect::{Effect, LostProduces};
 use crate::fetch_result::{FetchResult, LogRange};
@@ -62,6 +67,8 @@ pub struct Replica {
     settings: Settings,
     log: ReplicaLog,
     role: Role,
+    /// Set while the role is [`Idle::BehindArchive`].
+    takeover: Option<Box<Takeover>>,
 }
 
 #[derive(Debug, Clone)]
@@ -114,6 +121,7 @@ impl Replica {
             settings,
             log: ReplicaLog::recovered(log, now),
             role: Role::Offline(offline),
+            takeover: None,
         }
     }
 
@@ -145,6 +153,10 @@ impl Replica {
         if epoch < self.leader().1 {
             return effects;
         }
+        if epoch > self.leader().1 {
+            self.end_epoch(&mut effects);
+        }
+        self.takeover = None;
         if assignment.metadata_index < assignment.broker_epoch.0 {
             // R3: the image predates this broker's registration.
             self.idle(Idle::NotRegistered, None, epoch, &mut effects);
@@ -226,6 +238,8 @@ impl Replica {
             }
             Role::Leader(_) | Role::Follower(_) | Role::Offline(_) => {}
         }
+        self.take_over(now, &mut effects);
+        self.trim_to_archive(&mut effects);
         effects
     }
 
@@ -243,7 +257,7 @@ impl Replica {
                 follower.settle(&mut self.log, now, &mut effects);
                 follower.refetch_to_report(&self.log, &mut effects);
             }
-            Role::Offline(_) => {}
+            Role::Offline(_) => self.take_over(now, &mut effects),
         }
         effects
     }
@@ -345,6 +359,7 @@ impl Replica {
             return effects;
         }
         self.log.clean_end = end;
+        effects.extend(self.archive_work());
         match &self.role {
             Role::Leader(leader) => leader.raise_delete_horizon(&mut self.log, &mut effects),
             Role::Follower(follower) => {
@@ -466,6 +481,7 @@ impl Replica {
     /// start when they fetch. If `leader_epoch` is given, it must be the current epoch.
     ///
     /// The new log start may lie inside a batch. Every replica then keeps that whole batch on disk.
+    /// A tiered partition keeps the records on disk until the metadata has the new start (R32).
     pub fn trim(
         &mut self,
         leader_epoch: Option<LeaderEpoch>,
@@ -481,26 +497,31 @@ impl Replica {
                 .with_advice("only committed records can be deleted"));
         }
         let mut effects = Vec::new();
-        self.log.trim(log_start, &mut effects);
+        match &mut self.log.tier {
+            Some(tier) => tier.raised_start = tier.raised_start.max(log_start),
+            None => self.log.trim(log_start, &mut effects),
+        }
+        effects.extend(self.archive_work());
         Ok(effects)
     }
 
     /// Deletes the records below `log_start` for a DeleteRecords request, like [`Replica::trim`].
     /// The client must get its response only once [`Effect::CommittedStart`] reaches `log_start`.
     /// The returned flag is true if that has happened already. With too few in-sync replicas, the
-    /// call fails and nothing is deleted.
+    /// call fails and nothing is deleted, unless the partition is tiered.
     pub fn delete_records(
         &mut self,
         leader_epoch: Option<LeaderEpoch>,
         log_start: Offset,
     ) -> Result<(bool, Vec<Effect>), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
-        if leader.isr.len() < leader.min_isr {
+        if leader.isr.len() < leader.min_isr && self.log.tier.is_none() {
             let message =
                 "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was deleted";
             return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message).with_advice("retry later"));
         }
-        let is_committed = leader.committed_start >= log_start || mutant::is_on(Mutant::AnswerDeletionEarly);
+        let is_committed =
+            self.committed_start() >= Some(log_start) || mutant::is_on(Mutant::AnswerDeletionEarly);
         let effects = self.trim(leader_epoch, log_start)?;
         Ok((is_committed, effects))
     }
@@ -509,7 +530,11 @@ impl Replica {
     /// another in-sync replica becomes leader.
     pub fn committed_start(&self) -> Option<Offset> {
         match &self.role {
-            Role::Leader(leader) => Some(leader.committed_start),
+            Role::Leader(leader) => Some(
+                self.log
+                    .archive()
+                    .map_or(leader.committed_start, |archive| archive.start),
+            ),
             Role::Follower(_) | Role::Offline(_) => None,
         }
     }
@@ -522,7 +547,7 @@ impl Replica {
             is_leader: false,
             leader,
             leader_epoch,
-            log_start: log.log_start,
+            log_start: log.log_start(),
             high_watermark: log.high_watermark,
             stable_offset: log.stable_offset(),
             durable_end: log.durable_end,
@@ -557,6 +582,7 @@ impl Replica {
 
     fn lead(&mut self, assignment: &Assignment<'_>, now: Duration, effects: &mut Vec<Effect>) {
         let epoch = assignment.registration.leader_epoch;
+        let is_behind = self.is_behind_archive();
         match &mut self.role {
             Role::Leader(leader)
                 if leader.epoch == epoch && leader.broker_epoch == assignment.broker_epoch =>
@@ -574,6 +600,12 @@ impl Replica {
                 leader_epoch,
                 ..
             }) if *leader_epoch == epoch => {}
+            _ if is_behind => {
+                self.idle(Idle::BehindArchive, None, epoch, effects);
+                self.takeover = Some(Box::new(Takeover::new(assignment)));
+                effects.push(Effect::ArchiveWork);
+                self.take_over(now, effects);
+            }
             role => {
                 if matches!(role, Role::Leader(_)) {
                     effects.push(Effect::FailProduces(LostProduces::LeadershipLost));
@@ -586,6 +618,7 @@ impl Replica {
                 leader.advance(&mut self.log, effects);
                 leader.raise_delete_horizon(&mut self.log, effects);
                 *role = Role::Leader(Box::new(leader));
+                self.trim_to_archive(effects);
             }
         }
     }
@@ -605,7 +638,7 @@ impl Replica {
             Role::Leader(_) => effects.push(Effect::FailProduces(LostProduces::LeadershipLost)),
             Role::Follower(_) | Role::Offline(_) => {}
         }
-        self.role = Role::Follower(Follower::new(leader, epoch, partition_epoch));
+        self.role = Role::Follower(Follower::new(leader, epoch, partition_epoch, &self.log));
         effects.push(Effect::BecameFollower { leader, epoch });
     }
 
@@ -691,58 +724,6 @@ impl Replica {
         Refusal::explained(ErrorCode::NotLeaderOrFollower, message)
             .with_leader(leader.map(|leader| (leader, epoch)))
     }
-}
-
-/// Builds the error for an append at another offset than the log's end. The driver must hold it
-/// back until the high watermark has reached that end (R25).
-fn mismatch(expected: Offset, end: Offset) -> Refusal {
-    let text = format!(
-        "the partition ends at offset {end}, not at the expected offset {expected}, so nothing was appended"
-    );
-    Refusal {
-        end_offset: Some(end),
-        ..Refusal::new(ErrorCode::OffsetMismatch, text).with_advice("read up to that end, then decide again")
-    }
-}
-
-fn refusal(code: ErrorCode) -> Refusal {
-    let (what, advice) = match code {
-        ErrorCode::TransactionAbortable => (
-            "the batch's transaction has already ended in this partition",
-            "abort it, and begin another",
-        ),
-        ErrorCode::InvalidTxnState => (
-            "the producer has an open transaction in this partition, but the batch is not part of it",
-            "end the transaction first",
-        ),
-        ErrorCode::NotEnoughReplicas => (
-            "the partition has fewer in-sync replicas than min.insync.replicas, so nothing was appended",
-            "retry later",
-        ),
-        ErrorCode::NotEnoughReplicasAfterAppend => (
-            "the batch was written, but to fewer in-sync replicas than min.insync.replicas, so it may be \
-             lost",
-            "retry",
-        ),
-        ErrorCode::UnknownProducerId => (
-            "the broker has no state for this producer, and the batch does not begin at sequence 0",
-            "start a new producer epoch",
-        ),
-        ErrorCode::InvalidProducerEpoch => ("this producer was fenced by a newer instance and must stop", ""),
-        ErrorCode::OutOfOrderSequenceNumber => (
-            "the batch's sequence number is out of order: an earlier batch is missing",
-            "",
-        ),
-        ErrorCode::DuplicateSequenceNumber => (
-            "the batch is a duplicate: it was already written, but the broker no longer knows at which \
-             offset",
-            "",
-        ),
-        ErrorCode::StaleBrokerEpoch => ("the fetching broker's epoch is stale", ""),
-        ErrorCode::NotLeaderOrFollower => ("the fetching broker is not a replica of the partition", ""),
-        _ => ("refused", ""),
-    };
-    Refusal::new(code, what).with_advice(advice)
 }
 
 #[cfg(test)]

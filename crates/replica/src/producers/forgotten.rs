@@ -44,13 +44,18 @@ impl ForgottenIds {
         }
         changes.forgotten.extend(self.note());
         self.0 = Some(id);
-        changes.changed.extend(self.note().map(|id| ProducerState {
+        changes.changed.extend(self.stored());
+    }
+
+    /// Returns the marker entry.
+    pub(super) fn stored(self) -> Option<ProducerState> {
+        self.note().map(|id| ProducerState {
             id,
             epoch: ProducerEpoch(0),
             batches: VecDeque::new(),
             last_timestamp_ms: 0,
             transaction: TransactionTrace::default(),
-        }));
+        })
     }
 
     fn note(self) -> Option<ProducerId> {

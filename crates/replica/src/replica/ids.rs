@@ -49,7 +49,7 @@ impl Replica {
                  appended";
             return Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("set that config"));
         }
-        let (from, until) = (self.log.log_start, self.log.log_end);
+        let (from, until) = (self.log.local_start, self.log.log_end);
         let Some(plan) = leader.ids.plan(ids, LogRange { from, until }, now) else {
             return Ok(None);
         };

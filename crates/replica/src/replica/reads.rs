@@ -16,13 +16,17 @@ impl Replica {
     ) -> Result<ConsumerRead, Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         let log = &self.log;
-        if from < log.log_start || from > log.log_end {
+        if from < log.log_start() || from > log.log_end {
             let message = format!(
                 "offset {from} is out of range: the log spans offsets {} to {}",
-                log.log_start, log.log_end
+                log.log_start(),
+                log.log_end
             );
             return Err(Refusal::new(ErrorCode::OffsetOutOfRange, message));
         }
+        // `aborts_end` does not cover the notes in the bucket.
+        let is_archived = log.tier.as_ref().is_some_and(|tier| from < tier.archive.end)
+            && !mutant::is_on(Mutant::TrustAbortsEnd);
         Ok(ConsumerRead {
             from,
             until: if mutant::is_on(Mutant::ReadAboveHighWatermark) {
@@ -32,8 +36,8 @@ impl Replica {
             },
             high_watermark: log.high_watermark,
             stable_offset: log.stable_offset(),
-            has_aborts: isolation == Isolation::Committed && from < log.aborts_end,
-            log_start: log.log_start,
+            has_aborts: isolation == Isolation::Committed && (from < log.aborts_end || is_archived),
+            log_start: log.log_start(),
             leader_epoch: leader.epoch,
         })
     }
@@ -44,7 +48,7 @@ impl Replica {
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(Offset, LeaderEpoch), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
-        Ok((self.log.log_start, leader.epoch))
+        Ok((self.log.log_start(), leader.epoch))
     }
 
     /// Returns the high watermark and the current leader epoch. Fails until the high watermark
@@ -73,7 +77,7 @@ impl Replica {
         let (leader, log) = (self.leader_for(Some(leader_epoch))?, &self.log);
         let is_established = leader.is_established(log) || mutant::is_on(Mutant::ScanAheadBeforeEpochStart);
         Ok(is_established.then(|| {
-            let undecided = log.producers.first_unstable(log.log_start);
+            let undecided = log.producers.first_unstable(log.local_start);
             undecided.map_or(log.written_end, |first| first.min(log.written_end))
         }))
     }

@@ -1,5 +1,6 @@
 //! At least one test per replication rule (R1–R12). The tests compare whole vectors of effects.
 
+mod archive;
 mod compaction;
 mod deletion;
 mod divergence;

@@ -137,6 +137,7 @@ impl Process {
                 let after = context.random.micros(50, 10_000);
                 self.schedule(after, Timer::Rebuild(Box::new(rebuild)), context);
             }
+            Effect::ArchiveWork => {}
             Effect::FetchAgain => self.notify_leader(id, LinkWork::Fetch, context),
             Effect::TruncatedCommitted {
                 new_end,

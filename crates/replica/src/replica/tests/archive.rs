@@ -1,0 +1,227 @@
+//! Tests of a tiered replica (R31, R32, R34 to R36), and of a restore point's hold.
+
+use tidelog_types::ClusterId;
+use tidelog_types::archive::{Archive, Extent, SegmentName, SegmentRef};
+
+use super::*;
+use crate::ProducerTable;
+use crate::archived::{TailNeed, TailStart};
+
+/// An evictable archive of epoch 3.
+fn archive(start: u64, end: u64) -> Archive {
+    let name = SegmentName {
+        cluster: ClusterId::from_slice(&[1; 16]).unwrap(),
+        generation: 0,
+        end: Offset(end),
+        random: 0,
+    };
+    Archive {
+        start: Offset(start),
+        end: Offset(end),
+        newest: Some(SegmentRef {
+            name,
+            footer: Extent::default(),
+        }),
+        last_epoch: Some(LeaderEpoch(3)),
+        is_evictable: true,
+        ..Archive::default()
+    }
+}
+
+/// A replica with committed records of one epoch.
+fn holding(local: u32, end: u64, epoch: u32) -> Replica {
+    let epochs = vec![EpochEntry {
+        epoch: LeaderEpoch(epoch),
+        start_offset: Offset::ZERO,
+    }];
+    replica_on(
+        local,
+        PartitionLog {
+            log_end: Offset(end),
+            high_watermark: Offset(end),
+            epochs,
+            ..PartitionLog::default()
+        },
+    )
+}
+
+/// Applies an image in which broker 1 leads in epoch 5.
+fn set(replica: &mut Replica, archive: Archive) -> Vec<Effect> {
+    let assignment = Assignment {
+        registration: &registration(1, 5, 1, &[1, 2]),
+        broker_epoch: alive()[&replica.local],
+        metadata_index: 100,
+        alive: &alive(),
+        slow: None,
+    };
+    replica.apply_with_archive(&assignment, Some(archive), false, T0)
+}
+
+fn tail(end: u64) -> TailStart {
+    let stamp = ProducerStamp {
+        id: ProducerId(7),
+        epoch: ProducerEpoch(0),
+        base_sequence: Sequence::ZERO,
+    };
+    let mut table = ProducerTable::default();
+    table.replay(
+        &BatchInfo {
+            producer: Some(stamp),
+            ..batch(0, 1, 3)
+        },
+        T0,
+    );
+    TailStart {
+        generation: 0,
+        end: Offset(end),
+        producers: Some(table.states()),
+    }
+}
+
+fn trimmed(offset: u64) -> Effect {
+    Effect::Trim {
+        log_start: Offset(offset),
+    }
+}
+
+#[test]
+fn r31_eviction_stops_at_archive_and_keeps_log_start() {
+    let mut replica = holding(1, 10, 3);
+    set(
+        &mut replica,
+        Archive {
+            is_evictable: false,
+            ..archive(0, 6)
+        },
+    );
+    assert_eq!(replica.evict(0, Offset(9)), []);
+    set(&mut replica, archive(0, 6));
+    assert_eq!(replica.evict(0, Offset(9)), [trimmed(6)]);
+    let read = replica
+        .consumer_read(None, Offset(2), Isolation::Committed)
+        .unwrap();
+    assert_eq!((read.log_start, read.has_aborts), (Offset::ZERO, true));
+}
+
+#[test]
+fn r31_follower_defers_trim_until_its_metadata_allows() {
+    let mut replica = holding(2, 10, 3);
+    set(&mut replica, archive(0, 4));
+    assert_eq!(
+        fetched(&mut replica, prefix(&[], 10, 8)).effects,
+        [Effect::ArchiveWork, trimmed(4)]
+    );
+    assert_eq!(replica.next_fetch().unwrap().log_start, Offset(8));
+    assert_eq!(
+        set(&mut replica, archive(0, 9)),
+        [Effect::ArchiveWork, trimmed(8)]
+    );
+}
+
+#[test]
+fn r32_deletion_hides_at_once_and_is_confirmed_by_metadata() {
+    let mut replica = holding(1, 10, 3);
+    set(&mut replica, archive(0, 6));
+    assert_eq!(
+        replica.delete_records(None, Offset(4)).unwrap(),
+        (false, vec![Effect::ArchiveWork])
+    );
+    assert_eq!(
+        (replica.log().log_start(), replica.raised_start()),
+        (Offset(4), Some(Offset(4)))
+    );
+    assert_eq!(
+        set(&mut replica, archive(4, 6)),
+        [Effect::ArchiveWork, trimmed(4), Effect::CommittedStart(Offset(4))]
+    );
+}
+
+#[test]
+fn r34_follower_awaits_metadata_and_keeps_producers() {
+    let mut replica = holding(2, 2, 3);
+    set(&mut replica, archive(0, 4));
+    fetched(&mut replica, FetchResult::BeforeLogStart { log_start: Offset(6) });
+    assert_eq!((replica.tail_need(), replica.next_fetch()), (None, None));
+    set(&mut replica, archive(0, 8));
+    assert_eq!(replica.tail_need(), Some(TailNeed::Required));
+    assert_eq!(replica.start_from(tail(4), T0), []);
+    let reset = Effect::ResetLog {
+        start: Offset(8),
+        producers: tail(8).producers.unwrap(),
+    };
+    assert_eq!(replica.start_from(tail(8), T0), [reset, Effect::FetchAgain]);
+    assert!(replica.log().producers().get(ProducerId(7)).is_some());
+}
+
+#[test]
+fn r34_follower_that_has_caught_up_is_not_reset() {
+    let mut replica = replica_on(3, PartitionLog::default());
+    set(&mut replica, archive(0, 4));
+    assert_eq!(replica.tail_need(), Some(TailNeed::Optional { is_new: true }));
+    fetched(&mut replica, prefix(&[batch(0, 4, 3), batch(4, 1, 3)], 5, 0));
+    replica.durable(Offset(5), T0);
+    assert_eq!(replica.start_from(tail(4), T0), []);
+}
+
+#[test]
+fn r35_short_or_diverged_log_resets_before_it_leads() {
+    for mut replica in [holding(1, 4, 3), holding(1, 10, 2)] {
+        set(&mut replica, archive(0, 6));
+        replica.start_from(tail(6), T0);
+        replica.durable(Offset(6), T0);
+        assert!(!replica.is_leader());
+        let led = Effect::BecameLeader {
+            epoch: LeaderEpoch(5),
+            start_offset: Offset(6),
+        };
+        assert_eq!(
+            replica.durable_start(Offset(6), T0),
+            [Effect::DurableStart(Offset(6)), led]
+        );
+        let (response, _) = replica.follower_fetch(&fetch(2, 6, Some(3), 6), T0).unwrap();
+        assert!(response.batches().is_some(), "a whole follower needs no reset");
+    }
+}
+
+#[test]
+fn r36_delete_horizon_waits_for_bucket() {
+    let mut replica = holding(1, 10, 3);
+    set(&mut replica, archive(0, 6));
+    replica.cleaned_to(Offset(9));
+    for follower in [2, 3] {
+        replica
+            .follower_fetch(
+                &FollowerFetch {
+                    clean_end: Offset(9),
+                    ..fetch(follower, 10, Some(3), 10)
+                },
+                T0,
+            )
+            .unwrap();
+    }
+    for (next_generation, horizon) in [(Some(9), 0), (None, 5)] {
+        set(
+            &mut replica,
+            Archive {
+                clean_end: Offset(5),
+                next_generation,
+                ..archive(0, 6)
+            },
+        );
+        assert_eq!(replica.cleanable_range().delete_horizon, Offset(horizon));
+    }
+}
+
+#[test]
+fn cut_holds_compaction_and_trims_until_released() {
+    let mut replica = holding(1, 10, 3);
+    apply(&mut replica, &registration(1, 5, 1, &[1, 2]));
+    replica.hold_at_cut();
+    append(&mut replica, 2);
+    replica.durable(Offset(12), T0);
+    replica.follower_fetch(&fetch(2, 12, Some(5), 12), T0).unwrap();
+    assert_eq!(replica.trim(None, Offset(10)).unwrap(), []);
+    assert_eq!(replica.cleanable_range().until, Offset(10));
+    assert_eq!(replica.release_cut(), [trimmed(10)]);
+    assert_eq!(replica.cleanable_range().until, Offset(12));
+}
