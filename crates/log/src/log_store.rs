@@ -170,6 +170,19 @@ pub trait LogStore: Send + Sync + 'static {
     /// [`UNKNOWN_APPEND_MS`]: tidelog_types::UNKNOWN_APPEND_MS
     fn intervals(&self, partition: LocalPartition, max: usize) -> Result<LogIntervals, StoreError>;
 
+    /// Returns the size of a log from the start of the interval in which a batch at `from` lies.
+    /// Appends in progress may be left out, or partly counted twice. Blocks.
+    fn bytes_from(&self, partition: LocalPartition, from: Offset) -> Result<u64, StoreError> {
+        let log = self.intervals(partition, usize::MAX)?;
+        let earlier = log
+            .intervals
+            .iter()
+            .take_while(|interval| interval.last_batch < from);
+        Ok(log
+            .size_bytes
+            .saturating_sub(earlier.map(|interval| interval.size_bytes).sum()))
+    }
+
     /// Returns the number of bytes that are enqueued but not yet written.
     fn queued_bytes(&self) -> usize;
 

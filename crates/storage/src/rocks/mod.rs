@@ -753,6 +753,13 @@ impl LogStore for RocksStore {
         times::intervals(&self.shared.engine.db, partition, end, max)
     }
 
+    fn bytes_from(&self, partition: LocalPartition, from: Offset) -> Result<u64, StoreError> {
+        self.shared.health.check()?;
+        let end = self.shared.tails.get(partition)?.index();
+        self.shared.engine.catch_up_on(Family::Times, partition)?;
+        times::bytes_from(&self.shared.engine.db, partition, end, from)
+    }
+
     fn queued_bytes(&self) -> usize {
         self.shared.queue.bytes()
     }

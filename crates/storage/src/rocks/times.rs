@@ -366,6 +366,25 @@ pub(crate) fn intervals(
     Ok(result)
 }
 
+/// See [`tidelog_log::LogStore::bytes_from`]. Reads only the entries from `from` on.
+pub(crate) fn bytes_from(
+    db: &Db,
+    local: LocalPartition,
+    end: IndexEnd,
+    from: Offset,
+) -> Result<u64, StoreError> {
+    if from <= end.counted_from {
+        return Ok(end.size_bytes);
+    }
+    let (mut iterator, mut size_bytes) = (entries(db, local), end.tail.size_bytes);
+    iterator.seek_to_last();
+    while let Some(entry) = Entry::at(&iterator, local)?.filter(|entry| entry.base_offset >= from) {
+        size_bytes = size_bytes.saturating_add(entry.interval_bytes);
+        iterator.prev();
+    }
+    Ok(size_bytes)
+}
+
 /// Returns an upper bound on a batch's append time, taken from the interval that contains the
 /// batch. Returns `None` if the batch is not in any interval yet.
 pub(crate) fn append_ms(
