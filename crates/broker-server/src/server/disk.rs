@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tidelog_broker::partition::{DiskRoom, DiskUse};
+use tidelog_broker::partition::{DiskRoom, DiskState, DiskUse};
 use tidelog_broker::service::cluster::about::DiskSpace;
 use tidelog_broker::ticks;
 use tidelog_storage::Space;
@@ -166,6 +166,14 @@ impl DiskRoom for DiskHandle {
     fn admits(&self, purpose: DiskUse, bytes: usize) -> bool {
         let left = self.room_bytes().saturating_sub(WRITES_PER_BYTE * bytes as u64);
         left > self.mark_bytes(purpose)
+    }
+
+    fn state(&self) -> Option<DiskState> {
+        Some(DiskState {
+            total_bytes: self.total_bytes(),
+            free_bytes: self.room_bytes(),
+            reserve_bytes: self.reserve_bytes,
+        })
     }
 
     fn consume(&self, bytes: usize) {

@@ -150,7 +150,12 @@ impl ReplicaManager {
             if !is_due || log.backoff.is_some_and(backoff) {
                 continue;
             }
-            let pause = match partition.compact(&mut log.cleaned, policy, moment).await {
+            // Passes run one at a time, so the broker's count shows the work of this one.
+            let before_bytes = self.compacted_bytes();
+            let passed = partition.compact(&mut log.cleaned, policy, moment).await;
+            let (erases, has_removed) = (policy.max_lag_ms.is_some(), self.compacted_bytes() > before_bytes);
+            partition.drive(|replica, _| replica.compacted(&log.cleaned, erases, has_removed));
+            let pause = match passed {
                 Ok(is_done) => {
                     log.is_damaged &= !is_done;
                     (!is_done).then(|| pause(policy))
@@ -323,6 +328,7 @@ impl Partition {
                 disk.consume(bytes);
                 let is_same = self.replace(settled, step.batches, erases);
                 self.wait_written().await?;
+                self.note_rewrite(erases);
                 if !is_same {
                     return Ok(None);
                 }
@@ -344,7 +350,8 @@ impl Partition {
         batches.retain(|new| now.still_has(settled, &new.batch.info));
         if !batches.is_empty() {
             let context = &self.context;
-            let gone_bytes = batches.iter().map(removed_bytes).sum();
+            // A batch that lost records may be compressed to a larger size.
+            let gone_bytes = batches.iter().map(removed_bytes).sum::<u64>().max(erases.into());
             context.compacted_bytes.fetch_add(gone_bytes, Ordering::Relaxed);
             // Checkpoint the high watermark first, so that recovery after a crash knows that the
             // replaced part of the log was committed.

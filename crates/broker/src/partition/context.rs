@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
+use tidelog_archive::tier::DiskState;
+use tidelog_bucket::Bucket;
 use tidelog_fair::{Pool, Resources};
 use tidelog_log::LogStore;
 use tidelog_replica::link::LinkWork;
@@ -32,6 +34,7 @@ use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::copy_pace::CopyPace;
+use super::cuts::CutState;
 use super::event_log::{PartitionEvent, PendingEvents};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
@@ -39,6 +42,7 @@ use super::readers::Readers;
 use super::repair_state::Repairs;
 use super::retention_schedule::Retention;
 use super::stage_times::ProduceStages;
+use super::tier_state::TierState;
 use super::traffic::TopicTraffic;
 use crate::clock::WallClock;
 
@@ -92,6 +96,10 @@ pub trait DiskRoom: Send + Sync + 'static {
     /// Subtracts `bytes`, which are about to be written, from the estimated free space. The next
     /// disk measurement replaces the estimate.
     fn consume(&self, bytes: usize);
+    /// Returns the disk's size and its estimated free space, if they are known.
+    fn state(&self) -> Option<DiskState> {
+        None
+    }
 }
 
 /// The purpose of a disk write. Each purpose has its own free space threshold, and as the disk
@@ -215,6 +223,10 @@ pub(crate) struct Context {
     /// Partition events waiting to be logged.
     pub(crate) events: Mutex<PendingEvents>,
     pub(crate) retention: Retention,
+    /// Unset on a broker without a bucket.
+    pub(crate) bucket: OnceLock<Bucket>,
+    pub(crate) tier: TierState,
+    pub(crate) points: CutState,
     pub(crate) ids: IdBudget,
     pub(crate) copies: CopyPace,
     pub(crate) repairs: Repairs,

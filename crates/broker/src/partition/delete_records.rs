@@ -26,9 +26,10 @@ impl Partition {
     /// Deletes the records below `before`, or all committed records if it is `None`. Unless
     /// `is_exact` is set, `before` is rounded down to the start of its batch.
     ///
-    /// Returns once every in-sync replica has made the deletion durable. Fails with
-    /// REQUEST_TIMED_OUT if that takes too long. The records are then unreadable on this leader,
-    /// but may reappear under another leader. Retrying is safe.
+    /// Returns once every in-sync replica has made the deletion durable, or on a tiered partition,
+    /// once the metadata has it (R32). Fails with REQUEST_TIMED_OUT if that takes too long. The
+    /// records are then unreadable on this leader, but may reappear under another leader. Retrying
+    /// is safe.
     pub async fn delete_records(
         self: &Arc<Self>,
         leader_epoch: Option<LeaderEpoch>,
@@ -48,7 +49,13 @@ impl Partition {
                 Ok(Ok(outcome)) => outcome.map(drop)?,
                 Ok(Err(_)) => return Err(outcome_unknown("the broker is stopping")),
                 Err(_) => {
-                    let text = format!("not all in-sync replicas confirmed the deletion within {timeout:?}");
+                    let is_tiered = self.state.lock().replica().log().archive().is_some();
+                    let missing = if is_tiered {
+                        "the metadata leader has not"
+                    } else {
+                        "not all in-sync replicas"
+                    };
+                    let text = format!("{missing} confirmed the deletion within {timeout:?}");
                     return Err(outcome_unknown(&text));
                 }
             }
@@ -85,8 +92,12 @@ impl Partition {
     /// Returns the base offset of the batch that contains `offset`, or `offset` itself if there is
     /// no such batch.
     async fn batch_start(&self, offset: Offset) -> Result<Offset, Refusal> {
-        let read = self.read_batches(&Party::Brokers, offset, Offset::MAX, 1).await;
-        let read = read.map_err(|error| self.unreadable(&error))?;
+        let read = if offset < self.local_start() && offset > self.log_start()? {
+            self.read_any(&Party::Brokers, offset, offset.next(), 1).await?
+        } else {
+            let read = self.read_batches(&Party::Brokers, offset, Offset::MAX, 1).await;
+            read.map_err(|error| self.unreadable(&error))?
+        };
         let Some(first) = read.batches.first() else {
             return Ok(offset);
         };

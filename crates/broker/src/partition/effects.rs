@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_archive::tier::Change;
 use tidelog_fair::Party;
 use tidelog_log::{LogStore, ResetLog, StoreError, Truncate};
 use tidelog_record::BatchView;
@@ -62,6 +63,9 @@ impl Partition {
                 if state.committed(end) {
                     self.context.to_checkpoint.lock().push(self.id());
                 }
+                if state.replica().is_leader() {
+                    self.note_change(state, Change::Growth);
+                }
                 if state.latest_became_known() {
                     self.context.serving.send_replace(());
                 }
@@ -97,6 +101,7 @@ impl Partition {
             Effect::Trim { log_start } => {
                 store.trim(self.local, log_start);
                 state.trimmed();
+                self.note_change(state, Change::State);
             }
             Effect::ResetLog { start, producers } => {
                 tracing::debug!(partition = %self.name(), %start, "discarding this replica's log, which \
@@ -109,6 +114,7 @@ impl Partition {
                 });
             }
             Effect::RebuildProducers { from, until } => self.rebuild_producers(from, until),
+            Effect::ArchiveWork => self.context.tier.note(self.id(), Change::State),
             Effect::FetchAgain => self.notify_leader(state, LinkWork::Fetch),
             Effect::TruncatedCommitted {
                 new_end,
@@ -132,6 +138,7 @@ impl Partition {
 
     fn role_changed(&self, state: &mut State, role: Role) {
         state.timed().forget();
+        self.note_change(state, Change::State);
         tracing::debug!(partition = %self.name(), ?role, "replica role changed");
         let leads = matches!(role, Role::Leader { .. });
         {

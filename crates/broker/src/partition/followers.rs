@@ -39,7 +39,7 @@ pub struct CopiedBatches {
 
 impl CopiedBatches {
     /// Wraps the batches read for a follower whose log ends at `from`.
-    fn read(mut read: ReadBatches, from: Offset) -> Self {
+    pub(super) fn read(mut read: ReadBatches, from: Offset) -> Self {
         if let Some(first) = read.batches.first_mut()
             && let Some(rest) = rest_of(first, from)
         {

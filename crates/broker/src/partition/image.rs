@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use tidelog_archive::tier::Change;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
-use tidelog_cluster::moves;
 use tidelog_cluster::plan::{NotifyScope, Plan};
+use tidelog_cluster::{archives, moves};
 use tidelog_log::StoreError;
 use tidelog_replica::{Assignment, Replica};
 use tidelog_types::{PartitionLog, TopicIdPartition};
@@ -61,6 +62,7 @@ impl ReplicaManager {
             }
         }
         gone.extend(self.retire(&plan.removed, Removal::Move));
+        self.note_tier_configs(applied.image().map(AsRef::as_ref), image);
         self.note_retention(applied.image().map(AsRef::as_ref), image);
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
@@ -114,6 +116,27 @@ impl ReplicaManager {
         });
         strays.sort_unstable();
         strays
+    }
+
+    /// Wakes tiered storage for the topics whose configs have changed.
+    fn note_tier_configs(&self, before: Option<&ClusterImage>, image: &ClusterImage) {
+        let Some(before) = before.filter(|_| image.bucket.is_active()) else {
+            return;
+        };
+        for topic in image
+            .changed_topics(before)
+            .into_iter()
+            .filter_map(|id| image.topic(id))
+        {
+            if before
+                .topic(topic.id)
+                .is_some_and(|old| old.configs != topic.configs)
+            {
+                for (id, _) in topic.iter() {
+                    self.context.tier.note(id, Change::State);
+                }
+            }
+        }
     }
 
     fn report_strays(&self) {
@@ -190,13 +213,17 @@ fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &P
                 },
             ),
         }
-        partition.apply(&Assignment {
+        let assignment = Assignment {
             registration,
             broker_epoch: plan.broker_epoch,
             metadata_index: image.index.0,
             alive: &plan.alive,
             slow: plan.slow,
-        });
+        };
+        let archive = archives::of(image, partition.id());
+        let kept = topic.or_else(|| image.deleted_topic(partition.id().topic_id));
+        let is_compacted = kept.is_some_and(|topic| topic.is_compacted());
+        partition.drive(|replica, now| replica.apply_with_archive(&assignment, archive, is_compacted, now));
     }
 }
 

@@ -18,6 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use super::context::{Context, FollowerLinks, Hooks, Limits};
 use super::copy_pace::CopyPace;
+use super::cuts::CutState;
 use super::fetch::{self, FetchRequest, FetchResponse};
 use super::fetch_budget::FetchBudget;
 use super::id_budget::IdBudget;
@@ -29,6 +30,7 @@ use super::repair_state::Repairs;
 use super::retention_schedule::Retention;
 use super::stage_times::ProduceStages;
 use super::store_events::StoreEvents;
+use super::tier_state::TierState;
 use super::traffic::TopicTraffic;
 
 const OPEN_READS: Limit = Limit {
@@ -93,6 +95,9 @@ impl ReplicaManager {
             ticking: Mutex::default(),
             events: Mutex::default(),
             retention: Retention::default(),
+            bucket: OnceLock::new(),
+            tier: TierState::default(),
+            points: CutState::default(),
             ids: IdBudget::default(),
             copies: CopyPace::new(),
             traffic: TopicTraffic::default(),

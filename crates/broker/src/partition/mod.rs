@@ -29,6 +29,7 @@
 //! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: operations on
 //!   a partition
 //! - `transactions`, `reads`: write markers, and keep aborted batches from readers
+//! - `cold`: chooses between the disk and the bucket for a client's read
 //! - `ids`, `id_recall`, `id_budget`: leave out records whose message id is already stored
 //! - `key_hasher`: hashes keys and message ids
 //! - `damage`, `scrub`, `repair`, `repair_state`: report, find and replace damaged batches
@@ -44,6 +45,7 @@
 //! - `compaction`: removes records that newer records have superseded
 //! - `tier`, `tier_state`: upload old records to the bucket, and evict them
 
+mod cold;
 mod compaction;
 mod context;
 mod copy_pace;

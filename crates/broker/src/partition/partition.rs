@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidelog_archive::tier::Change;
 use tidelog_replica::link::LinkWork;
-use tidelog_replica::{Assignment, Effect, PartitionStatus, Replica};
+use tidelog_replica::{Effect, PartitionStatus, Replica};
 use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, TopicIdPartition, TopicName};
 
 use super::context::Context;
@@ -75,6 +76,23 @@ impl Partition {
         self.context.store.size_bytes(self.local).unwrap_or_default()
     }
 
+    /// Returns the first offset on this broker's disk.
+    pub fn local_start(&self) -> Offset {
+        self.state.lock().replica().log().local_start()
+    }
+
+    /// Estimates the bytes that a new replica would copy.
+    pub fn copy_bytes(&self) -> u64 {
+        let size_bytes = self.size_bytes();
+        self.state.lock().replica().log().copy_bytes(size_bytes)
+    }
+
+    /// True if this leader has erased records that the archive may still have.
+    pub fn owes_erasure(&self) -> bool {
+        let state = self.state.lock();
+        state.replica().is_leader() && state.replica().log().awaits_erasure()
+    }
+
     /// Passes an event to the replica, and performs the resulting effects before releasing the
     /// lock.
     pub(super) fn drive(self: &Arc<Self>, event: impl FnOnce(&mut Replica, Duration) -> Vec<Effect>) {
@@ -83,8 +101,11 @@ impl Partition {
         self.perform(&mut state, effects);
     }
 
-    pub(super) fn apply(self: &Arc<Self>, assignment: &Assignment<'_>) {
-        self.drive(|replica, now| replica.apply(assignment, now));
+    /// Passes a change to tiered storage, if the partition is tiered.
+    pub(super) fn note_change(&self, state: &State, change: Change) {
+        if state.replica().log().archive().is_some() {
+            self.context.tier.note(self.id, change);
+        }
     }
 
     pub(super) fn written(self: &Arc<Self>, end: Offset) {
@@ -150,6 +171,7 @@ impl Partition {
             }
         };
         state.deleted(removal, &error);
+        self.note_change(&state, Change::State);
     }
 
     /// Fails all pending produce requests with an unknown outcome, because the broker is fenced

@@ -14,12 +14,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_archive::tier::Change;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_replica::Progress;
 use tidelog_replica::retention::{
     ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan_with_hold,
 };
 use tidelog_types::advice::Explanation;
-use tidelog_types::{ErrorCode, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, LogIntervals, Offset, Refusal, TopicIdPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -131,7 +133,18 @@ impl ReplicaManager {
             .answers
             .lock()
             .answer(question.partition, question.number, lowest);
-        if lowest.is_some() {
+        if lowest.is_none() {
+            return;
+        }
+        // An answer serves one check, so only the one that asked is woken.
+        let is_evicted = self.partition(question.partition).is_some_and(|partition| {
+            let state = partition.state.lock();
+            let log = state.replica().log();
+            log.archive().is_some() && question.until <= log.local_start()
+        });
+        if is_evicted {
+            self.context.tier.note(question.partition, Change::State);
+        } else {
             retention.schedule.lock().soon(question.partition);
         }
     }
@@ -189,16 +202,33 @@ impl Partition {
         if bounds.offsets.log_start == bounds.offsets.high_watermark {
             return Ok(nothing(None));
         }
+        if self.state.lock().replica().raised_start() > Some(bounds.offsets.log_start) {
+            // The store keeps the last check's records until the metadata has that start.
+            return Ok(nothing(Some(NextCheck::after(moment))));
+        }
         let log = self.context.store.intervals(self.local, INTERVALS_PER_CHECK);
         let log =
             log.map_err(|error| Refusal::explained(ErrorCode::StorageError, Explanation::of(&error)))?;
+        self.expire(bounds, &log, (policy, moment))
+    }
+
+    /// Deletes the expired part of `log`, except for the records that queues hold.
+    pub(super) fn expire(
+        self: &Arc<Self>,
+        bounds: Progress,
+        log: &LogIntervals,
+        (policy, moment): (Policy, Moment),
+    ) -> Result<Plan, Refusal> {
         let holds = &self.context.retention.holds;
         let mut answers = holds.answers.lock();
         let hold = |until| holds.lowest_needed(&mut answers, self.id(), bounds.leader_epoch, until);
-        let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
+        let plan = plan_with_hold(log, bounds.offsets, policy, moment, hold);
         if let Some(expired) = plan.expired {
             if !self.context.hooks.may_delete(self.id(), bounds.leader_epoch) {
-                return Ok(nothing(Some(NextCheck::after(moment))));
+                return Ok(Plan {
+                    expired: None,
+                    next: Some(NextCheck::after(moment)),
+                });
             }
             self.trim(bounds.leader_epoch, expired.log_start)?;
         }

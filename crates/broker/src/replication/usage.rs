@@ -51,7 +51,7 @@ pub(super) fn describe(manager: &ReplicaManager, room_bytes: u64) -> proto::Desc
         .map(|partition| proto::ReplicaSize {
             topic_id: wire::topic_bytes(partition.id()),
             partition: partition.id().partition.0,
-            size_bytes: partition.size_bytes(),
+            size_bytes: partition.copy_bytes(),
         });
     proto::DescribeUsageResponse {
         room_bytes,
