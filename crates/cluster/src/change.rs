@@ -4,12 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidelog_types::archive::Archive;
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, PartitionRegistration, ProducerId, QueueId, TopicId, TopicIdPartition,
     TopicName, UserName,
 };
 
 use crate::broker::BrokerImage;
+use crate::bucket::state::BucketImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
 use crate::lineage::Lineage;
@@ -74,6 +76,12 @@ pub enum Change {
     QueueDeleted(QueueId),
     /// The move rate was set, or reset to its default.
     MoveRate(Option<u64>),
+    /// Sets or removes a partition's archive.
+    Archive {
+        partition: TopicIdPartition,
+        archive: Option<Archive>,
+    },
+    Bucket(Arc<BucketImage>),
     /// A broker left for good, and this directory is refused. A later `Broker` change with its id
     /// is a new broker, so stored images have the removals first.
     BrokerRemoved {

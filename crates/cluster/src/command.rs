@@ -9,7 +9,9 @@ use tidelog_types::{
     TopicIdPartition, TopicName, UserName,
 };
 
+use crate::archives::commands::AlterArchives;
 use crate::broker::DiskPace;
+use crate::bucket::commands::BucketCommand;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
 use crate::lineage::LogReport;
 use crate::queue::{MoveTask, QueueOwner};
@@ -77,6 +79,10 @@ pub enum Command {
     MovePartitions(PartitionMoves),
     /// Sets the bytes per second that each broker may copy for moves. `None` is the default.
     SetMoveRate(Option<u64>),
+    /// Changes the archives of a broker's partitions.
+    AlterArchives(AlterArchives),
+    /// Takes a step of a restore point, or changes the cluster's claim to its bucket.
+    Bucket(BucketCommand),
     /// Drops a broker's removed replicas from their partitions, once it has deleted them (R14).
     ForgetRemoved {
         broker: BrokerId,

@@ -17,6 +17,7 @@ pub use self::values::{WITHOUT_EFFECT, with_lowercase_flags};
 use self::values::{check_name, invalid, quoted, validate};
 use crate::ids::FeatureLevel;
 
+pub mod bucket;
 mod values;
 
 /// Values of `cleanup.policy`, which decides what happens to old records.

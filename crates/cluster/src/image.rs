@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::sickness::Sickness;
+use tidelog_types::archive::Archive;
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId,
     TopicId, TopicIdPartition, TopicName, UserName,
@@ -20,6 +21,7 @@ pub use self::delta::ImageDelta;
 use self::indexes::Indexes;
 use crate::broker::{BrokerImage, DiskPace};
 use crate::change::Change;
+use crate::bucket::state::BucketImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
@@ -57,6 +59,8 @@ pub struct ClusterImage {
     pub routing: Arc<RoutingImage>,
     /// Bytes per second that each broker may copy for moves, unless it is the default.
     pub move_rate: Option<u64>,
+    pub bucket: Arc<BucketImage>,
+    archives: OrdMap<TopicIdPartition, Archive>,
     pub queues: OrdMap<QueueId, Arc<QueueImage>>,
     queue_ids: OrdMap<GroupId, QueueId>,
     topics: OrdMap<TopicId, Arc<TopicImage>>,
@@ -240,6 +244,16 @@ impl ClusterImage {
     pub fn kept_partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionRegistration)> {
         let topics = self.topics.values().chain(self.deleted.values());
         topics.flat_map(|topic| topic.iter())
+    }
+
+    /// Returns a partition's archive, even if its topic is deleted but restorable.
+    pub fn archive(&self, partition: TopicIdPartition) -> Option<&Archive> {
+        self.archives.get(&partition)
+    }
+
+    /// Returns all archives, ordered by partition.
+    pub fn archives(&self) -> impl Iterator<Item = (TopicIdPartition, &Archive)> {
+        self.archives.iter().map(|(id, archive)| (*id, archive))
     }
 
     /// Returns a broker, dead or alive.
@@ -430,6 +444,13 @@ impl ClusterImage {
             Change::Schemas(change) => Arc::make_mut(&mut self.schemas).replay(change),
             Change::RoutingSet(entry, stamp) => Arc::make_mut(&mut self.routing).set(entry, stamp),
             Change::RoutingRemoved(key) => Arc::make_mut(&mut self.routing).remove(key),
+            Change::Bucket(bucket) => self.bucket = Arc::clone(bucket),
+            &Change::Archive { partition, archive } => {
+                match archive {
+                    Some(archive) => self.archives.insert(partition, archive),
+                    None => self.archives.remove(&partition),
+                };
+            }
             Change::MoveRate(rate) => self.move_rate = *rate,
             Change::BrokerRemoved { broker, directory } => {
                 self.brokers.remove(broker);
@@ -450,6 +471,7 @@ impl ClusterImage {
         if let Some(topic) = self.take_topic(id) {
             for (partition, _) in topic.iter() {
                 self.indexes.file_partition(partition, None);
+                self.archives.remove(&partition);
             }
         }
     }
@@ -530,6 +552,13 @@ impl ClusterImage {
         changes.extend(self.security.entries().map(Change::SecuritySet));
         changes.extend(self.queues.values().cloned().map(Change::Queue));
         changes.extend(self.move_rate.map(|rate| Change::MoveRate(Some(rate))));
+        if *self.bucket != BucketImage::default() {
+            changes.push(Change::Bucket(Arc::clone(&self.bucket)));
+        }
+        changes.extend(self.archives().map(|(partition, archive)| Change::Archive {
+            partition,
+            archive: Some(*archive),
+        }));
         changes.extend(self.schemas.to_changes().map(Change::Schemas));
         let routing = self.routing.entries();
         changes.extend(routing.map(|(entry, stamp)| Change::RoutingSet(entry, stamp.clone())));

@@ -218,6 +218,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
             return Some((FOURTH, "removing a broker".to_owned()));
         }
         Command::AlterPartitions(_) => return Some((FIFTH, "changing several ISRs at once".to_owned())),
+        Command::AlterArchives(_) | Command::Bucket(_) => return Some((FIFTH, "a bucket".to_owned())),
         Command::MarkSick(_) => return Some((FIFTH, "marking a broker as sick".to_owned())),
         Command::ReportLogs(_) => return Some((FIFTH, "comparing recovered logs".to_owned())),
         Command::SetVoters(_) => return Some((FOURTH, "changing the voters".to_owned())),

@@ -34,6 +34,7 @@
 //! - `cascade`: removals that cause others; `purge`: the list of purged topics
 //! - [`security`]: users, tokens, access rules and quotas
 //! - [`schemas`]: the schema registry
+//! - [`archives`]: each partition's records in the bucket; [`bucket`]: the restore points
 //! - [`holdings`]: stored counts by user
 //! - [`level`]: feature levels, for clusters with brokers of several versions
 //! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
@@ -49,8 +50,10 @@
 //!   whether the leader still receives calls; [`reachability`]: whether a broker can be reached,
 //!   which its session depends on
 
+pub mod archives;
 pub mod balance;
 pub mod broker;
+pub mod bucket;
 mod cascade;
 pub mod census;
 pub mod change;

@@ -6,6 +6,7 @@ use tidelog_types::{
     BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, Refusal, TopicId, TopicIdPartition, TopicName,
 };
 
+use crate::archives::commands::ArchivesOutcome;
 use crate::image::MetadataIndex;
 use crate::schemas::SchemaResult;
 
@@ -97,6 +98,8 @@ pub enum CommandOutput {
     },
     /// The move rate is as requested.
     MoveRateSet,
+    ArchivesAltered(ArchivesOutcome),
+    BucketChanged,
     /// A broker's deleted replicas are no longer listed.
     RemovedForgotten,
     /// The broker's retirement, removal or rack, or the voters, are as requested.

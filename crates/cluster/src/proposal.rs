@@ -10,6 +10,8 @@ use tidelog_types::{
     TopicIdPartition, TopicName,
 };
 
+use crate::archives::commands::{AlterArchives, ArchivesOutcome};
+use crate::bucket::commands::BucketCommand;
 use crate::command::{
     AddPartitions, AlterPartition, AlterQueue, AlterSecurity, AlterTopicConfigs, Command, CreateQueue,
     CreateTopic, DeleteTopic, InitCluster, PartitionMoves, RegisterBroker, RestoreTopic, RetireBroker,
@@ -117,6 +119,10 @@ proposals! {
     /// Proposes [`Command::MovePartitions`], which returns the partitions that were refused.
     move_partitions(PartitionMoves) -> BTreeMap<TopicIdPartition, Refusal> = MovePartitions,
         CommandOutput::PartitionsMoved { refused } => refused;
+    /// Proposes [`Command::AlterArchives`].
+    alter_archives(AlterArchives) -> ArchivesOutcome = AlterArchives, CommandOutput::ArchivesAltered(outcome) => outcome;
+    /// Proposes [`Command::Bucket`].
+    alter_bucket(BucketCommand) -> () = Bucket, CommandOutput::BucketChanged => ();
     /// Proposes [`Command::SetMoveRate`].
     set_move_rate(Option<u64>) -> () = SetMoveRate, CommandOutput::MoveRateSet => ();
     /// Proposes [`Command::RetireBroker`].

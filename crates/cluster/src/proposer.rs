@@ -52,6 +52,8 @@ fn sole_proposer(command: &Command) -> Option<AllowedProposer> {
         | Command::AllocateProducerIds(broker) => AllowedProposer::Broker(broker.broker),
         // It carries clients' edits, but each broker has only one under way.
         Command::AlterRouting(alter) => AllowedProposer::Broker(alter.sender.broker),
+        Command::AlterArchives(alter) => AllowedProposer::Broker(alter.broker.broker),
+        Command::Bucket(step) if step.is_for_clients() => return None,
         Command::ReportLogs(report) => AllowedProposer::Broker(report.broker),
         Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
         Command::AlterPartitions(all) => {
@@ -89,6 +91,7 @@ fn sole_proposer(command: &Command) -> Option<AllowedProposer> {
         | Command::RemoveBroker(_)
         | Command::InitCluster(_)
         | Command::MarkSick(_)
+        | Command::Bucket(_)
         | Command::MarkBroker(_) => AllowedProposer::MetadataLeader,
     })
 }

@@ -309,6 +309,36 @@ pub enum Mutant {
     ClearWhileSick,
     /// R30: the voters keep a sick metadata leader.
     FollowSickLeader,
+    /// R31: a replica evicts records whose segment is not committed.
+    EvictBeforeCommit,
+    /// R37: the sweep deletes a segment that may still be committed.
+    SweepUncommitted,
+    /// B2: a segment takes batches above the stable offset.
+    UploadUnstable,
+    /// R35: a leader serves a log that does not continue the archive.
+    SkipContinuityCheck,
+    /// R37: the sweep judges by the current metadata, not by the newest restore point.
+    SweepByLiveMetadata,
+    /// R38: a cluster goes on although another has written to its folder.
+    SkipClaimCheck,
+    /// B4: transaction coordinators send markers during a cut.
+    CutWithoutHold,
+    /// B4: all logs are cut at once.
+    CutInOneStep,
+    /// B4: compaction passes a cut that is not packed yet.
+    CompactPastCut,
+    /// R36: a tombstone goes while the bucket has older records of its key.
+    HorizonWithoutBucket,
+    /// B5: packs with erased records are kept.
+    KeepErasedPacks,
+    /// R34: a follower starts at the archive's end without its producers.
+    ResetWithoutProducers,
+    /// R33: a local read counts although its records were evicted meanwhile.
+    SkipLocalStartCheck,
+    /// R33: a read from the bucket is filtered only if the local log has aborts.
+    TrustAbortsEnd,
+    /// Q10: a segment takes records whose message ids still count.
+    UploadWithinIdWindow,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -355,7 +385,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 141] = [
+        pub const ALL: [Self; 156] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -497,6 +527,21 @@ mod switched {
             Self::ForgetRelapses,
             Self::ClearWhileSick,
             Self::FollowSickLeader,
+            Self::EvictBeforeCommit,
+            Self::SweepUncommitted,
+            Self::UploadUnstable,
+            Self::SkipContinuityCheck,
+            Self::SweepByLiveMetadata,
+            Self::SkipClaimCheck,
+            Self::CutWithoutHold,
+            Self::CutInOneStep,
+            Self::CompactPastCut,
+            Self::HorizonWithoutBucket,
+            Self::KeepErasedPacks,
+            Self::ResetWithoutProducers,
+            Self::SkipLocalStartCheck,
+            Self::TrustAbortsEnd,
+            Self::UploadWithinIdWindow,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -644,6 +689,21 @@ mod switched {
                 Self::ForgetRelapses => "mutant:forget-relapses",
                 Self::ClearWhileSick => "mutant:clear-while-sick",
                 Self::FollowSickLeader => "mutant:follow-sick-leader",
+                Self::EvictBeforeCommit => "mutant:evict-before-commit",
+                Self::SweepUncommitted => "mutant:sweep-uncommitted",
+                Self::UploadUnstable => "mutant:upload-unstable",
+                Self::SkipContinuityCheck => "mutant:skip-continuity-check",
+                Self::SweepByLiveMetadata => "mutant:sweep-by-live-metadata",
+                Self::SkipClaimCheck => "mutant:skip-claim-check",
+                Self::CutWithoutHold => "mutant:cut-without-hold",
+                Self::CutInOneStep => "mutant:cut-in-one-step",
+                Self::CompactPastCut => "mutant:compact-past-cut",
+                Self::HorizonWithoutBucket => "mutant:horizon-without-bucket",
+                Self::KeepErasedPacks => "mutant:keep-erased-packs",
+                Self::ResetWithoutProducers => "mutant:reset-without-producers",
+                Self::SkipLocalStartCheck => "mutant:skip-local-start-check",
+                Self::TrustAbortsEnd => "mutant:trust-aborts-end",
+                Self::UploadWithinIdWindow => "mutant:upload-within-id-window",
             }
         }
 

@@ -7,9 +7,9 @@ use tidelog_types::{ErrorCode, Refusal};
 
 use super::is_known;
 
-/// Kafka configs that have no effect here, with Kafka's defaults. They cover segment files, tiered
-/// storage, compression, replication throttling and timestamp validation. The last two exist only
-/// in Kafka before 4.0.
+/// Kafka configs that have no effect without a bucket, with Kafka's defaults. They cover segment
+/// files, tiered storage, compression, replication throttling and timestamp validation. The last
+/// two exist only in Kafka before 4.0.
 pub const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("compression.gzip.level", "-1"),
     ("compression.lz4.level", "9"),

@@ -10,6 +10,8 @@ use tidelog_types::{
 };
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
+use crate::archives;
+use crate::ids::MetadataIndex;
 use crate::change::Change;
 use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
@@ -401,7 +403,7 @@ fn place_added(
 /// Changes a topic's configs. A new `min.insync.replicas` also updates the ELR and the partition
 /// epoch of every partition, atomically (R8). An ISR change based on the older state is then
 /// refused, and no replica stays in the ELR because of the old minimum.
-pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> Decision {
+pub(super) fn alter_configs(image: &ClusterImage, index: MetadataIndex, alter: &AlterTopicConfigs) -> Decision {
     let topic = user_topic(image, alter.topic_id, "be altered")?;
     let configs = topic
         .configs
@@ -417,7 +419,7 @@ pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> 
             .min();
         configs.check_replicas(fewest.unwrap_or_default() as u32)?;
     }
-    let mut changes = Vec::new();
+    let mut changes = archives::on_configs(image, index, topic, &configs)?;
     for (partition, old) in topic.iter() {
         let mut changed = PartitionRegistration {
             min_insync_replicas: configs.min_insync_replicas(old.origin().len() as u32),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::ordset::DiffItem;
-use tidelog_types::{BrokerId, QueueId, TopicId};
+use tidelog_types::{BrokerId, QueueId, TopicId, TopicIdPartition};
 
 use super::{ClusterImage, TopicImage};
 use crate::ids::FeatureLevel;
@@ -44,6 +44,11 @@ impl ClusterImage {
         live.chain(differing_keys(&earlier.deleted, &self.deleted))
             .copied()
             .collect()
+    }
+
+    /// Returns the partitions whose archives were created, changed or removed since `earlier`.
+    pub fn changed_archives(&self, earlier: &Self) -> Vec<TopicIdPartition> {
+        differing_keys(&earlier.archives, &self.archives).copied().collect()
     }
 
     /// True if an internal topic was created or changed since `earlier`.

@@ -16,7 +16,7 @@ use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, To
 
 use super::schemas;
 use super::sickness::{sickness_from, sickness_to};
-use super::{DecodeError, broker_id, moves, queue, routing, security, topic, uuid};
+use super::{DecodeError, archives, broker_id, bucket, moves, queue, routing, security, topic, uuid};
 
 /// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
@@ -112,6 +112,8 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         Command::AlterSchemas(edit) => Kind::AlterSchemas(schemas::command_to(edit)),
         Command::AlterRouting(alter) => Kind::AlterRouting(routing::command_to(alter)),
         Command::ExpireQueues(marks) => Kind::ExpireQueues(routing::expiry_to(marks)),
+        Command::AlterArchives(alter) => Kind::AlterArchives(archives::encode_command(alter)),
+        Command::Bucket(step) => Kind::Bucket(bucket::encode_command(step)),
         Command::ReportLogs(report) => Kind::ReportLogs(super::lineage::report_to(report)),
         Command::SetVoters(voters) => Kind::SetVoters(moves::voters_to(voters)),
         Command::SetRack { broker, rack } => Kind::SetRack(pb::SetRackCommand {
@@ -215,6 +217,8 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::AlterSchemas(edit) => Command::AlterSchemas(schemas::command_from(edit)?),
         Kind::AlterRouting(alter) => Command::AlterRouting(routing::command_from(alter)?),
         Kind::ExpireQueues(marks) => Command::ExpireQueues(routing::expiry_from(marks)?),
+        Kind::AlterArchives(alter) => Command::AlterArchives(archives::decode_command(alter)?),
+        Kind::Bucket(step) => Command::Bucket(bucket::decode_command(step)?),
         Kind::ReportLogs(report) => Command::ReportLogs(super::lineage::report_from(report)?),
         Kind::SetVoters(voters) => Command::SetVoters(moves::voters_from(voters)?),
         Kind::SetRack(set) => Command::SetRack {

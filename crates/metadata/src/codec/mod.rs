@@ -4,7 +4,9 @@
 //! Every value on disk is a [`pb::Versioned`], so that data written by a later version is
 //! recognised and refused.
 
+pub(crate) mod archives;
 mod arguments;
+mod bucket;
 pub(crate) mod command;
 mod lineage;
 mod moves;

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::command::bytes;
 use super::record::{partition_from, partition_to};
-use super::{DecodeError, moves, uuid};
+use super::{DecodeError, archives, moves, uuid};
 
 /// A placeholder: the proposer knows which partition it altered.
 const UNNAMED: TopicIdPartition = TopicIdPartition {
@@ -75,6 +75,8 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(CommandOutput::SecurityAltered) => Kind::SecurityAltered(Done {}),
         Ok(CommandOutput::QueueChanged) => Kind::QueueChanged(Done {}),
         Ok(CommandOutput::PartitionsMoved { refused }) => Kind::PartitionsMoved(moves::refusals_to(refused)),
+        Ok(CommandOutput::ArchivesAltered(outcome)) => Kind::ArchivesAltered(archives::encode_outcome(outcome)),
+        Ok(CommandOutput::BucketChanged) => Kind::BucketChanged(Done {}),
         Ok(CommandOutput::MoveRateSet) => Kind::MoveRateSet(Done {}),
         Ok(CommandOutput::RemovedForgotten) => Kind::RemovedForgotten(Done {}),
         Ok(CommandOutput::BrokersChanged) => Kind::BrokersChanged(Done {}),
@@ -147,6 +149,8 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         Kind::PartitionsMoved(refused) => Ok(CommandOutput::PartitionsMoved {
             refused: moves::refusals_from(refused)?,
         }),
+        Kind::ArchivesAltered(outcome) => Ok(CommandOutput::ArchivesAltered(archives::decode_outcome(outcome))),
+        Kind::BucketChanged(Done {}) => Ok(CommandOutput::BucketChanged),
         Kind::MoveRateSet(Done {}) => Ok(CommandOutput::MoveRateSet),
         Kind::RemovedForgotten(Done {}) => Ok(CommandOutput::RemovedForgotten),
         Kind::BrokersChanged(Done {}) => Ok(CommandOutput::BrokersChanged),

@@ -20,7 +20,7 @@ use super::topic::creator_from;
 use super::{
     DecodeError, broker_id, broker_ids, broker_numbers, moves, optional_broker, queue, security, uuid,
 };
-use super::{lineage, routing, schemas};
+use super::{archives, bucket, lineage, routing, schemas};
 
 /// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +69,8 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         | Change::PurgedForgotten { .. }
         | Change::SecurityRemoved(_)
         | Change::RoutingRemoved(_)
-        | Change::QueueDeleted(_) => {
+        | Change::Archive { archive: None, .. }
+| Change::QueueDeleted(_) => {
             return pb::ClusterRecord { record: None };
         }
         // The `unclean` flag describes the election, not the partition's state, so it is not
@@ -86,6 +87,8 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             broker_id: broker.get(),
             directory_id: bytes(directory.as_bytes()),
         }),
+        Change::Bucket(state) => Record::Bucket(bucket::encode_record(state)),
+Change::Archive { partition, archive: Some(archive) } => Record::Archive(archives::encode_record(*partition, archive)),
         Change::Lineage(all) => Record::Lineage(lineage::record_to(all)),
         Change::Voters(voters) => Record::Voters(moves::voters_to(voters)),
         Change::Schemas(change) => {
@@ -137,7 +140,8 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::PurgedForgotten { .. }
             | Change::SecurityRemoved(_)
             | Change::RoutingRemoved(_)
-            | Change::QueueDeleted(_) => {
+            | Change::Archive { archive: None, .. }
+| Change::QueueDeleted(_) => {
                 return Err(DecodeError::Field(
                     "stored metadata (it has a deletion marker where a value should be)",
                 ));
@@ -148,6 +152,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::NextProducerId(_)
             | Change::SecuritySet(_)
             | Change::MoveRate(_)
+| Change::Bucket(_) | Change::Archive { .. }
             | Change::BrokerRemoved { .. }
             | Change::Lineage(_)
             | Change::Voters(_)
@@ -191,6 +196,8 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
             Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
             Record::Queue(record) => Change::Queue(Arc::new(queue::image_from(record)?)),
+Record::Bucket(record) => Change::Bucket(Arc::new(bucket::decode_record(record)?)),
+Record::Archive(record) => { let (partition, archive) = archives::decode_record(&record)?; Change::Archive { partition, archive: Some(archive) } }
             Record::MoveRate(rate) => Change::MoveRate(rate.bytes_per_second),
             Record::RemovedBroker(removed) => Change::BrokerRemoved {
                 broker: broker_id(removed.broker_id)?,

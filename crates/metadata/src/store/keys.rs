@@ -77,11 +77,14 @@ pub(super) enum StateKey {
     Subject(Subject),
     Version(Subject, SchemaVersion),
     Routing(routing::Key),
+    Bucket,
+    Archive(TopicIdPartition),
 }
 
 impl StateKey {
     const PARTITION: u8 = 0x30;
     const PURGED: u8 = 0x40;
+    const ARCHIVE: u8 = 0x91;
 
     pub(super) fn bytes(self) -> Vec<u8> {
         match self {
@@ -96,12 +99,9 @@ impl StateKey {
             Self::RemovedBroker(id) => [&[0x08][..], &id.to_be_bytes()].concat(),
             Self::Broker(id) => [&[0x10][..], &id.to_be_bytes()].concat(),
             Self::Topic(id) => [&[0x20][..], id.as_bytes()].concat(),
-            Self::Partition(partition) => [
-                &[Self::PARTITION][..],
-                partition.topic_id.as_bytes(),
-                &partition.partition.0.to_be_bytes(),
-            ]
-            .concat(),
+            Self::Partition(id) => partition_bytes(Self::PARTITION, id.topic_id, id.partition.0),
+            Self::Bucket => vec![0x90],
+            Self::Archive(id) => partition_bytes(Self::ARCHIVE, id.topic_id, id.partition.0),
             Self::Purged(at, topic) => [&[Self::PURGED][..], &at.0.to_be_bytes(), topic.as_bytes()].concat(),
             Self::Security(Key::User(name)) => [&[0x50][..], name.as_str().as_bytes()].concat(),
             Self::Security(Key::Token(digest)) => [&[0x51][..], &digest.0].concat(),
@@ -131,6 +131,8 @@ impl StateKey {
             Change::ClusterNamed(_) => Self::ClusterId,
             Change::FeatureLevel(_) => Self::FeatureLevel,
             Change::MoveRate(_) => Self::MoveRate,
+            Change::Bucket(_) => Self::Bucket,
+            Change::Archive { partition, archive } => archive.map(|_| Self::Archive(*partition))?,
             Change::Lineage(_) => Self::Lineage,
             Change::Voters(_) => Self::Voters,
             Change::BrokerRemoved { broker, .. } => Self::RemovedBroker(broker.get()),
@@ -172,11 +174,22 @@ impl StateKey {
 
     /// Returns the half-open key range of a topic's partitions.
     pub(super) fn partitions_of(topic: TopicId) -> (Vec<u8>, Vec<u8>) {
-        let first = [&[Self::PARTITION][..], topic.as_bytes(), &[0; 4]].concat();
-        // No partition number comes near the largest u32 (limits::MAX_PARTITIONS_PER_TOPIC).
-        let end = [&[Self::PARTITION][..], topic.as_bytes(), &[0xff; 4]].concat();
-        (first, end)
+        topic_range(Self::PARTITION, topic)
     }
+
+    /// Returns the half-open key range of a topic's archives.
+    pub(super) fn archives_of(topic: TopicId) -> (Vec<u8>, Vec<u8>) {
+        topic_range(Self::ARCHIVE, topic)
+    }
+}
+
+fn partition_bytes(kind: u8, topic: TopicId, index: u32) -> Vec<u8> {
+    [&[kind][..], topic.as_bytes(), &index.to_be_bytes()].concat()
+}
+
+/// No partition number comes near the largest u32.
+fn topic_range(kind: u8, topic: TopicId) -> (Vec<u8>, Vec<u8>) {
+    (partition_bytes(kind, topic, 0), partition_bytes(kind, topic, u32::MAX))
 }
 
 fn routing_bytes(key: &routing::Key) -> Vec<u8> {
