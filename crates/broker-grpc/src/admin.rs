@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_broker::service::access::Operation;
+use tidelog_broker::service::bucket::BucketService;
 use tidelog_broker::service::cluster::{ClusterDescription, ClusterService};
 use tidelog_broker::service::load::{LoadService, Span};
 use tidelog_broker::service::moves::MoveService;
@@ -35,6 +36,7 @@ pub(crate) struct AdminApi {
     service: TopicService,
     cluster: ClusterService,
     moves: MoveService,
+    bucket: BucketService,
     load: Arc<LoadService>,
     callers: Callers,
 }
@@ -46,6 +48,7 @@ impl AdminApi {
             service: services.topics.clone(),
             cluster: services.cluster.clone(),
             moves: services.moves.clone(),
+            bucket: services.bucket.clone(),
             load: Arc::clone(&services.load),
             callers,
         }
@@ -412,6 +415,17 @@ impl Admin for AdminApi {
         })))
     }
 
+    async fn check_bucket(&self, request: Request<v1::CheckBucketRequest>) -> Result<Response<v1::CheckBucketResponse>, Status> {
+        let checks = self.bucket.check(&self.callers.of(&request)).await;
+        Ok(respond(checks.map(encode::bucket_checks)))
+    }
+
+    async fn claim_bucket(&self, request: Request<v1::ClaimBucketRequest>) -> Result<Response<v1::ClaimBucketResponse>, Status> {
+        let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
+let claimed = self.bucket.claim(&self.callers.of(&request), within).await;
+        Ok(respond(claimed.map(|claimed| v1::ClaimBucketResponse { error: None, claimed })))
+    }
+
     async fn retire_broker(
         &self,
         request: Request<v1::RetireBrokerRequest>,
@@ -458,6 +472,7 @@ impl Admin for AdminApi {
             about,
             self.load.listener_connections(),
             self.load.shared_limits(&caller),
+            self.bucket.describe(&caller).map_err(denied)?,
         )))
     }
 

@@ -50,6 +50,7 @@ refusable! {
     MetadataResponse DescribeTopicResponse UpdateFeaturesResponse
     CreateTopicResponse AlterTopicConfigsResponse AddPartitionsResponse
     DeleteTopicResponse RestoreTopicResponse
+    CheckBucketResponse ClaimBucketResponse
     MovePartitionsResponse SetMoveRateResponse RetireBrokerResponse SetVotersResponse ListPlacementsResponse
     CommitResponse OffsetsResponse ListGroupsResponse
     AlterSecurityResponse ListSecurityResponse RefusedResponse RightsResponse

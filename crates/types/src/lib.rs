@@ -12,7 +12,7 @@
 //! - [`names`]: topic names, group ids and user names, valid by construction
 //! - [`batch`]: batch metadata that is readable without parsing the payload
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
-//! - [`archive`]: a partition's records in the bucket
+//! - [`archive`]: a partition's records in the bucket; [`bucket`]: a broker's report on it
 //! - [`transaction`]: markers, outcomes, and a log's notes of aborts
 //! - [`schema`]: subjects, schema ids and the registry's settings
 //! - [`setting`]: the configs of queues and topics, with their defaults and meanings
@@ -40,6 +40,7 @@ mod actor;
 pub mod advice;
 pub mod archive;
 pub mod batch;
+pub mod bucket;
 pub mod crash;
 pub mod error_code;
 pub mod fair;

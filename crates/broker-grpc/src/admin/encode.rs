@@ -12,6 +12,8 @@ use tidelog_cluster::configs::EffectiveConfig;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_proto::v1;
 use tidelog_types::advice::HasAdvice;
+use tidelog_broker::service::bucket::Checks;
+use tidelog_types::bucket::BucketReport;
 use tidelog_types::sickness::Stage;
 use tidelog_types::{BrokerId, ErrorCode, LimitUse, PartitionRegistration, Refusal, TopicName};
 
@@ -38,6 +40,7 @@ pub(super) fn about(
     about: &AboutBroker,
     listener_connections: BTreeMap<String, u64>,
     shared_limits: Vec<LimitUse>,
+    bucket: Option<BucketReport>,
 ) -> v1::DescribeBrokerResponse {
     let disk = (about.disk)();
     let troubles = about.health.troubles();
@@ -62,6 +65,7 @@ pub(super) fn about(
         troubles: troubles.iter().map(|one| one.message.to_string()).collect(),
         trouble_details: troubles.into_iter().map(v1::Trouble::from).collect(),
         disk_used_bytes: disk.used_bytes,
+        bucket: bucket.map(Into::into),
         replacements: replacements.collect(),
         sick_broker: about
             .health
@@ -73,6 +77,15 @@ pub(super) fn about(
                 since_ms: sickness.since_ms,
             }),
     }
+}
+
+pub(super) fn bucket_checks(checks: Checks) -> v1::CheckBucketResponse {
+    let brokers = checks.into_iter().map(|(broker, result)| v1::BucketCheck {
+        broker_id: broker.get(),
+        took_ms: result.as_ref().map_or(0, |took| took.as_millis() as u64),
+        failure: result.err(),
+    });
+    v1::CheckBucketResponse { error: None, brokers: brokers.collect() }
 }
 
 pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {

@@ -1,5 +1,6 @@
 //! The broker's Prometheus metrics. Names start with `tidelog_` and end with their unit.
 
+mod bucket;
 mod connections;
 mod credentials;
 mod durations;
@@ -24,6 +25,7 @@ use tidelog_fair::Resources;
 use tidelog_types::BrokerId;
 use tidelog_types::sickness::{Sickness, Symptom};
 
+pub(crate) use bucket::expose_bucket;
 pub use connections::ConnectionCounts;
 use connections::Connections;
 pub use credentials::expose_credentials;

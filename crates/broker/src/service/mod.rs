@@ -23,10 +23,12 @@
 //! - [`schemas`]: the schema registry
 //! - [`security`]: lists and changes users, tokens, rules and quotas
 //! - [`moves`]: moving partitions to other brokers
+//! - [`bucket`]: describes, checks and claims the object store
 //! - [`load`]: sizes, rates and lag, with their history
 //! - `change`: proposes a caller's change of the metadata
 
 pub mod access;
+pub mod bucket;
 mod change;
 pub mod cluster;
 pub mod exchanges;
@@ -64,6 +66,7 @@ pub struct Services {
     pub topics: topics::TopicService,
     pub cluster: cluster::ClusterService,
     pub moves: moves::MoveService,
+    pub bucket: bucket::BucketService,
     pub groups: groups::GroupService,
     pub queues: queues::QueueService,
     pub publisher: publishing::Publisher,

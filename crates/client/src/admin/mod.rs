@@ -1,5 +1,6 @@
 //! Admin: topics, groups, queues, offsets, schemas, security and the cluster.
 
+mod bucket;
 mod change;
 pub(crate) mod exchanges;
 mod groups;

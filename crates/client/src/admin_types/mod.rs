@@ -359,6 +359,8 @@ pub struct BrokerReport {
     pub replacements: BTreeMap<u32, tidelog_types::advice::Explanation>,
     /// The broker that is marked as sick, which may be another one, and its mark.
     pub sick_broker: Option<(u32, tidelog_types::sickness::Sickness)>,
+    /// `None` in a cluster without a bucket.
+    pub bucket: Option<tidelog_types::bucket::BucketReport>,
     /// The limits that callers share, by name. Empty if the broker is too old to report them.
     pub shared_limits: Vec<tidelog_types::LimitUse>,
 }

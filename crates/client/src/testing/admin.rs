@@ -113,6 +113,8 @@ impl Admin for Broker {
         describe_history(DescribeHistoryRequest) -> DescribeHistoryResponse;
         move_partitions(MovePartitionsRequest) -> MovePartitionsResponse;
         set_move_rate(SetMoveRateRequest) -> SetMoveRateResponse;
+        check_bucket(CheckBucketRequest) -> CheckBucketResponse;
+        claim_bucket(ClaimBucketRequest) -> ClaimBucketResponse;
         retire_broker(RetireBrokerRequest) -> RetireBrokerResponse;
         set_voters(SetVotersRequest) -> SetVotersResponse;
         list_placements(ListPlacementsRequest) -> ListPlacementsResponse;

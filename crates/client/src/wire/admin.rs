@@ -257,6 +257,7 @@ pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Resu
         figures,
         troubles,
         replacements: response.replacements.into_iter().map(replacement).collect(),
+        bucket: response.bucket.map(Into::into),
         sick_broker: response.sick_broker.as_ref().and_then(sick_broker),
         shared_limits: response.shared_limits.into_iter().map(Into::into).collect(),
     })

@@ -2,6 +2,7 @@
 //! converts their messages to domain types.
 
 pub(crate) mod admin;
+pub(crate) mod bucket;
 pub(crate) mod exchanges;
 pub(crate) mod fetch;
 pub(crate) mod groups;

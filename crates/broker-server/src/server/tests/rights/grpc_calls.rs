@@ -298,6 +298,12 @@ fn admin_rows() -> Vec<Row> {
         unary!("Admin.SetMoveRate", [Cluster(Alter)], admin.set_move_rate, |t| {
             v1::SetMoveRateRequest::default()
         }),
+        unary!("Admin.CheckBucket", [Cluster(Alter)], admin.check_bucket, |t| {
+            v1::CheckBucketRequest::default()
+        }),
+        unary!("Admin.ClaimBucket", [Cluster(Alter)], admin.claim_bucket, |t| {
+            v1::ClaimBucketRequest::default()
+        }),
         unary!("Admin.RetireBroker", [Cluster(Alter)], admin.retire_broker, |t| {
             v1::RetireBrokerRequest {
                 broker_id: 1,
