@@ -6,11 +6,13 @@
 //! - [`http`]: the HTTP listener, for health, metrics and the console
 //! - [`open_files`]: shares out the process's open files
 //! - [`offline`]: reads and recovers a data directory without a broker
+//! - [`restore`]: fills empty data directories from a bucket
 
 pub mod config;
 pub mod http;
 pub mod offline;
 pub mod open_files;
+pub mod restore;
 pub mod server;
 
 pub use offline::read_topic_names;

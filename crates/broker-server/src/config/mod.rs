@@ -7,6 +7,7 @@
 //! An unknown key is an error, and so is a value that the broker would not honour.
 
 mod addresses;
+mod bucket;
 pub mod raw;
 mod validate;
 
@@ -23,6 +24,7 @@ use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::{BrokerId, HostPort};
 
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
+pub use bucket::BucketConfig;
 use raw::RawConfig;
 pub use tidelog_broker::service::access::authorizer::{SecurityMode, SecuritySettings};
 pub use tidelog_broker::service::topics::TopicDefaults;
@@ -76,6 +78,8 @@ pub struct Config {
     pub stall_limit: Duration,
     /// `None` if stored batches are not checked in the background.
     pub scrub: Option<tidelog_broker::partition::ScrubPace>,
+    /// The object store for old records and restore points.
+    pub bucket: Option<BucketConfig>,
     /// Voters of the metadata quorum, with their peer addresses. This broker is usually one of
     /// them.
     pub voters: Vec<Voter>,

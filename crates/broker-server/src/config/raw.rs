@@ -1,9 +1,15 @@
 //! The keys of the configuration file, with their defaults.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::addresses::{ClientListener, parse_client_listener};
+
+/// The default time between restore points.
+pub(crate) const BUCKET_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The whole configuration file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -19,6 +25,8 @@ pub struct RawConfig {
     pub defaults: Defaults,
     /// `[storage]`
     pub storage: Storage,
+    /// `[bucket]`
+    pub bucket: Bucket,
     /// `[replication]`
     pub replication: Replication,
     /// `[groups]`
@@ -225,6 +233,47 @@ impl Default for Storage {
             stall_ms: 5_000,
             scrub_interval_ms: 86_400_000,
             scrub_rate: ByteSize::mib(8),
+        }
+    }
+}
+
+/// `[bucket]`: the object store for old records and restore points.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Bucket {
+    /// An `s3://`, `gs://`, `az://` or `file://` URL, or a directory. Empty means none.
+    pub url: String,
+    /// "env", "instance", or the path of a file.
+    pub credentials: String,
+    /// Path of the keys that encrypt restore points, or "none".
+    pub key_file: String,
+    /// Memory limit for uploads and downloads, in addition to `broker.memory_budget`.
+    pub memory: ByteSize,
+    /// Time between restore points.
+    pub interval_ms: u64,
+    /// Deadline of one request.
+    pub timeout_ms: u64,
+    /// The id of a lost cluster, from whose restore point an empty data directory is filled.
+    pub recover: String,
+    /// True if that recovery goes on although records are missing.
+    pub accept_loss: bool,
+    /// The store's own settings, such as its endpoint.
+    pub options: BTreeMap<String, toml::Value>,
+}
+
+impl Default for Bucket {
+    fn default() -> Self {
+        let settings = tidelog_bucket::Settings::new("");
+        Self {
+            url: String::new(),
+            credentials: String::new(),
+            key_file: String::new(),
+            memory: ByteSize(settings.memory_bytes),
+            interval_ms: BUCKET_INTERVAL.as_millis() as u64,
+            timeout_ms: settings.request_timeout.as_millis() as u64,
+            recover: String::new(),
+            accept_loss: false,
+            options: BTreeMap::new(),
         }
     }
 }

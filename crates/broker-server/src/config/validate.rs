@@ -12,7 +12,7 @@ use tidelog_types::{BrokerId, limits};
 use super::addresses::{check_advertised, check_bind, check_host, is_loopback, is_unspecified, parse_voters};
 use super::raw::RawConfig;
 use super::{
-    ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, ConsoleMode, GroupTimes,
+    BucketConfig, ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, ConsoleMode, GroupTimes,
     KafkaSettings, RaftTimes, ReplicationTimes, SecurityMode, SecuritySettings, TopicDefaults, Voter,
 };
 
@@ -102,6 +102,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         reserve_bytes: raw.broker.reserve.map(|size| size.as_u64()),
         stall_limit: stall_limit(raw)?,
         scrub: scrub(raw)?,
+        bucket: BucketConfig::validate(raw)?,
         voters,
         auto_finalize: raw.cluster.auto_finalize,
         replace_after: replace_after(&raw.cluster.replace_after)?,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidelog_broker::controller::Controller;
 use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::points::Points;
 use tidelog_broker::replication::ReplicationService;
 use tidelog_broker::service::Services;
 use tidelog_broker::share::ShareService;
@@ -32,6 +33,7 @@ pub(super) struct Listeners<'a> {
     pub(super) services: &'a Services,
     pub(super) shares: &'a ShareService,
     pub(super) transactions: &'a TransactionPeerService,
+    pub(super) points: &'a Points,
     pub(super) amqp: &'a Amqp,
     pub(super) kafka: KafkaSettings,
     /// The names by which this broker may be called over HTTP.
@@ -102,6 +104,7 @@ impl Listeners<'_> {
         let internal = replication.add_to(internal, check.clone());
         let internal = self.shares.clone().add_to(internal, check.clone());
         let internal = self.transactions.clone().add_to(internal, check.clone());
+        let internal = self.points.clone().add_to(internal, check.clone());
         let routes = peer_routes(self.services, internal, hint, check);
         let listener = self.factory.for_peers(socket, Arc::clone(hint), routes);
         listener.start(self.stop.clone());

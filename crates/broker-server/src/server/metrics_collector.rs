@@ -7,6 +7,7 @@ use tidelog_broker::controller::Controller;
 use tidelog_broker::metrics::{Detail, LogStat, LogStats, Metrics, Snapshot, expose_credentials};
 use tidelog_broker::partition::{Partition, ReplicaManager};
 use tidelog_broker::service::load::LoadService;
+use tidelog_broker::service::bucket::BucketService;
 use tidelog_broker::service::queues::QueueService;
 use tidelog_cluster::PartitionCounts;
 use tidelog_metadata::Metadata;
@@ -40,6 +41,7 @@ pub(super) struct MetricsCollector {
     pub(super) disk: DiskHandle,
     pub(super) hanging: StallReceiver,
     pub(super) load: Arc<LoadService>,
+    pub(super) bucket: BucketService,
     pub(super) queues: QueueService,
 }
 
@@ -51,7 +53,7 @@ impl MetricsSource for MetricsCollector {
                 tokio::join!(self.queues.stats(), self.load.expose(&snapshot, &logs, detail));
             let credentials = expose_credentials(&self.metadata.image().security, self.queues.now_ms());
             // The rest ends with the EOF marker.
-            process_metrics::expose() + &queues.expose() + &credentials + &rest
+            process_metrics::expose() + &queues.expose() + &credentials + &self.bucket.expose() + &rest
         })
     }
 }

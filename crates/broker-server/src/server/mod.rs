@@ -16,6 +16,7 @@
 //! - `data_dir`: creates the private data directory
 //! - `services`: assembles the coordinators, and the services that the front ends call
 //! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and the front ends
+//! - `bucket`: the object store
 //! - `certs`: renewed and revoked certificates
 //! - `hooks`: callbacks from the replicas to the broker
 //! - `census`: compares the survivors' logs after a recovery
@@ -28,6 +29,7 @@
 
 mod addresses;
 mod bound;
+mod bucket;
 mod census;
 mod certs;
 mod data_dir;
@@ -116,6 +118,11 @@ pub enum StartError {
     /// The certificates cannot be used.
     #[error("security.certs: {0}")]
     Certs(#[from] CertsError),
+    /// The bucket's folder, credentials or keys cannot be used.
+    #[error(transparent)]
+    Bucket(#[from] crate::config::ConfigError),
+    #[error(transparent)]
+    Restore(#[from] crate::restore::RestoreError),
     /// The open file limit is too low for a broker.
     #[error(transparent)]
     OpenFiles(#[from] TooFewOpenFiles),
@@ -233,7 +240,7 @@ impl Server {
         );
         listener_factory.report_to(&resources);
         let progress = StartProgress::starting("opening the store", config.security.mode);
-        let StartupResources { bound, store, events } = StartupResources::open(
+        let StartupResources { bound, bucket, store, events } = StartupResources::open(
             &config,
             &files,
             &listener_factory,
@@ -289,6 +296,7 @@ impl Server {
         };
 
         metrics.register_stages(replicas.stages());
+        let (points, bucket) = bucket::start(&config, bucket, &metadata, &replicas, (&tasks, &stop_clients));
         let links = Links::start(&replicas, metadata.peers().clone(), stop.child_token());
 
         let (hanging_now, hanging) = watch::channel(None);
@@ -311,6 +319,7 @@ impl Server {
             registration: &registration,
             disk: disk.handle(),
             certs,
+            bucket,
             tasks: &tasks,
             stop: &stop_clients,
         }
@@ -333,6 +342,7 @@ impl Server {
             amqp: &amqp,
             services: &services,
             shares: &shares,
+            points: &points,
             transactions: &transactions,
             kafka: config.kafka,
             hosts: listener_factory::hosts(&config),
@@ -353,6 +363,7 @@ impl Server {
             hanging: hanging.clone(),
             load: Arc::clone(&services.load),
             queues: services.queues.clone(),
+            bucket: services.bucket.clone(),
         };
         let cpu = services.resources.cpu.clone();
         progress.access.set_services(services);
@@ -549,6 +560,7 @@ impl Drop for Server {
 /// The sockets and the store, which a broker acquires before anything else runs.
 struct StartupResources {
     bound: BoundListeners,
+    bucket: Option<tidelog_bucket::Bucket>,
     store: Arc<RocksStore>,
     events: Arc<StoreEvents>,
 }
@@ -566,6 +578,7 @@ impl StartupResources {
         data_dir::make(&config.data_dir)?;
         let (bound, http) = BoundListeners::bind(config).await?;
         listener_factory.serve_http(config, &bound, http, (Arc::clone(progress), console), stop);
+        let bucket = bucket::open(config, progress).await?;
         let events = StoreEvents::new();
         let store = open_store(config, files, Arc::clone(&events)).await?;
         let written = bound.addresses().write(&config.data_dir);
@@ -573,7 +586,7 @@ impl StartupResources {
             path: config.data_dir.clone(),
             source,
         })?;
-        Ok(Self { bound, store, events })
+        Ok(Self { bound, bucket, store, events })
     }
 }
 

@@ -23,6 +23,7 @@ use tidelog_broker::service::login::Logins;
 use tidelog_broker::service::moves::MoveService;
 use tidelog_broker::service::publishing::Publisher;
 use tidelog_broker::service::queue_partitions::QueuePartitions;
+use tidelog_broker::service::bucket::BucketService;
 use tidelog_broker::service::queues::QueueService;
 use tidelog_broker::service::schemas::SchemaService;
 use tidelog_broker::service::security::SecurityService;
@@ -57,6 +58,7 @@ pub(super) struct Components<'a> {
     pub(super) registration: &'a Arc<OnceLock<Registration>>,
     pub(super) disk: DiskHandle,
     pub(super) certs: Option<Arc<BrokerCerts>>,
+    pub(super) bucket: BucketService,
     pub(super) tasks: &'a TaskTracker,
     /// Stops the services.
     pub(super) stop: &'a CancellationToken,
@@ -168,6 +170,7 @@ impl Components<'_> {
             schemas,
             topics,
             cluster: ClusterService::new(metadata.clone(), settings, self.about()),
+            bucket: self.bucket.clone(),
             moves: MoveService::new(metadata.clone(), Arc::clone(replicas)),
             groups,
             security: SecurityService::new(

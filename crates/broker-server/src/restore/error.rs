@@ -1,0 +1,34 @@
+//! The errors of a restore.
+
+use std::path::PathBuf;
+
+use tidelog_archive::objects::BucketError;
+use tidelog_archive::points::find::FindError;
+use tidelog_log::StoreError;
+use tidelog_metadata::DbError;
+use tidelog_storage::OpenError;
+use tidelog_types::BrokerId;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Find(#[from] FindError),
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error("the lost cluster had no broker {0}; start that one on an empty directory")]
+    UnknownBroker(BrokerId),
+    #[error("{0}; to go on without those records, pass --accept-loss or set bucket.accept_loss")]
+    Loss(String),
+    #[error("{0} already holds a broker's data; a restore needs an empty directory")]
+    NotEmpty(PathBuf),
+    #[error("the restore of {0} was interrupted; repeat it, or empty that directory")]
+    Interrupted(PathBuf),
+    #[error("cannot write to {0}: {1}")]
+    Directory(PathBuf, std::io::Error),
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("{}", .0.for_operator())]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Metadata(#[from] DbError),
+}

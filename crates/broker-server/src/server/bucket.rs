@@ -1,0 +1,50 @@
+//! Opens the bucket, and starts the work on it.
+
+use std::sync::Arc;
+
+use tidelog_broker::partition::ReplicaManager;
+use tidelog_broker::points::Points;
+use tidelog_broker::service::bucket::BucketService;
+use tidelog_bucket::Bucket;
+use tidelog_metadata::Metadata;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{StartError, blocking};
+use crate::config::{BucketConfig, Config, raw};
+use crate::http::StartProgress;
+use crate::restore;
+
+/// Sends no request unless a restore is due, so a broker starts while its store is down.
+pub(super) async fn open(config: &Config, progress: &StartProgress) -> Result<Option<Bucket>, StartError> {
+    if config.bucket.as_ref().is_some_and(|bucket| bucket.recovers.is_some()) {
+        progress.set_step("restoring from the bucket");
+    }
+    let config = config.clone();
+    let opened = blocking(move || {
+        let bucket = config.bucket.as_ref().map(BucketConfig::open).transpose()?;
+        Handle::current().block_on(restore::start::prepare(&config, bucket.clone()))?;
+        Ok(bucket)
+    });
+    opened.await?
+}
+
+/// A broker without the setting takes part too, because its cluster may have a bucket.
+pub(super) fn start(
+    config: &Config,
+    bucket: Option<Bucket>,
+    metadata: &Metadata,
+    replicas: &Arc<ReplicaManager>,
+    (tasks, stop): (&TaskTracker, &CancellationToken),
+) -> (Points, BucketService) {
+    if let Some(bucket) = &bucket {
+        replicas.set_bucket(bucket.clone());
+    }
+    let interval = config.bucket.as_ref().map_or(raw::BUCKET_INTERVAL, |bucket| bucket.interval);
+    let points = Points::new(metadata.clone(), Arc::clone(replicas), bucket.clone(), interval);
+    tasks.spawn(stop.clone().run_until_cancelled_owned(points.clone().run()));
+    tasks.spawn(Arc::clone(replicas).tier(metadata.clone(), stop.clone()));
+    let service = BucketService::new(metadata.clone(), Arc::clone(replicas), points.clone(), bucket, interval);
+    (points, service)
+}
