@@ -1,6 +1,7 @@
 //! Decides whether a cluster is well. The console's overview and `tidelog cluster health` both show
 //! these findings. A broker's own troubles and reasons are those of its `/readyz`.
 
+pub mod bucket;
 pub mod listeners;
 pub mod queues;
 pub mod sick;
@@ -135,6 +136,8 @@ pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFi
         );
     }
     found.extend(ailing_brokers(cluster, figures));
+    found.extend(bucket::findings(figures));
+    found.sort_by_key(|finding| finding.severity != Severity::Error);
     found
 }
 
@@ -314,6 +317,7 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
         );
     }
     let partitions = |count: u32| counted(count.into(), "partition");
+    let has = |kind| findings.iter().any(|finding| finding.name == kind);
     match cluster {
         ClusterDescription {
             offline: count @ 1.., ..
@@ -322,15 +326,11 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             under_min_isr: count @ 1..,
             ..
         } => format!("{} cannot be written.", partitions(*count)),
-        _ if findings
-            .iter()
-            .any(|finding| finding.name == FindingKind::TransactionHangs) =>
+        _ if has(FindingKind::TransactionHangs) =>
         {
             "A hanging transaction holds up readers.".to_owned()
         }
-        _ if findings
-            .iter()
-            .any(|finding| finding.name == FindingKind::DamagedData) =>
+        _ if has(FindingKind::DamagedData) =>
         {
             "A broker has damaged data.".to_owned()
         }
@@ -340,6 +340,8 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
         {
             "A broker is missing a listener, so some clients cannot reach it.".to_owned()
         }
+        _ if has(FindingKind::BucketLacksRecords) => "The bucket has lost records.".to_owned(),
+        _ if has(FindingKind::BucketStopped) || has(FindingKind::BucketFails) => "Records in the bucket may be out of reach.".to_owned(),
         ClusterDescription {
             under_replicated: 1..,
             ..

@@ -11,6 +11,7 @@ use tidelog_broker_server::open_files::raise_limit;
 use tidelog_broker_server::server::{Addresses, Server, StartError};
 use tidelog_types::plural;
 
+use super::bucket::AccessFlags;
 use super::runtime;
 use crate::args::VERSION;
 use crate::exit::Failure;
@@ -37,6 +38,11 @@ pub(crate) struct Flags {
     /// 5672, or PORT + 3 to PORT + 6 if PORT is not 7171
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
     port: u16,
+    /// A directory, or the URL of an object store, for old records and restore points
+    #[arg(long, value_name = "URL")]
+    bucket: Option<String>,
+    #[command(flatten)]
+    bucket_access: AccessFlags,
     /// Log filter, e.g. info,tidelog_broker=debug
     #[arg(
         long,
@@ -81,6 +87,7 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
     let mut config = config.map_err(|error| Failure::usage(error.to_string()))?;
     VERSION.clone_into(&mut config.version);
     config.schema_compiler = super::schema::compiler();
+    config.bucket = flags.bucket_access.load(flags.bucket.as_deref())?;
     Ok(config)
 }
 

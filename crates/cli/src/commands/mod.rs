@@ -2,6 +2,7 @@
 
 mod backup;
 mod bench;
+mod bucket;
 mod cert;
 mod cluster;
 mod completions;
@@ -89,9 +90,12 @@ pub(crate) enum Command {
     /// Inspect a data directory without connecting to a broker
     #[command(subcommand)]
     Log(log::Command),
+    /// Check the object store, and show the newest restore point
+    #[command(subcommand)]
+    Bucket(bucket::Command),
     /// Copy a data directory, also while its broker runs
     Backup(backup::Flags),
-    /// Create a new cluster from a backup, or from the data directories that are left
+    /// Create a new cluster from a bucket, a backup, or the data directories that are left
     Recover(recover::Flags),
     /// Benchmark a cluster from a client
     #[command(subcommand)]
@@ -122,6 +126,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Acl(command) => security::acl::run(command),
         Command::Quota(command) => security::quota::run(command),
         Command::Log(command) => log::run(command),
+        Command::Bucket(command) => bucket::run(command),
         Command::Backup(flags) => backup::run(flags),
         Command::Recover(flags) => recover::run(flags),
         Command::Bench(command) => bench::run(command),

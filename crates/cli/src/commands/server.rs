@@ -11,6 +11,7 @@ use tidelog_broker_server::server::{Server, StartError, serve_unusable};
 use tokio_util::sync::CancellationToken;
 use toml::Value;
 
+use super::bucket::AccessFlags;
 use super::keep_files_private;
 use crate::args::VERSION;
 use crate::exit::{self, Exit, Failure};
@@ -68,6 +69,15 @@ pub(crate) struct Flags {
     /// Give other hosts full access without TLS or authentication (security.allow_open_network)
     #[arg(long)]
     allow_open_network: bool,
+    /// The object store for old records and restore points: s3://BUCKET/PREFIX, gs://…, az://…, or
+    /// a directory that all brokers share (bucket.url)
+    #[arg(long, value_name = "URL")]
+    bucket: Option<String>,
+    #[command(flatten)]
+    bucket_access: AccessFlags,
+    /// Fill an empty data directory from this lost cluster's restore point first (bucket.recover)
+    #[arg(long, value_name = "CLUSTER_ID")]
+    recover: Option<String>,
     /// The log filter, e.g. info,tidelog_broker=debug (log.filter)
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -85,7 +95,7 @@ pub(crate) struct Flags {
 
 impl Flags {
     fn sources(&self) -> Sources {
-        let mut flags = Vec::new();
+        let mut flags = self.bucket_access.keys(self.bucket.as_deref());
         let mut set = |key: &str, value: Value| flags.push((key.to_owned(), value));
         if let Some(id) = self.node_id {
             set("broker.id", Value::Integer(id.into()));
@@ -109,6 +119,7 @@ impl Flags {
         let texts = [
             ("broker.data_dir", &self.data_dir),
             ("broker.rack", &self.rack),
+            ("bucket.recover", &self.recover),
             ("cluster.voters", &self.cluster),
             ("listeners.http.bind", &self.http_listen),
             ("listeners.sqs", &self.sqs_listen),
@@ -142,6 +153,9 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     if flags.check_config {
         logging::filter(&loaded.config.log_filter)?;
         loaded.config.load_certs().map_err(StartError::from)?;
+        if let Some(bucket) = &loaded.config.bucket {
+bucket.open()?;
+}
         return origins(&loaded).print();
     }
     fail_stop::on_panic();

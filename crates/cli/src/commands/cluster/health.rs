@@ -9,7 +9,7 @@ use tidelog_client::{Admin, ClusterDescription, ErrorKind, UnavailablePartition}
 use tidelog_toolkit::FindingKind;
 use tidelog_toolkit::units::duration;
 use tidelog_toolkit::verdict::{Severity, findings, replacement};
-use tidelog_toolkit::verdict::{listeners, queues, transactions, unavailable};
+use tidelog_toolkit::verdict::{bucket, listeners, queues, transactions, unavailable};
 use tokio::time::Instant;
 
 use super::status::{Figures, figures};
@@ -89,6 +89,8 @@ async fn check(flags: &Flags) -> Result<Check> {
     let mut found = listeners::findings(&cluster, &listeners::describe(&admin, &cluster, &figures).await);
     let sick = findings(&cluster, &figures).into_iter();
     found.extend(sick.filter(|finding| finding.name == FindingKind::BrokerSick));
+    let bucket = bucket::findings(&figures).into_iter();
+    found.extend(bucket.filter(|finding| finding.severity == Severity::Warning));
     // The search needs every broker and coordinator.
     if troubles.is_empty() && found.iter().all(|finding| finding.severity != Severity::Error) {
         found.extend(transactions::findings(&admin, &cluster).await);

@@ -7,7 +7,7 @@ mod health;
 mod limits;
 mod moves;
 pub(super) mod plan;
-mod status;
+pub(super) mod status;
 mod voters;
 
 use anyhow::Result;

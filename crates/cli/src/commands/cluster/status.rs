@@ -191,7 +191,7 @@ pub(super) fn troubles(figures: &Figures) -> Vec<String> {
 
 /// Requests each broker's description of itself. Brokers that do not respond are omitted. Fails
 /// only if the caller lacks the right.
-pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> tidelog_client::Result<Figures> {
+pub(crate) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> tidelog_client::Result<Figures> {
     let admin = admin.clone().timeout(FIGURES_TIMEOUT);
     let there = cluster
         .brokers
@@ -431,6 +431,7 @@ pub(super) mod tests {
             troubles: Vec::new(),
             replacements: BTreeMap::new(),
             sick_broker: None,
+            bucket: None,
             shared_limits: Vec::new(),
         };
         BTreeMap::from([(1, report)])

@@ -3,6 +3,7 @@
 //! The old metadata is first saved to a file, which keeps brokers from starting. Every later step
 //! works from that file and may be repeated. Removing it ends the recovery.
 
+mod from_bucket;
 mod preview;
 
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -13,9 +14,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tidelog_broker_server::offline::{Inventory, Reach, SAVED_FILE, SavedMetadata, fill_gaps};
-use tidelog_cluster::census;
+use tidelog_cluster::{ClusterImage, census};
 use tidelog_cluster::recovery::{self, Survivors};
-use tidelog_log::{Progress, StoreError, StoreListener};
+use tidelog_broker_server::restore::NoListener;
 use tidelog_storage::{DirectoryMeta, RocksOptions, RocksStore};
 use tidelog_types::{BrokerId, ClusterId};
 use uuid::Uuid;
@@ -24,6 +25,7 @@ use self::preview::Preview;
 use super::backup::destination::{is_in_destination, sync_folder_of, write_durably};
 use super::backup::manifest::{self, Manifest};
 use super::backup::pace::Pace;
+use super::bucket::AccessFlags;
 use super::confirm::{self, ConfirmFlag};
 use super::log::{self, metadata_of};
 use crate::exit::{Exit, Failure};
@@ -34,15 +36,31 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Flags of `tidelog recover`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// A stopped broker's data directory, or a copy of a backup
+    /// A stopped broker's data directory, or a copy of a backup. With --from, a folder that gets a
+    /// directory for each broker
     dir: PathBuf,
+    /// Restore the newest restore point of this bucket
+    #[arg(long, value_name = "URL", conflicts_with = "join")]
+    from: Option<String>,
+    /// Restore only this broker, with DIR as its data directory
+    #[arg(long, value_name = "ID", requires = "from", conflicts_with = "trial")]
+    broker: Option<u32>,
+    /// The lost cluster, if the bucket holds several
+    #[arg(long, value_name = "ID", requires = "from")]
+    cluster_id: Option<Uuid>,
+    /// Make a drill: the old cluster goes on, and none of its objects is changed
+    #[arg(long, requires = "from")]
+    trial: bool,
+    #[command(flatten)]
+    bucket_access: AccessFlags,
     /// Show what is kept and what is lost, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// The other brokers whose directories or backups will join
+    /// The other brokers whose directories or backups will join. With --from, all brokers that get
+    /// records; by default those that were up
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     with: Vec<u32>,
-    /// Go on although some partitions have no replica left that was in sync
+    /// Go on although some partitions have lost acknowledged records
     #[arg(long)]
     accept_loss: bool,
     /// Go on although a majority of the old voters' addresses accept connections
@@ -57,18 +75,12 @@ pub(crate) struct Flags {
     output: OutputFlag,
 }
 
-/// A failure shows in the result of closing the store.
-struct Deaf;
-
-impl StoreListener for Deaf {
-    fn written(&self, _: &[Progress]) {}
-    fn durable(&self, _: &[Progress]) {}
-    fn failed(&self, _: &StoreError) {}
-}
-
 /// Runs the command.
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     super::keep_files_private();
+    if let Some(url) = &flags.from {
+        return from_bucket::run(flags, url);
+    }
     let dir = flags.dir.as_path();
     if is_in_destination(dir) && !(flags.dry_run && dir.join(SAVED_FILE).exists()) {
         let text = format!(
@@ -119,7 +131,7 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
          --accept-loss"
     );
     if !flags.force {
-        refuse_living_cluster(&old)?;
+        refuse_living_cluster(old.image(), &old.voters(), "--force")?;
     }
     confirm::ask(flags.confirm, "Create a new cluster from this directory?")?;
 
@@ -180,16 +192,13 @@ fn survivors(old: &SavedMetadata, founder: BrokerId, others: &[u32]) -> Result<S
 }
 
 /// Fails if the old cluster may still work. Clients would then write to both.
-fn refuse_living_cluster(old: &SavedMetadata) -> Result<()> {
+fn refuse_living_cluster(old: &ClusterImage, voters: &[BrokerId], trial_flag: &str) -> Result<()> {
     let answers = |voter: &BrokerId| {
-        let addresses = old
-            .image()
-            .broker(*voter)
+        let addresses = old.broker(*voter)
             .and_then(|known| known.peer_address.to_socket_addrs().ok());
         let mut addresses = addresses.into_iter().flatten();
         addresses.any(|address| TcpStream::connect_timeout(&address, DIAL_TIMEOUT).is_ok())
     };
-    let voters = old.voters();
     let living: Vec<_> = voters
         .iter()
         .copied()
@@ -198,8 +207,8 @@ fn refuse_living_cluster(old: &SavedMetadata) -> Result<()> {
         .collect();
     if 2 * living.len() > voters.len() {
         bail!(
-            "the old cluster may still work, because its voters {} accept connections; stop them, or pass --force \
-             if this is a trial beside it",
+            "the old cluster may still work, because its voters {} accept connections; stop them, or pass \
+             {trial_flag} if this is a trial beside it",
             join(&living)
         );
     }
@@ -222,7 +231,7 @@ fn begin(
     remove_durably(&dir.join(manifest::FILE))?;
     let mut options = RocksOptions::new(owner.broker, None, owner.directory);
     options.keeps_ballast = false;
-    let store = RocksStore::open(dir, options, Arc::new(Deaf))?;
+    let store = RocksStore::open(dir, options, Arc::new(NoListener))?;
     write_durably(&dir.join(SAVED_FILE), &old.to_bytes())?;
     store.change_cluster(cluster)?;
     Ok(store)

@@ -1,0 +1,48 @@
+//! `tidelog bucket check`.
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use serde::Serialize;
+use tidelog_types::plural;
+
+use crate::args::ConnectFlags;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Columns, OutputFlag};
+
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+#[derive(Serialize)]
+struct BrokerCheck {
+    broker_id: u32,
+    took_ms: Option<u64>,
+    error: Option<String>,
+}
+
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let checks = flags.connect.admin().await?.check_bucket().await?;
+    let checks: Vec<_> = checks
+        .into_iter()
+        .map(|(broker_id, result)| BrokerCheck {
+            broker_id,
+            took_ms: result.as_ref().ok().map(|took| took.as_millis() as u64),
+            error: result.err(),
+        })
+        .collect();
+    output::show(flags.output.output, &checks, |_| {
+        let mut columns = Columns::new(&["BROKER", "TIME", "RESULT"]);
+        for check in &checks {
+            let took = output::or_dash(check.took_ms.map(|ms| format!("{ms} ms")));
+            columns.row([check.broker_id.to_string(), took, check.error.as_deref().unwrap_or("ok").to_owned()]);
+        }
+        columns
+    })?;
+    let failed = checks.iter().filter(|check| check.error.is_some()).count();
+    ensure!(failed == 0, Failure::new(Exit::Unhealthy, format!("{} cannot use the bucket", plural(failed, "broker"))));
+    Ok(())
+}

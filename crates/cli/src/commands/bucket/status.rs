@@ -1,0 +1,101 @@
+//! `tidelog bucket status`.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytesize::ByteSize;
+use clap::Args;
+use serde::Serialize;
+use tidelog_client::Admin;
+use tidelog_toolkit::units::{duration, rough_duration};
+use tidelog_toolkit::verdict::bucket::{self, BucketSummary};
+use tidelog_toolkit::verdict::HealthFinding;
+use tidelog_toolkit::FindingKind;
+use tokio::time::Instant;
+
+use crate::args::ConnectFlags;
+use crate::commands::cluster::status::figures;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Columns, OutputFlag};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// Wait this long for a restore point that has everything acknowledged so far
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+#[derive(Serialize)]
+struct BucketStatus {
+    cluster_id: Option<String>,
+    #[serde(flatten)]
+    bucket: BucketSummary,
+    findings: Vec<HealthFinding>,
+}
+
+pub(super) async fn run(flags: &Flags) -> Result<()> {
+    let began = Instant::now();
+    let admin = flags.connect.admin().await?;
+    if flags.wait.is_some() {
+        crate::report!("tidelog: waiting for the next restore point");
+    }
+    loop {
+        let waited = began.elapsed();
+        let status = BucketStatus::read(&admin).await?;
+        let is_done = flags.wait.is_none() || status.is_whole_within(waited);
+        if is_done || Some(waited) >= flags.wait {
+            output::show_all(flags.output.output, &status, |_| status.tables())?;
+            let text = "no whole restore point was written in time; check the problems above, or wait longer";
+            ensure!(is_done, Failure::new(Exit::Unhealthy, text));
+            return Ok(());
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+impl BucketStatus {
+    async fn read(admin: &Admin) -> Result<Self> {
+        let cluster = admin.describe_cluster().await?;
+        let figures = figures(admin, &cluster).await?;
+        ensure!(!figures.is_empty(), "no broker has responded; run `tidelog cluster health`");
+        let text = "the cluster has no bucket; start its brokers with --bucket (see docs/bucket.md)";
+        Ok(Self {
+            cluster_id: cluster.cluster_id.map(|id| id.to_string()),
+            bucket: bucket::summary(&figures).ok_or_else(|| Failure::new(Exit::NotFound, text))?,
+            findings: bucket::findings(&figures),
+        })
+    }
+
+    /// Compares ages, because this machine's clock may differ from the cluster's.
+    fn is_whole_within(&self, age: Duration) -> bool {
+        let is_harmless = |one: &HealthFinding| one.name == FindingKind::BucketNotice;
+        self.findings.iter().all(is_harmless) && self.bucket.point_age_ms.is_some_and(|ms| u128::from(ms) < age.as_millis())
+    }
+
+    fn tables(&self) -> Vec<Columns> {
+        let bucket = &self.bucket;
+        let mut summary = Columns::new(&["BUCKET", "CLUSTER", "RESTORE POINT", "AGE", "STORED", "BACKLOG"]);
+        summary.row([
+            bucket.url.clone(),
+            output::or_dash(self.cluster_id.as_ref()),
+            output::or_dash(bucket.point_ms.map(output::moment)),
+            output::or_dash(bucket.point_age_ms.map(|ms| rough_duration(ms as i64))),
+            ByteSize(bucket.stored_bytes).to_string(),
+            ByteSize(bucket.backlog_bytes).to_string(),
+        ]);
+        if self.findings.is_empty() {
+            return vec![summary];
+        }
+        let mut problems = Columns::new(&["BROKER", "PROBLEM"]);
+        for finding in &self.findings {
+            problems.row([output::or_dash(finding.broker), format!("{} {}", finding.effect, finding.action)]);
+        }
+        vec![summary, problems]
+    }
+}
