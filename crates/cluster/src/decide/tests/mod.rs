@@ -1,6 +1,7 @@
 //! Tests of individual rules. Random command sequences are in `random.rs`.
 
 mod add_partitions;
+mod archives;
 mod configs;
 mod deletion;
 mod isr_batches;
