@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::select_all;
+use tidelog_bucket::{Download, Lookup};
 use tidelog_fair::Party;
-use tidelog_log::{ReadBatches, StoreError};
+use tidelog_log::ReadBatches;
 use tidelog_record::HEADER_BYTES;
 use tidelog_replica::ConsumerRead;
 use tidelog_types::{Isolation, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::cold::DOWNLOAD_WAIT;
 use super::fetch_budget::{FetchBudget, FetchPermit};
 use super::high_watermark::ChangeWaiter;
 use super::partition::Partition;
@@ -27,7 +30,7 @@ pub struct FetchRequest<P> {
     /// The partitions to read. They use up `max_bytes` in this order. An `Err` entry is returned as
     /// that partition's result, and makes the fetch return without waiting.
     pub partitions: Vec<Result<PartitionFetch<P>, Refusal>>,
-    /// Longest wait for `min_bytes`.
+    /// Longest wait for `min_bytes`. A fetch without records waits at least 3 s for the bucket.
     pub max_wait: Duration,
     /// The fetch returns once it has read this many bytes, or once the size limits allow no more.
     pub min_bytes: usize,
@@ -128,24 +131,31 @@ pub(crate) async fn fetch(
         return FetchResponse::default();
     }
     let began = Instant::now();
-    let deadline = began + request.max_wait;
-    if let Some(fetched) = read_all(party, &request, budget, false).await {
+    if let Ok(fetched) = read_all(party, &request, budget, false).await {
         return fetched;
     }
     let waiting = ChangeWaiter::at(served(&request));
     loop {
         // The waiter is registered before this read, so an append between the read and the wait is
         // not missed.
-        if let Some(fetched) = read_all(party, &request, budget, false).await {
-            return fetched;
-        }
+        let wait = match read_all(party, &request, budget, false).await {
+            Ok(fetched) => return fetched,
+            Err(wait) => wait,
+        };
+        let deadline = began + request.max_wait.max(wait.at_least);
         let woken = async {
             if request.min_bytes > 1 {
                 // Each attempt reads the same data again, so pause between attempts. The pause is a
                 // tenth of the time waited so far, which adds at most 10 % to the latency.
                 sleep(began.elapsed() / 10).await;
             }
-            waiting.woken().await;
+            if wait.downloads.is_empty() {
+                return waiting.woken().await;
+            }
+            tokio::select! {
+                () = waiting.woken() => {}
+                _ = select_all(wait.downloads) => {}
+            }
         };
         if timeout_at(deadline, woken).await.is_err() {
             return read_all(party, &request, budget, true).await.unwrap_or_default();
@@ -157,14 +167,21 @@ fn served(request: &FetchRequest<Target>) -> impl Iterator<Item = &Partition> + 
     request.partitions.iter().flatten().map(|fetch| &*fetch.partition)
 }
 
-/// Reads all partitions. Returns `None` if the fetch should keep waiting for more data, which never
-/// happens if `force` is set.
+/// The state of a fetch that should wait for more data.
+#[derive(Default)]
+struct Wait {
+    downloads: Vec<Download>,
+    /// Time for which the fetch waits in all, even beyond its `max_wait`.
+    at_least: Duration,
+}
+
+/// Reads all partitions. With `force`, it always returns a response.
 async fn read_all(
     party: &Party,
     request: &FetchRequest<Target>,
     budget: &FetchBudget,
     force: bool,
-) -> Option<FetchResponse> {
+) -> Result<FetchResponse, Wait> {
     let bounds: Vec<_> = request
         .partitions
         .iter()
@@ -173,7 +190,7 @@ async fn read_all(
     let refused = bounds.iter().any(Result::is_err);
     let readable = bounds.iter().flatten().any(|read| read.until > read.from);
     if !force && !refused && !readable && request.min_bytes > 0 && !request.max_wait.is_zero() {
-        return None;
+        return Err(Wait::default());
     }
     let permit = if readable {
         budget.reserve(party, wanted(request, &bounds)).await
@@ -187,15 +204,36 @@ async fn read_all(
     {
         read = read_within(party, request, bounds, budget, permit).await;
     }
-    if !(force || refused || read.is_enough) {
-        return None;
+    let has_batches = || {
+        read.partitions
+            .iter()
+            .flatten()
+            .any(|data| !data.batches.is_empty())
+    };
+    let awaits_bucket = !read.downloads.is_empty() && read.missing_bytes.is_none() && !has_batches();
+    if !(force || refused) && (awaits_bucket || !read.is_enough) {
+        return Err(Wait {
+            downloads: read.downloads.into_iter().map(|(_, download)| download).collect(),
+            at_least: if awaits_bucket {
+                DOWNLOAD_WAIT
+            } else {
+                Duration::ZERO
+            },
+        });
+    }
+    if force && awaits_bucket {
+        for (index, _) in read.downloads {
+            if let Ok(fetch) = &request.partitions[index] {
+                read.partitions[index] = Err(fetch.partition.slow_download(fetch.fetch_offset));
+            }
+        }
     }
     for pair in request.partitions.iter().zip(&read.partitions) {
         if let (Ok(fetch), Ok(data)) = pair {
             fetch.partition.traffic.fetched(data.size_bytes());
         }
     }
-    Some(FetchResponse {
+    Ok(FetchResponse {
         partitions: read.partitions,
         permit: read.permit,
         is_out_of_memory: read.missing_bytes.is_some(),
@@ -210,6 +248,8 @@ struct ReadPass {
     is_enough: bool,
     /// Size of the first batch, if there was no memory for it. No partition has batches then.
     missing_bytes: Option<usize>,
+    /// The downloads that partitions lack, each with its index in the request.
+    downloads: Vec<(usize, Download)>,
 }
 
 async fn read_within(
@@ -220,7 +260,7 @@ async fn read_within(
     mut permit: FetchPermit,
 ) -> ReadPass {
     let mut partitions = Vec::with_capacity(bounds.len());
-    let (mut total, mut missing_bytes) = (0, None);
+    let (mut total, mut missing_bytes, mut downloads) = (0, None, Vec::new());
     let max_bytes = permit.granted_bytes.min(request.max_bytes);
     let mut reachable = ReachableSize::default();
     for (fetch, bounds) in request.partitions.iter().zip(bounds) {
@@ -232,7 +272,8 @@ async fn read_within(
         let answer = match (bounds, fetch) {
             (Ok(read), Ok(fetch)) => {
                 let data = fetch.partition.read(party, read, fetch.max_bytes.min(room)).await;
-                data.map(|mut data| {
+                data.map(|(mut data, download)| {
+                    downloads.extend(download.map(|download| (partitions.len(), download)));
                     let bytes = data.size_bytes();
                     if total > 0 {
                         data = data.within(room, fetch.fetch_offset);
@@ -261,6 +302,7 @@ async fn read_within(
         permit,
         is_enough,
         missing_bytes,
+        downloads,
     }
 }
 
@@ -327,7 +369,7 @@ impl Partition {
     ) -> Result<PartitionData, Refusal> {
         let mut read = self.readable_from(epoch, offsets.start, isolation)?;
         read.until = read.until.min(offsets.end);
-        self.read(party, read, max_bytes).await
+        self.read_waiting(party, read, max_bytes).await
     }
 
     /// Like [`Self::read_range`] for committed records, but `offsets` may reach up to
@@ -341,7 +383,7 @@ impl Partition {
     ) -> Result<PartitionData, Refusal> {
         let mut read = self.readable_from(epoch, offsets.start, Isolation::Committed)?;
         read.until = offsets.end;
-        self.read(party, read, max_bytes).await
+        self.read_waiting(party, read, max_bytes).await
     }
 
     fn readable_from(
@@ -355,27 +397,41 @@ impl Partition {
         state.replica().consumer_read(Some(epoch), from, isolation)
     }
 
-    async fn read(
+    async fn read_waiting(
         self: &Arc<Self>,
         party: &Party,
         read: ConsumerRead,
         max_bytes: usize,
     ) -> Result<PartitionData, Refusal> {
-        let found = if max_bytes == 0 || read.until <= read.from {
-            ReadBatches {
-                batches: Vec::new(),
-                next: read.from,
-                append_ms: None,
+        let mut deadline = None;
+        loop {
+            match self.read(party, read, max_bytes).await? {
+                (data, None) => return Ok(data),
+                (_, Some(download)) => self.await_download(read.from, download, &mut deadline).await?,
             }
+        }
+    }
+
+    /// If the first batch must come from the bucket, returns no batches, and their download.
+    async fn read(
+        self: &Arc<Self>,
+        party: &Party,
+        read: ConsumerRead,
+        max_bytes: usize,
+    ) -> Result<(PartitionData, Option<Download>), Refusal> {
+        let found = if max_bytes == 0 || read.until <= read.from {
+            Lookup::Hit(ReadBatches::default())
         } else {
-            self.read_records(party, read, max_bytes)
-                .await
-                .map_err(|error| self.unreadable(&error))?
+            self.read_records(party, read, max_bytes).await?
         };
         // Check again: a leader that was deposed or fenced during the read must not serve stale
         // data.
         self.readable_from(read.leader_epoch, read.from, Isolation::Uncommitted)?;
-        Ok(PartitionData {
+        let (found, download) = match found {
+            Lookup::Hit(found) => (found, None),
+            Lookup::Miss(download) => (ReadBatches::default(), Some(download)),
+        };
+        let data = PartitionData {
             batches: found.batches,
             high_watermark: read.high_watermark,
             stable_offset: read.stable_offset,
@@ -383,7 +439,8 @@ impl Partition {
             log_start: read.log_start,
             leader_epoch: read.leader_epoch,
             next_offset: found.next.max(read.from),
-        })
+        };
+        Ok((data, download))
     }
 
     /// Reads batches. If all of them were emptied by compaction or are aborted, skips ahead to
@@ -393,16 +450,12 @@ impl Partition {
         party: &Party,
         range: ConsumerRead,
         max_bytes: usize,
-    ) -> Result<ReadBatches, StoreError> {
-        let read_from = async |from| {
-            if range.has_aborts {
-                // Boxed, so that the future of every other fetch stays small.
-                Box::pin(self.read_committed(party, from, range.until, max_bytes)).await
-            } else {
-                self.read_batches(party, from, range.until, max_bytes).await
-            }
+    ) -> Result<Lookup<ReadBatches>, Refusal> {
+        let read_from = |from| self.try_read(party, from..range.until, max_bytes, range.has_aborts);
+        let mut read = match read_from(range.from).await? {
+            Lookup::Hit(read) => read,
+            miss @ Lookup::Miss(_) => return Ok(miss),
         };
-        let mut read = read_from(range.from).await?;
         for _ in 0..if range.has_aborts {
             MAX_ABORTED_READS
         } else {
@@ -411,12 +464,11 @@ impl Partition {
             if read.next >= range.until || read.batches.iter().any(|batch| batch.len() > HEADER_BYTES) {
                 break;
             }
-            let more = read_from(read.next).await?;
-            if more.batches.is_empty() {
-                break;
+            match read_from(read.next).await? {
+                Lookup::Hit(more) if !more.batches.is_empty() => read = more,
+                _ => break,
             }
-            read = more;
         }
-        Ok(read)
+        Ok(Lookup::Hit(read))
     }
 }

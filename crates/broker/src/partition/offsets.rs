@@ -1,9 +1,13 @@
 //! Looks up offsets by position or timestamp.
 
+use std::cmp::Reverse;
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_archive::list::{self, NewestSearch};
+use tidelog_archive::read::Source;
 use tidelog_fair::{Pacer, Party};
 use tidelog_log::{LogStore, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
@@ -26,6 +30,10 @@ pub enum OffsetQuery {
     Timestamp(i64),
     /// The first record with the largest timestamp. The high watermark if there is none.
     Newest,
+    /// The first offset on the leader's disk.
+    EarliestLocal,
+    /// The offset after the last record in the bucket, or 0 if the bucket has none.
+    ArchiveEnd,
 }
 
 /// Result of an offset lookup.
@@ -85,6 +93,19 @@ impl Partition {
             self.check(&state)?;
             match query {
                 OffsetQuery::Earliest => state.replica().earliest_offset(leader_epoch)?,
+                OffsetQuery::EarliestLocal => {
+                    let (log_start, epoch) = state.replica().earliest_offset(leader_epoch)?;
+                    (state.replica().log().local_start().max(log_start), epoch)
+                }
+                OffsetQuery::ArchiveEnd => {
+                    let (_, epoch) = state.replica().earliest_offset(leader_epoch)?;
+                    let newest = state
+                        .replica()
+                        .log()
+                        .archive()
+                        .and_then(|archive| archive.live_segment());
+                    (newest.map_or(Offset::ZERO, |newest| newest.name.end), epoch)
+                }
                 OffsetQuery::Latest | OffsetQuery::Timestamp(_) | OffsetQuery::Newest => {
                     let (_, epoch) = state.replica().latest_offset(leader_epoch)?;
                     (state.replica().readable_end(isolation), epoch)
@@ -92,9 +113,11 @@ impl Partition {
             }
         };
         let found = match query {
-            OffsetQuery::Timestamp(timestamp_ms) => self.first_since(party, timestamp_ms, offset).await?,
-            OffsetQuery::Newest => self.newest(party, offset).await?,
-            OffsetQuery::Earliest | OffsetQuery::Latest => None,
+            OffsetQuery::Timestamp(timestamp_ms) => {
+                Box::pin(self.first_since(party, timestamp_ms, offset)).await?
+            }
+            OffsetQuery::Newest => Box::pin(self.newest(party, offset)).await?,
+            _ => None,
         };
         if let Some((found, at)) = found {
             return Ok(QueriedOffset {
@@ -106,7 +129,7 @@ impl Partition {
         }
         let size_bytes = match query {
             OffsetQuery::Latest => self.context.store.size_bytes(self.local).ok(),
-            OffsetQuery::Earliest | OffsetQuery::Timestamp(_) | OffsetQuery::Newest => None,
+            _ => None,
         };
         Ok(QueriedOffset {
             offset,
@@ -122,29 +145,96 @@ impl Partition {
         timestamp_ms: i64,
         until: Offset,
     ) -> Result<Option<(Offset, i64)>, Refusal> {
-        let (store, local) = (Arc::clone(&self.context.store), self.local);
-        let lookup = self
-            .context
-            .readers
-            .run(party, move || store.offset_for_timestamp(local, timestamp_ms))
-            .await;
-        let Some(from) = lookup.map_err(|error| self.unreadable(&error))? else {
-            return Ok(None);
-        };
-        let log_start = self.log_start()?;
-        let visit = move |_, batch| {
-            let found = first_in(batch, log_start, timestamp_ms)?;
-            Ok(if found.is_some() {
-                Break(found)
-            } else {
-                Continue(None)
-            })
-        };
-        self.scan_batches(party, from, until, None, visit).await
+        let mut next = Offset::ZERO;
+        while next < until {
+            let offsets = self.candidates(party, timestamp_ms, next).await?;
+            let log_start = self.log_start()?;
+            let visit = move |_, batch| {
+                let found = first_in(batch, log_start, timestamp_ms)?;
+                Ok(if found.is_some() {
+                    Break(found)
+                } else {
+                    Continue(None)
+                })
+            };
+            next = offsets.end.min(until);
+            if let Some(found) = self.scan_batches(party, offsets.start, next, None, visit).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next offsets that may have a record of at least this timestamp. None from `from`
+    /// until their start has one. They may be empty.
+    async fn candidates(
+        &self,
+        party: &Party,
+        timestamp_ms: i64,
+        from: Offset,
+    ) -> Result<Range<Offset>, Refusal> {
+        match self.tiers().source(from) {
+            Source::Hole(hole) => Err(self.unreadable_hole(hole)),
+            Source::Bucket(archive, cold) => {
+                let search = list::find_by_time(
+                    self.bucket_for(cold.start)?,
+                    self.id(),
+                    &archive,
+                    cold.clone(),
+                    timestamp_ms,
+                );
+                let block = self.await_search(cold.start, search).await?;
+                Ok(block.map_or(cold.end..cold.end, |block| block.start..block.end))
+            }
+            Source::Local => {
+                let (store, local) = (Arc::clone(&self.context.store), self.local);
+                let lookup = self
+                    .context
+                    .readers
+                    .run(party, move || store.offset_for_timestamp(local, timestamp_ms))
+                    .await;
+                if !self.tiers().confirms_local_read(from) {
+                    return Ok(from..from);
+                }
+                let first = lookup.map_err(|error| self.unreadable(&error))?;
+                Ok(first.unwrap_or(Offset::MAX).max(from)..Offset::MAX)
+            }
+        }
     }
 
     /// Finds the first record with the largest timestamp below `until`.
-    async fn newest(&self, party: &Party, mut until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
+    async fn newest(&self, party: &Party, until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
+        // The bucket comes last, so that it covers the records that are evicted meanwhile.
+        let mut newest = self.newest_local(party, until).await?;
+        let rank = |found: Option<(Offset, i64)>| {
+            found.map_or((-1, Reverse(Offset::ZERO)), |(offset, ms)| (ms, Reverse(offset)))
+        };
+        let (tiers, mut next) = (self.tiers(), Offset::ZERO);
+        loop {
+            let (archive, cold) = match tiers.source(next) {
+                Source::Local => return Ok(newest),
+                Source::Hole(hole) => return Err(self.unreadable_hole(hole)),
+                Source::Bucket(archive, cold) => (archive, cold),
+            };
+            let (bucket, log_start) = (self.bucket_for(cold.start)?, tiers.log_start);
+            let mut search = NewestSearch::new(self.id(), &archive, cold.start..cold.end.min(until));
+            while let Some(block) = self
+                .await_search(cold.start, search.next(bucket, rank(newest)))
+                .await?
+            {
+                let visit = move |newest, batch| newest_in(batch, log_start, newest).map(Continue);
+                let found = self
+                    .scan_batches(party, block.start, block.end.min(until), None, visit)
+                    .await?;
+                if rank(found) > rank(newest) {
+                    newest = found;
+                }
+            }
+            next = cold.end;
+        }
+    }
+
+    async fn newest_local(&self, party: &Party, mut until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
         let mut newest: Option<(Offset, i64)> = None;
         loop {
             let (store, local) = (Arc::clone(&self.context.store), self.local);
@@ -182,9 +272,9 @@ impl Partition {
         visit: impl Fn(T, Bytes) -> Result<ControlFlow<T, T>, Refusal> + Copy + Send + 'static,
     ) -> Result<T, Refusal> {
         while next < until {
+            self.await_block(next).await?;
             let _reader = self.context.open_reads.take(party, 1).await;
-            let read = self.read_batches(party, next, until, LOOKUP_BYTES).await;
-            let read = read.map_err(|error| self.unreadable(&error))?;
+            let read = self.read_any(party, next, until, LOOKUP_BYTES).await?;
             if read.next <= next {
                 break;
             }

@@ -12,7 +12,8 @@ use tidelog_types::Offset;
 use super::partition::Partition;
 
 impl Partition {
-    /// Reads batches directly from the cache, or from disk on another thread.
+    /// Reads batches directly from the cache, or from disk on another thread. It leaves out evicted
+    /// batches, so it must not serve clients.
     pub(crate) async fn read_batches(
         &self,
         party: &Party,
@@ -76,7 +77,7 @@ impl Partition {
 
 /// Reduces aborted batches to their headers. The others are then copied: they may share one buffer
 /// with the aborted ones, which a response would keep without counting it.
-fn empty_aborted(batches: &mut [Bytes], is_aborted: impl Fn(&Batch) -> bool) {
+pub(super) fn empty_aborted(batches: &mut [Bytes], is_aborted: impl Fn(&Batch) -> bool) {
     let aborted = |bytes: &Bytes| Batch::framed(bytes.clone()).ok().filter(&is_aborted);
     if batches.iter().any(|bytes| aborted(bytes).is_some()) {
         for bytes in batches {

@@ -146,6 +146,14 @@ impl Leader {
                 selection.take(&batch)?;
                 continue;
             }
+            if let Err(error) = partition.await_block(span.first).await {
+                // The records before an unreadable block are still delivered.
+                selection.hurry();
+                if selection.wanted().is_some() {
+                    return Err(error);
+                }
+                break;
+            }
             let _reader = self.opener.admit(party).await;
             let max_bytes = selection.room_bytes().clamp(1, STEP_BYTES);
             let data = partition
@@ -188,6 +196,7 @@ impl Leader {
     ) -> Result<bool, Refusal> {
         let (mut next, began) = (span.first, Instant::now());
         while next <= span.last && began.elapsed() < LONG_READ {
+            partition.await_block(next).await?;
             let _reader = self.opener.admit(party).await;
             let data = partition
                 .read_range(

@@ -121,6 +121,10 @@ impl Scans {
             if runs.is_full() || runs.next() >= end {
                 break;
             }
+            match partition.await_block(runs.next()).await {
+                Err(_) if runs.next() > from => break,
+                result => result?,
+            }
             let _reader = self.opener.admit(party).await;
             let data = partition
                 .read_for_scan(party, log.leader_epoch, runs.next()..end, STEP_BYTES)
@@ -178,7 +182,7 @@ impl Scans {
     ) -> Result<Runs, Refusal> {
         let (id, epoch) = (partition.id(), log.leader_epoch);
         let kept = |offset| self.digests.lock().get(id, epoch, offset);
-        let (mut reads, mut was_newest) = (0, false);
+        let (first, mut reads, mut was_newest) = (runs.next(), 0, false);
         for _ in 0..DIGESTS {
             let next = runs.next();
             if runs.is_full() || next >= log.high_watermark {
@@ -189,6 +193,10 @@ impl Scans {
                 // The first scan of the next round reads what is new, and so in one large digest.
                 None if (was_newest && runs.end_early()) || reads == READS => break,
                 None => {
+                    match partition.await_block(next).await {
+                        Err(_) if next > first => break,
+                        result => result?,
+                    }
                     let maker = hash(id.topic_id.as_bytes()).wrapping_add(id.partition.0.into()) as usize;
                     let _maker = self.makers[maker % self.makers.len()].lock().await;
                     reads += 1;
