@@ -91,7 +91,10 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-producer", &["types"]),
     ("tidelog-replica", &["types"]),
     ("tidelog-archive", &["types", "cluster", "replica"]),
-    ("tidelog-bucket", &["types", "fair", "record", "cluster", "archive", "proto"]),
+    (
+        "tidelog-bucket",
+        &["types", "fair", "record", "cluster", "archive", "proto"],
+    ),
     ("tidelog-history", &["types"]),
     ("tidelog-log", &["types"]),
     // Only tests use it.
@@ -101,7 +104,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-sim",
         &[
-            "types","archive",
+            "types",
+            "archive",
             "cluster",
             "coordinator",
             "group",
@@ -127,7 +131,9 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-broker",
         &[
-            "types","archive", "bucket",
+            "types",
+            "archive",
+            "bucket",
             "fair",
             "record",
             "cluster",
@@ -205,7 +211,9 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     (
         "tidelog-broker-server",
         &[
-            "types","archive", "bucket",
+            "types",
+            "archive",
+            "bucket",
             "fair",
             "cluster",
             "group",

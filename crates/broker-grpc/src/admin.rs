@@ -415,15 +415,23 @@ impl Admin for AdminApi {
         })))
     }
 
-    async fn check_bucket(&self, request: Request<v1::CheckBucketRequest>) -> Result<Response<v1::CheckBucketResponse>, Status> {
+    async fn check_bucket(
+        &self,
+        request: Request<v1::CheckBucketRequest>,
+    ) -> Result<Response<v1::CheckBucketResponse>, Status> {
         let checks = self.bucket.check(&self.callers.of(&request)).await;
         Ok(respond(checks.map(encode::bucket_checks)))
     }
 
-    async fn claim_bucket(&self, request: Request<v1::ClaimBucketRequest>) -> Result<Response<v1::ClaimBucketResponse>, Status> {
+    async fn claim_bucket(
+        &self,
+        request: Request<v1::ClaimBucketRequest>,
+    ) -> Result<Response<v1::ClaimBucketResponse>, Status> {
         let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
-let claimed = self.bucket.claim(&self.callers.of(&request), within).await;
-        Ok(respond(claimed.map(|claimed| v1::ClaimBucketResponse { error: None, claimed })))
+        let claimed = self.bucket.claim(&self.callers.of(&request), within).await;
+        Ok(respond(
+            claimed.map(|claimed| v1::ClaimBucketResponse { error: None, claimed }),
+        ))
     }
 
     async fn retire_broker(

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use tidelog_types::archive::Archive;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::sickness::Sickness;
-use tidelog_types::archive::Archive;
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, GroupId, PartitionIndex, PartitionRegistration, ProducerId, QueueId,
     TopicId, TopicIdPartition, TopicName, UserName,
@@ -20,8 +20,8 @@ use tidelog_types::{
 pub use self::delta::ImageDelta;
 use self::indexes::Indexes;
 use crate::broker::{BrokerImage, DiskPace};
-use crate::change::Change;
 use crate::bucket::state::BucketImage;
+use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};

@@ -27,7 +27,9 @@ pub struct Outcome<A = CommandOutput> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommandOutput {
     /// The cluster's id: the proposed id, or the existing id if there was one.
-    Cluster { cluster_id: ClusterId },
+    Cluster {
+        cluster_id: ClusterId,
+    },
     /// The cluster is at the requested feature level or higher.
     FeatureLevelRaised,
     /// The broker is registered, and fenced.
@@ -60,13 +62,19 @@ pub enum CommandOutput {
         restorable_until_ms: Option<i64>,
     },
     /// The topic is restored.
-    TopicRestored { name: TopicName },
+    TopicRestored {
+        name: TopicName,
+    },
     /// Topics were purged.
-    TopicsPurged { count: u32 },
+    TopicsPurged {
+        count: u32,
+    },
     /// The purged list was trimmed.
     PurgedForgotten,
     /// The topic now has `partitions` partitions.
-    PartitionsAdded { partitions: u32 },
+    PartitionsAdded {
+        partitions: u32,
+    },
     /// The topic has the requested configs.
     TopicConfigsAltered,
     /// The partition has the proposed ISR. If the proposing leader is draining, another replica has

@@ -326,14 +326,8 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             under_min_isr: count @ 1..,
             ..
         } => format!("{} cannot be written.", partitions(*count)),
-        _ if has(FindingKind::TransactionHangs) =>
-        {
-            "A hanging transaction holds up readers.".to_owned()
-        }
-        _ if has(FindingKind::DamagedData) =>
-        {
-            "A broker has damaged data.".to_owned()
-        }
+        _ if has(FindingKind::TransactionHangs) => "A hanging transaction holds up readers.".to_owned(),
+        _ if has(FindingKind::DamagedData) => "A broker has damaged data.".to_owned(),
         _ if findings.iter().any(|finding| {
             finding.name == FindingKind::ListenerMissing && finding.severity == Severity::Error
         }) =>
@@ -341,7 +335,9 @@ pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> Str
             "A broker is missing a listener, so some clients cannot reach it.".to_owned()
         }
         _ if has(FindingKind::BucketLacksRecords) => "The bucket has lost records.".to_owned(),
-        _ if has(FindingKind::BucketStopped) || has(FindingKind::BucketFails) => "Records in the bucket may be out of reach.".to_owned(),
+        _ if has(FindingKind::BucketStopped) || has(FindingKind::BucketFails) => {
+            "Records in the bucket may be out of reach.".to_owned()
+        }
         ClusterDescription {
             under_replicated: 1..,
             ..

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_broker::service::bucket::Checks;
 use tidelog_broker::service::cluster::about::{AboutBroker, BrokerHealth};
 use tidelog_broker::service::log::leaders::LogBounds;
 use tidelog_broker::service::{Caller, TopicRef};
@@ -12,7 +13,6 @@ use tidelog_cluster::configs::EffectiveConfig;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_proto::v1;
 use tidelog_types::advice::HasAdvice;
-use tidelog_broker::service::bucket::Checks;
 use tidelog_types::bucket::BucketReport;
 use tidelog_types::sickness::Stage;
 use tidelog_types::{BrokerId, ErrorCode, LimitUse, PartitionRegistration, Refusal, TopicName};
@@ -85,7 +85,10 @@ pub(super) fn bucket_checks(checks: Checks) -> v1::CheckBucketResponse {
         took_ms: result.as_ref().map_or(0, |took| took.as_millis() as u64),
         failure: result.err(),
     });
-    v1::CheckBucketResponse { error: None, brokers: brokers.collect() }
+    v1::CheckBucketResponse {
+        error: None,
+        brokers: brokers.collect(),
+    }
 }
 
 pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {

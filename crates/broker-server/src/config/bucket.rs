@@ -23,7 +23,10 @@ pub struct BucketConfig {
 
 impl From<SettingsError> for ConfigError {
     fn from(error: SettingsError) -> Self {
-        Self::Invalid { key: error.key, problem: error.text }
+        Self::Invalid {
+            key: error.key,
+            problem: error.text,
+        }
     }
 }
 
@@ -39,11 +42,23 @@ impl BucketConfig {
         Ok(Bucket::open(&self.settings)?)
     }
 
-    pub(super) fn validate(RawConfig { bucket, security, .. }: &RawConfig) -> Result<Option<Self>, ConfigError> {
-        let invalid = |key, problem: &str| ConfigError::Invalid { key, problem: problem.to_owned() };
+    pub(super) fn validate(
+        RawConfig { bucket, security, .. }: &RawConfig,
+    ) -> Result<Option<Self>, ConfigError> {
+        let invalid = |key, problem: &str| ConfigError::Invalid {
+            key,
+            problem: problem.to_owned(),
+        };
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-        let recovers = given(&bucket.recover).map(|id| id.parse().map(ClusterId)).transpose();
-        let recovers = recovers.map_err(|_| invalid("bucket.recover", "must be the id of the lost cluster, which is also the name of its folder in the bucket"))?;
+        let recovers = given(&bucket.recover)
+            .map(|id| id.parse().map(ClusterId))
+            .transpose();
+        let recovers = recovers.map_err(|_| {
+            invalid(
+                "bucket.recover",
+                "must be the id of the lost cluster, which is also the name of its folder in the bucket",
+            )
+        })?;
         let Some(url) = given(&bucket.url) else {
             return match recovers {
                 Some(_) => Err(invalid("bucket.recover", "needs bucket.url (--bucket)")),
@@ -62,14 +77,19 @@ impl BucketConfig {
             ));
         }
         let options = bucket.options.iter().map(|(name, value)| {
-            (name.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+            (
+                name.clone(),
+                value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+            )
         });
         let settings = Settings {
             url,
             credentials: given(&bucket.credentials),
             options: options.collect(),
             memory_bytes: bucket.memory.as_u64(),
-            key_file: given(&bucket.key_file).filter(|path| path != "none").map(Into::into),
+            key_file: given(&bucket.key_file)
+                .filter(|path| path != "none")
+                .map(Into::into),
             request_timeout: Duration::from_millis(bucket.timeout_ms),
         };
         settings.validate()?;
@@ -106,7 +126,8 @@ mod tests {
 
     #[test]
     fn options_become_text_and_none_is_no_key() {
-        let text = "[bucket]\nurl = 's3://logs'\ncredentials = 'env'\nkey_file = 'none'\noptions.allow_http = true";
+        let text =
+            "[bucket]\nurl = 's3://logs'\ncredentials = 'env'\nkey_file = 'none'\noptions.allow_http = true";
         let settings = validated(text).unwrap().unwrap().settings;
         assert_eq!(settings.options["allow_http"], "true");
         assert_eq!(settings.key_file, None);

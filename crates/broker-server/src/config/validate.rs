@@ -12,8 +12,9 @@ use tidelog_types::{BrokerId, limits};
 use super::addresses::{check_advertised, check_bind, check_host, is_loopback, is_unspecified, parse_voters};
 use super::raw::RawConfig;
 use super::{
-    BucketConfig, ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, ConsoleMode, GroupTimes,
-    KafkaSettings, RaftTimes, ReplicationTimes, SecurityMode, SecuritySettings, TopicDefaults, Voter,
+    BucketConfig, ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, ConsoleMode,
+    GroupTimes, KafkaSettings, RaftTimes, ReplicationTimes, SecurityMode, SecuritySettings, TopicDefaults,
+    Voter,
 };
 
 /// Minimum memory budget, in bytes.

@@ -46,8 +46,17 @@ pub fn is_unused(dir: &Path) -> bool {
 impl Plan {
     /// Writes the directory of one of the plan's brokers. `progress` gets the size of each append.
     /// Returns the losses that it accepted.
-    pub async fn write(&self, dir: &Path, broker: BrokerId, accepts_loss: bool, progress: &dyn Fn(usize)) -> Result<Vec<String>, RestoreError> {
-        let known = self.image.broker(broker).ok_or(RestoreError::UnknownBroker(broker))?;
+    pub async fn write(
+        &self,
+        dir: &Path,
+        broker: BrokerId,
+        accepts_loss: bool,
+        progress: &dyn Fn(usize),
+    ) -> Result<Vec<String>, RestoreError> {
+        let known = self
+            .image
+            .broker(broker)
+            .ok_or(RestoreError::UnknownBroker(broker))?;
         if !is_unused(dir) {
             return Err(RestoreError::NotEmpty(dir.to_owned()));
         }
@@ -66,20 +75,37 @@ impl Plan {
             SavedMetadata::join(dir, store.directory(), self.source.successor).await?;
         }
         store.close()?;
-        fs::remove_file(dir.join(MARK)).and_then(|()| File::open(dir)?.sync_all()).map_err(failed)?;
+        fs::remove_file(dir.join(MARK))
+            .and_then(|()| File::open(dir)?.sync_all())
+            .map_err(failed)?;
         Ok(losses)
     }
 
-    async fn write_logs(&self, store: &RocksStore, accepts_loss: bool, progress: &dyn Fn(usize)) -> Result<Vec<String>, RestoreError> {
+    async fn write_logs(
+        &self,
+        store: &RocksStore,
+        accepts_loss: bool,
+        progress: &dyn Fn(usize),
+    ) -> Result<Vec<String>, RestoreError> {
         let broker = store.directory().broker;
-        let own = self.image.kept_partitions().filter(|(_, known)| recovery::is_complete(known, broker));
+        let own = self
+            .image
+            .kept_partitions()
+            .filter(|(_, known)| recovery::is_complete(known, broker));
         let ids: Vec<_> = own.map(|(id, _)| id).collect();
         let locals = store.create_all(&ids)?;
         let copies = stream::iter(ids.into_iter().zip(locals)).map(async |(id, partition)| {
-            let mut sink = LogSink { store, partition, progress };
+            let mut sink = LogSink {
+                store,
+                partition,
+                progress,
+            };
             let outcome = restore::log(&self.store, self.point(), id, &mut sink).await?;
             store.checkpoint(partition, outcome.end);
-            let gap = outcome.lost.first().map(|lost| format!("no object has offset {}", lost.start));
+            let gap = outcome
+                .lost
+                .first()
+                .map(|lost| format!("no object has offset {}", lost.start));
             let cause = outcome.loss.map(|error| error.text).or(gap);
             match cause.map(|cause| format!("{} lacks records: {cause}", self.name(id))) {
                 Some(loss) if !accepts_loss => Err(RestoreError::Loss(loss)),
@@ -119,7 +145,11 @@ impl Sink<Bytes> for LogSink<'_> {
     async fn reset(&mut self, start: Offset, producers: Vec<ProducerState>) -> Result<(), RestoreError> {
         // A reset costs a sync, and the log is new.
         if start > Offset::ZERO {
-            self.store.reset_log(ResetLog { partition: self.partition, start, producers });
+            self.store.reset_log(ResetLog {
+                partition: self.partition,
+                start,
+                producers,
+            });
         }
         Ok(())
     }
@@ -129,7 +159,9 @@ impl Sink<Bytes> for LogSink<'_> {
         let batches = chunk.batches.into_iter();
         self.store.append(Append {
             partition: self.partition,
-            batches: batches.map(|(info, bytes)| BatchToAppend { info, bytes }).collect(),
+            batches: batches
+                .map(|(info, bytes)| BatchToAppend { info, bytes })
+                .collect(),
             epochs: chunk.epochs,
             producers: chunk.producers,
             aborts: chunk.aborts,

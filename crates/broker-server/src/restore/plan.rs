@@ -31,7 +31,11 @@ pub struct Plan {
 impl Plan {
     /// Finds the restore point, and writes nothing. If no broker is `chosen`, it takes all that
     /// were up at that point.
-    pub async fn find(bucket: Bucket, query: Query, chosen: BTreeSet<BrokerId>) -> Result<Self, RestoreError> {
+    pub async fn find(
+        bucket: Bucket,
+        query: Query,
+        chosen: BTreeSet<BrokerId>,
+    ) -> Result<Self, RestoreError> {
         let store = PointBucket::new(bucket);
         let source = find::find(&store, query).await?;
         Self::new(store, source, chosen)
@@ -54,14 +58,28 @@ impl Plan {
             let all = old.brokers.keys().copied();
             brokers.extend(all.filter(|id| old.is_unfenced(*id) || old.unfenced() == 0));
         }
-        let founder = brokers.iter().copied().min_by_key(|id| !point.voters.contains(id));
+        let founder = brokers
+            .iter()
+            .copied()
+            .min_by_key(|id| !point.voters.contains(id));
         let founder = founder.ok_or(FindError::NoPoint)?;
         let others = brokers.iter().copied().filter(|id| *id != founder).collect();
         let survivors = Survivors { founder, others };
         let mut image = recovery::recover(&old, &point.voters, &survivors, source.successor).image;
         find::inherit(&mut image, &old, source.notice, Some(source.name));
-        census::begin(&mut image, &survivors, jiff::Timestamp::now().as_millisecond().unsigned_abs());
-        Ok(Self { store, source, brokers, founder, image, chosen })
+        census::begin(
+            &mut image,
+            &survivors,
+            jiff::Timestamp::now().as_millisecond().unsigned_abs(),
+        );
+        Ok(Self {
+            store,
+            source,
+            brokers,
+            founder,
+            image,
+            chosen,
+        })
     }
 
     pub fn point(&self) -> &Point {
@@ -74,12 +92,21 @@ impl Plan {
         let (point, mut packs) = (self.point(), BTreeSet::new());
         let clusters: BTreeSet<_> = point.packs.keys().map(|pack| pack.cluster).collect();
         for cluster in clusters {
-            self.store.objects().list(Folder::Packs(cluster), &mut |pack| packs.extend([pack.name])).await?;
+            self.store
+                .objects()
+                .list(Folder::Packs(cluster), &mut |pack| packs.extend([pack.name]))
+                .await?;
         }
         let checks = stream::iter(&point.rows).map(async |(id, row)| {
-            let is_whole = row.pieces.iter().all(|piece| packs.contains(&piece.pack.object()))
-                && (row.archive.live_segment().is_none() || restore::has_segments(&self.store, point, *id).await?);
-            Ok::<_, BucketError>((!is_whole).then(|| (*id, "an object is missing from the bucket".to_owned())))
+            let is_whole = row
+                .pieces
+                .iter()
+                .all(|piece| packs.contains(&piece.pack.object()))
+                && (row.archive.live_segment().is_none()
+                    || restore::has_segments(&self.store, point, *id).await?);
+            Ok::<_, BucketError>(
+                (!is_whole).then(|| (*id, "an object is missing from the bucket".to_owned())),
+            )
         });
         let missing: Vec<_> = checks.buffered(LISTINGS_AT_ONCE).try_collect().await?;
         let behind = point.behind().map(|(id, lag)| (id, lag.to_string()));
@@ -93,11 +120,17 @@ impl Plan {
     /// Returns the topics that come back empty, because they had opted out of the bucket.
     pub fn empty_topics(&self) -> Vec<String> {
         let topics = self.image.topics_by_name(None);
-        topics.filter(|topic| !topic.configs.uses_bucket()).map(|topic| topic.name.to_string()).collect()
+        topics
+            .filter(|topic| !topic.configs.uses_bucket())
+            .map(|topic| topic.name.to_string())
+            .collect()
     }
 
     pub(super) fn name(&self, id: TopicIdPartition) -> String {
         let topic = self.point().topic(id.topic_id);
-        topic.map_or_else(|| id.to_string(), |topic| format!("{}-{}", topic.name, id.partition))
+        topic.map_or_else(
+            || id.to_string(),
+            |topic| format!("{}-{}", topic.name, id.partition),
+        )
     }
 }

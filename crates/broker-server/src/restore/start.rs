@@ -25,7 +25,10 @@ pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(
         if !is_unused(dir) {
             return check_recovered(dir, lost);
         }
-        let query = Query { cluster: Some(lost), ..Query::default() };
+        let query = Query {
+            cluster: Some(lost),
+            ..Query::default()
+        };
         match Plan::find(bucket, query, BTreeSet::new()).await {
             Err(RestoreError::Find(FindError::Superseded { successor, .. })) => tracing::warn!(
                 %successor,
@@ -44,7 +47,11 @@ pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(
 async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), RestoreError> {
     tracing::info!("restoring this broker from the bucket");
     for (reason, names) in plan.losses().await? {
-        let loss = format!("the restore point lacks records of {}, such as {}: {reason}", plural(names.len(), "partition"), names[0]);
+        let loss = format!(
+            "the restore point lacks records of {}, such as {}: {reason}",
+            plural(names.len(), "partition"),
+            names[0]
+        );
         if !accepts_loss {
             return Err(RestoreError::Loss(loss));
         }
@@ -52,7 +59,10 @@ async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), 
     }
     let plan = plan.take_over().await?;
     if plan.brokers.contains(&config.broker_id) {
-        for loss in plan.write(&config.data_dir, config.broker_id, accepts_loss, &|_| ()).await? {
+        for loss in plan
+            .write(&config.data_dir, config.broker_id, accepts_loss, &|_| ())
+            .await?
+        {
             tracing::warn!("{loss}");
         }
     }
@@ -63,7 +73,10 @@ async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), 
 /// Refuses a directory of the lost cluster, or of one that its empty brokers formed meanwhile.
 fn check_recovered(dir: &Path, lost: ClusterId) -> Result<(), RestoreError> {
     let saved = SavedMetadata::read(dir, Reach::Applied)?;
-    let image = saved.as_ref().map(SavedMetadata::image).filter(|image| image.index.0 > 0);
+    let image = saved
+        .as_ref()
+        .map(SavedMetadata::image)
+        .filter(|image| image.index.0 > 0);
     if image.is_some_and(|image| image.cluster_id == Some(lost) || image.lineage.0.is_empty()) {
         return Err(RestoreError::NotEmpty(dir.to_owned()));
     }

@@ -18,7 +18,11 @@ use crate::restore;
 
 /// Sends no request unless a restore is due, so a broker starts while its store is down.
 pub(super) async fn open(config: &Config, progress: &StartProgress) -> Result<Option<Bucket>, StartError> {
-    if config.bucket.as_ref().is_some_and(|bucket| bucket.recovers.is_some()) {
+    if config
+        .bucket
+        .as_ref()
+        .is_some_and(|bucket| bucket.recovers.is_some())
+    {
         progress.set_step("restoring from the bucket");
     }
     let config = config.clone();
@@ -41,10 +45,19 @@ pub(super) fn start(
     if let Some(bucket) = &bucket {
         replicas.set_bucket(bucket.clone());
     }
-    let interval = config.bucket.as_ref().map_or(raw::BUCKET_INTERVAL, |bucket| bucket.interval);
+    let interval = config
+        .bucket
+        .as_ref()
+        .map_or(raw::BUCKET_INTERVAL, |bucket| bucket.interval);
     let points = Points::new(metadata.clone(), Arc::clone(replicas), bucket.clone(), interval);
     tasks.spawn(stop.clone().run_until_cancelled_owned(points.clone().run()));
     tasks.spawn(Arc::clone(replicas).tier(metadata.clone(), stop.clone()));
-    let service = BucketService::new(metadata.clone(), Arc::clone(replicas), points.clone(), bucket, interval);
+    let service = BucketService::new(
+        metadata.clone(),
+        Arc::clone(replicas),
+        points.clone(),
+        bucket,
+        interval,
+    );
     (points, service)
 }

@@ -240,7 +240,12 @@ impl Server {
         );
         listener_factory.report_to(&resources);
         let progress = StartProgress::starting("opening the store", config.security.mode);
-        let StartupResources { bound, bucket, store, events } = StartupResources::open(
+        let StartupResources {
+            bound,
+            bucket,
+            store,
+            events,
+        } = StartupResources::open(
             &config,
             &files,
             &listener_factory,
@@ -586,7 +591,12 @@ impl StartupResources {
             path: config.data_dir.clone(),
             source,
         })?;
-        Ok(Self { bound, bucket, store, events })
+        Ok(Self {
+            bound,
+            bucket,
+            store,
+            events,
+        })
     }
 }
 

@@ -15,10 +15,26 @@ type Series<M> = Family<Vec<(&'static str, &'static str)>, M>;
 pub(crate) fn expose_bucket(report: &BucketReport, requests: &[RequestCount]) -> String {
     let mut registry = Registry::with_prefix("tidelog_bucket");
     for (name, help, value) in [
-        ("point_age_seconds", "Age of the newest restore point", report.point_age.map(|age| age.as_secs())),
-        ("stored_bytes", "Size of the cluster's records in the bucket", Some(report.stored_bytes)),
-        ("backlog_bytes", "Size of the led records that are in no segment yet", Some(report.backlog_bytes)),
-        ("cache_bytes", "Memory in use for downloads", Some(report.cache_bytes)),
+        (
+            "point_age_seconds",
+            "Age of the newest restore point",
+            report.point_age.map(|age| age.as_secs()),
+        ),
+        (
+            "stored_bytes",
+            "Size of the cluster's records in the bucket",
+            Some(report.stored_bytes),
+        ),
+        (
+            "backlog_bytes",
+            "Size of the led records that are in no segment yet",
+            Some(report.backlog_bytes),
+        ),
+        (
+            "cache_bytes",
+            "Memory in use for downloads",
+            Some(report.cache_bytes),
+        ),
     ] {
         if let Some(value) = value {
             registry.register(name, help, ConstGauge::new(value as i64));
@@ -27,7 +43,9 @@ pub(crate) fn expose_bucket(report: &BucketReport, requests: &[RequestCount]) ->
     let problems = Series::<Gauge>::default();
     for kind in ProblemKind::ALL {
         let count = report.problems.iter().filter(|one| one.kind == kind).count();
-        problems.get_or_create(&vec![("kind", kind.name())]).set(count as i64);
+        problems
+            .get_or_create(&vec![("kind", kind.name())])
+            .set(count as i64);
     }
     registry.register("problems", "Problems that this broker reports", problems);
     let [counts, bytes]: [Series<Counter>; 2] = Default::default();

@@ -154,8 +154,8 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         logging::filter(&loaded.config.log_filter)?;
         loaded.config.load_certs().map_err(StartError::from)?;
         if let Some(bucket) = &loaded.config.bucket {
-bucket.open()?;
-}
+            bucket.open()?;
+        }
         return origins(&loaded).print();
     }
     fail_stop::on_panic();

@@ -10,8 +10,13 @@ use super::{accepted, request, status_error};
 use crate::connection::Channel;
 use crate::error::Result;
 
-pub(crate) async fn check(channel: Channel, timeout: Duration) -> Result<BTreeMap<u32, Result<Duration, String>>> {
-    let result = client(channel).check_bucket(request(v1::CheckBucketRequest {}, timeout)).await;
+pub(crate) async fn check(
+    channel: Channel,
+    timeout: Duration,
+) -> Result<BTreeMap<u32, Result<Duration, String>>> {
+    let result = client(channel)
+        .check_bucket(request(v1::CheckBucketRequest {}, timeout))
+        .await;
     let response = result.map_err(|status| status_error(&status))?.into_inner();
     accepted(response.error)?;
     let checks = response.brokers.into_iter().map(|check| {
@@ -22,7 +27,9 @@ pub(crate) async fn check(channel: Channel, timeout: Duration) -> Result<BTreeMa
 }
 
 pub(crate) async fn claim(channel: Channel, timeout: Duration) -> Result<bool> {
-    let result = client(channel).claim_bucket(request(v1::ClaimBucketRequest {}, timeout)).await;
+    let result = client(channel)
+        .claim_bucket(request(v1::ClaimBucketRequest {}, timeout))
+        .await;
     let response = result.map_err(|status| status_error(&status))?.into_inner();
-accepted(response.error).map(|()| response.claimed)
+    accepted(response.error).map(|()| response.claimed)
 }

@@ -29,8 +29,16 @@ pub fn add_bucket_defaults(configs: &mut Vec<EffectiveConfig>) {
     configs.retain(|config| !(config.is_default && ALWAYS_LISTED.contains(&config.name)));
     for &(name, default) in WITHOUT_EFFECT {
         if ALWAYS_LISTED.contains(&name) && configs.iter().all(|config| config.name != name) {
-            let value = if name == REMOTE_STORAGE_ENABLE { "true" } else { default };
-            configs.push(EffectiveConfig { name, value: value.to_owned(), is_default: true });
+            let value = if name == REMOTE_STORAGE_ENABLE {
+                "true"
+            } else {
+                default
+            };
+            configs.push(EffectiveConfig {
+                name,
+                value: value.to_owned(),
+                is_default: true,
+            });
         }
     }
 }
@@ -84,7 +92,10 @@ mod tests {
 
     #[test]
     fn topic_is_listed_as_tiered_unless_it_opts_out() {
-        for (name, value, shown) in [(LOCAL_RETENTION_MS, "-2", "true"), (REMOTE_STORAGE_ENABLE, "false", "false")] {
+        for (name, value, shown) in [
+            (LOCAL_RETENTION_MS, "-2", "true"),
+            (REMOTE_STORAGE_ENABLE, "false", "false"),
+        ] {
             let configs = TopicConfigs::trusted([(name.to_owned(), value.to_owned())].into());
             assert_eq!(configs.copies_to_bucket().to_string(), shown);
             assert_eq!(configs.local_retention_ms(), None);

@@ -91,7 +91,9 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::AlterTopicConfigs(alter) => topics::alter_configs(image, index, alter),
         Command::AlterArchives(alter) => archives::decide(image, index, alter)
             .map(|(changes, outcome)| (changes, CommandOutput::ArchivesAltered(outcome))),
-        Command::Bucket(step) => bucket::decide(image, index, step).map(|changes| (changes, CommandOutput::BucketChanged)),
+        Command::Bucket(step) => {
+            bucket::decide(image, index, step).map(|changes| (changes, CommandOutput::BucketChanged))
+        }
         Command::AlterSecurity(alter) => security::alter(image, alter),
         Command::CreateQueue(create) => queues::create(image, index, create),
         Command::AlterQueue(alter) => queues::alter(image, alter),

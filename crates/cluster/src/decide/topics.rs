@@ -11,12 +11,12 @@ use tidelog_types::{
 
 use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
 use crate::archives;
-use crate::ids::MetadataIndex;
 use crate::change::Change;
 use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
 use crate::election::Election;
 use crate::ids::FeatureLevel;
+use crate::ids::MetadataIndex;
 use crate::image::{ClusterImage, TopicImage};
 use crate::level;
 use crate::outcome::CommandOutput;
@@ -403,7 +403,11 @@ fn place_added(
 /// Changes a topic's configs. A new `min.insync.replicas` also updates the ELR and the partition
 /// epoch of every partition, atomically (R8). An ISR change based on the older state is then
 /// refused, and no replica stays in the ELR because of the old minimum.
-pub(super) fn alter_configs(image: &ClusterImage, index: MetadataIndex, alter: &AlterTopicConfigs) -> Decision {
+pub(super) fn alter_configs(
+    image: &ClusterImage,
+    index: MetadataIndex,
+    alter: &AlterTopicConfigs,
+) -> Decision {
     let topic = user_topic(image, alter.topic_id, "be altered")?;
     let configs = topic
         .configs

@@ -48,7 +48,9 @@ impl ClusterImage {
 
     /// Returns the partitions whose archives were created, changed or removed since `earlier`.
     pub fn changed_archives(&self, earlier: &Self) -> Vec<TopicIdPartition> {
-        differing_keys(&earlier.archives, &self.archives).copied().collect()
+        differing_keys(&earlier.archives, &self.archives)
+            .copied()
+            .collect()
     }
 
     /// True if an internal topic was created or changed since `earlier`.

@@ -75,7 +75,9 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(CommandOutput::SecurityAltered) => Kind::SecurityAltered(Done {}),
         Ok(CommandOutput::QueueChanged) => Kind::QueueChanged(Done {}),
         Ok(CommandOutput::PartitionsMoved { refused }) => Kind::PartitionsMoved(moves::refusals_to(refused)),
-        Ok(CommandOutput::ArchivesAltered(outcome)) => Kind::ArchivesAltered(archives::encode_outcome(outcome)),
+        Ok(CommandOutput::ArchivesAltered(outcome)) => {
+            Kind::ArchivesAltered(archives::encode_outcome(outcome))
+        }
         Ok(CommandOutput::BucketChanged) => Kind::BucketChanged(Done {}),
         Ok(CommandOutput::MoveRateSet) => Kind::MoveRateSet(Done {}),
         Ok(CommandOutput::RemovedForgotten) => Kind::RemovedForgotten(Done {}),
@@ -149,7 +151,9 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
         Kind::PartitionsMoved(refused) => Ok(CommandOutput::PartitionsMoved {
             refused: moves::refusals_from(refused)?,
         }),
-        Kind::ArchivesAltered(outcome) => Ok(CommandOutput::ArchivesAltered(archives::decode_outcome(outcome))),
+        Kind::ArchivesAltered(outcome) => {
+            Ok(CommandOutput::ArchivesAltered(archives::decode_outcome(outcome)))
+        }
         Kind::BucketChanged(Done {}) => Ok(CommandOutput::BucketChanged),
         Kind::MoveRateSet(Done {}) => Ok(CommandOutput::MoveRateSet),
         Kind::RemovedForgotten(Done {}) => Ok(CommandOutput::RemovedForgotten),

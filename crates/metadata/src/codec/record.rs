@@ -70,7 +70,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         | Change::SecurityRemoved(_)
         | Change::RoutingRemoved(_)
         | Change::Archive { archive: None, .. }
-| Change::QueueDeleted(_) => {
+        | Change::QueueDeleted(_) => {
             return pb::ClusterRecord { record: None };
         }
         // The `unclean` flag describes the election, not the partition's state, so it is not
@@ -88,7 +88,10 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             directory_id: bytes(directory.as_bytes()),
         }),
         Change::Bucket(state) => Record::Bucket(bucket::encode_record(state)),
-Change::Archive { partition, archive: Some(archive) } => Record::Archive(archives::encode_record(*partition, archive)),
+        Change::Archive {
+            partition,
+            archive: Some(archive),
+        } => Record::Archive(archives::encode_record(*partition, archive)),
         Change::Lineage(all) => Record::Lineage(lineage::record_to(all)),
         Change::Voters(voters) => Record::Voters(moves::voters_to(voters)),
         Change::Schemas(change) => {
@@ -141,7 +144,7 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::SecurityRemoved(_)
             | Change::RoutingRemoved(_)
             | Change::Archive { archive: None, .. }
-| Change::QueueDeleted(_) => {
+            | Change::QueueDeleted(_) => {
                 return Err(DecodeError::Field(
                     "stored metadata (it has a deletion marker where a value should be)",
                 ));
@@ -152,7 +155,8 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
             | Change::NextProducerId(_)
             | Change::SecuritySet(_)
             | Change::MoveRate(_)
-| Change::Bucket(_) | Change::Archive { .. }
+            | Change::Bucket(_)
+            | Change::Archive { .. }
             | Change::BrokerRemoved { .. }
             | Change::Lineage(_)
             | Change::Voters(_)
@@ -196,8 +200,14 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
             Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
             Record::Queue(record) => Change::Queue(Arc::new(queue::image_from(record)?)),
-Record::Bucket(record) => Change::Bucket(Arc::new(bucket::decode_record(record)?)),
-Record::Archive(record) => { let (partition, archive) = archives::decode_record(&record)?; Change::Archive { partition, archive: Some(archive) } }
+            Record::Bucket(record) => Change::Bucket(Arc::new(bucket::decode_record(record)?)),
+            Record::Archive(record) => {
+                let (partition, archive) = archives::decode_record(&record)?;
+                Change::Archive {
+                    partition,
+                    archive: Some(archive),
+                }
+            }
             Record::MoveRate(rate) => Change::MoveRate(rate.bytes_per_second),
             Record::RemovedBroker(removed) => Change::BrokerRemoved {
                 broker: broker_id(removed.broker_id)?,

@@ -189,7 +189,10 @@ fn partition_bytes(kind: u8, topic: TopicId, index: u32) -> Vec<u8> {
 
 /// No partition number comes near the largest u32.
 fn topic_range(kind: u8, topic: TopicId) -> (Vec<u8>, Vec<u8>) {
-    (partition_bytes(kind, topic, 0), partition_bytes(kind, topic, u32::MAX))
+    (
+        partition_bytes(kind, topic, 0),
+        partition_bytes(kind, topic, u32::MAX),
+    )
 }
 
 fn routing_bytes(key: &routing::Key) -> Vec<u8> {

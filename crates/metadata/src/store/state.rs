@@ -222,11 +222,17 @@ fn put_change(db: &Db, batch: &mut WriteBatch, change: &Change) {
         }
         Change::TopicGone(topic_id) | Change::TopicPurged { topic_id, .. } => {
             batch.delete_cf(&family, StateKey::Topic(*topic_id).bytes());
-            for (first, end) in [StateKey::partitions_of(*topic_id), StateKey::archives_of(*topic_id)] {
+            for (first, end) in [
+                StateKey::partitions_of(*topic_id),
+                StateKey::archives_of(*topic_id),
+            ] {
                 batch.delete_range_cf(&family, first, end);
             }
         }
-        Change::Archive { partition, archive: None } => batch.delete_cf(&family, StateKey::Archive(*partition).bytes()),
+        Change::Archive {
+            partition,
+            archive: None,
+        } => batch.delete_cf(&family, StateKey::Archive(*partition).bytes()),
         Change::SecurityRemoved(key) => batch.delete_cf(&family, StateKey::Security(key.clone()).bytes()),
         Change::BrokerRemoved { broker, .. } => {
             batch.delete_cf(&family, StateKey::Broker(broker.get()).bytes());

@@ -30,7 +30,9 @@ impl From<BucketReport> for v1::BucketReport {
 impl From<v1::BucketReport> for BucketReport {
     fn from(report: v1::BucketReport) -> Self {
         let problems = report.problems.into_iter().map(|problem| {
-            let kind = ProblemKind::ALL.into_iter().find(|kind| kind.name() == problem.kind);
+            let kind = ProblemKind::ALL
+                .into_iter()
+                .find(|kind| kind.name() == problem.kind);
             BucketProblem {
                 kind: kind.unwrap_or(ProblemKind::Notice),
                 is_local: problem.local,

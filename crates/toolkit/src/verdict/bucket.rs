@@ -20,7 +20,9 @@ pub struct BucketSummary {
 }
 
 fn reports(figures: &Figures) -> impl Iterator<Item = (u32, &BucketReport)> {
-    figures.iter().filter_map(|(id, broker)| Some((*id, broker.bucket.as_ref()?)))
+    figures
+        .iter()
+        .filter_map(|(id, broker)| Some((*id, broker.bucket.as_ref()?)))
 }
 
 /// Prefers a broker whose metadata has the newest restore point.
@@ -48,16 +50,41 @@ pub fn findings(figures: &Figures) -> Vec<HealthFinding> {
         .filter(|(id, problem)| problem.is_local || Some(*id) == speaker)
         .collect();
     all.sort_by_key(|(_, problem)| problem.kind);
-    all.into_iter().map(|(id, problem)| finding(id, problem)).collect()
+    all.into_iter()
+        .map(|(id, problem)| finding(id, problem))
+        .collect()
 }
 
-fn finding(id: u32, BucketProblem { kind, is_local, message }: &BucketProblem) -> HealthFinding {
+fn finding(
+    id: u32,
+    BucketProblem {
+        kind,
+        is_local,
+        message,
+    }: &BucketProblem,
+) -> HealthFinding {
     let (name, severity, title) = match kind {
-        ProblemKind::Loss => (FindingKind::BucketLacksRecords, Severity::Error, "The bucket lacks records"),
-        ProblemKind::Stop => (FindingKind::BucketStopped, Severity::Error, "Uploads have stopped"),
+        ProblemKind::Loss => (
+            FindingKind::BucketLacksRecords,
+            Severity::Error,
+            "The bucket lacks records",
+        ),
+        ProblemKind::Stop => (
+            FindingKind::BucketStopped,
+            Severity::Error,
+            "Uploads have stopped",
+        ),
         ProblemKind::Failure => (FindingKind::BucketFails, Severity::Warning, "The bucket fails"),
-        ProblemKind::Delay => (FindingKind::RestorePointLate, Severity::Warning, "The bucket is behind"),
-        ProblemKind::Notice => (FindingKind::BucketNotice, Severity::Warning, "The bucket needs attention"),
+        ProblemKind::Delay => (
+            FindingKind::RestorePointLate,
+            Severity::Warning,
+            "The bucket is behind",
+        ),
+        ProblemKind::Notice => (
+            FindingKind::BucketNotice,
+            Severity::Warning,
+            "The bucket needs attention",
+        ),
     };
     let broker = is_local.then_some(id);
     let place = broker.map(|id| format!(" at broker {id}")).unwrap_or_default();
@@ -65,6 +92,11 @@ fn finding(id: u32, BucketProblem { kind, is_local, message }: &BucketProblem) -
         severity,
         broker,
         brief: format!("bucket{place}: {message}"),
-        ..HealthFinding::warning(name, format!("{title}{place}"), sentence(&message.fact()), sentence(message.advice()))
+        ..HealthFinding::warning(
+            name,
+            format!("{title}{place}"),
+            sentence(&message.fact()),
+            sentence(message.advice()),
+        )
     }
 }

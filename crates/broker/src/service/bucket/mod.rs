@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use self::problems::Facts;
 use super::Caller;
 use super::access::Operation;
+use super::change::change;
 use crate::clock::machine_ms;
 use crate::metrics::expose_bucket;
 use crate::partition::ReplicaManager;
 use crate::points::{CheckResult, Points};
-use super::change::change;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -41,8 +41,21 @@ pub struct BucketService {
 }
 
 impl BucketService {
-    pub fn new(metadata: Metadata, replicas: Arc<ReplicaManager>, points: Points, bucket: Option<Bucket>, interval: Duration) -> Self {
-        Self { metadata, replicas, points, bucket, interval, last_check: Arc::default() }
+    pub fn new(
+        metadata: Metadata,
+        replicas: Arc<ReplicaManager>,
+        points: Points,
+        bucket: Option<Bucket>,
+        interval: Duration,
+    ) -> Self {
+        Self {
+            metadata,
+            replicas,
+            points,
+            bucket,
+            interval,
+            last_check: Arc::default(),
+        }
     }
 
     /// Returns `None` in a cluster without a bucket.
@@ -64,9 +77,16 @@ impl BucketService {
     }
 
     async fn check_all(&self) -> Checks {
-        let total = |steps: Vec<CheckResult>| steps.into_iter().map(|step| step.error.map_or(Ok(step.took), Err)).sum();
+        let total = |steps: Vec<CheckResult>| {
+            steps
+                .into_iter()
+                .map(|step| step.error.map_or(Ok(step.took), Err))
+                .sum()
+        };
         let checks = self.points.check_all(CHECK_TIMEOUT).await.into_iter();
-        checks.map(|(broker, steps)| (broker, steps.and_then(total))).collect()
+        checks
+            .map(|(broker, steps)| (broker, steps.and_then(total)))
+            .collect()
     }
 
     /// Ends a stop (R38). Returns false if there was none.
@@ -78,7 +98,14 @@ impl BucketService {
         let Some(command) = self.points.claim().await? else {
             return Ok(false);
         };
-        change(&self.metadata, caller, || self.admit(caller), proposal::alter_bucket(command), within).await?;
+        change(
+            &self.metadata,
+            caller,
+            || self.admit(caller),
+            proposal::alter_bucket(command),
+            within,
+        )
+        .await?;
         tracing::info!(%caller, "claimed this cluster's folder in the bucket");
         Ok(true)
     }
@@ -86,7 +113,9 @@ impl BucketService {
     /// Renders the metrics. A cluster without a bucket has none.
     pub fn expose(&self) -> String {
         let requests = self.bucket.as_ref().map(|bucket| bucket.status().requests);
-        let text = self.report().map(|report| expose_bucket(&report, &requests.unwrap_or_default()));
+        let text = self
+            .report()
+            .map(|report| expose_bucket(&report, &requests.unwrap_or_default()));
         text.unwrap_or_default()
     }
 

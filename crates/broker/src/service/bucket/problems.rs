@@ -16,7 +16,8 @@ use tidelog_types::{TopicIdPartition, plural};
 /// Number of intervals after which the newest restore point counts as old.
 const LATE_INTERVALS: u32 = 3;
 const SET_URL: &str = "give every broker the same bucket.url";
-const MEND_LOSS: &str = "put the object back, or trim the topic past it. Check that the bucket has no lifecycle rule";
+const MEND_LOSS: &str =
+    "put the object back, or trim the topic past it. Check that the bucket has no lifecycle rule";
 
 pub(super) struct Facts<'a> {
     pub(super) image: &'a ClusterImage,
@@ -34,8 +35,17 @@ type Problems = Vec<(ProblemKind, String, &'static str)>;
 impl Facts<'_> {
     pub(super) fn problems(&self) -> Vec<BucketProblem> {
         let mut all = Vec::new();
-        for (is_local, some) in [(false, self.of_points()), (false, self.of_sweep()), (true, self.of_store()), (true, self.of_partitions())] {
-            all.extend(some.into_iter().map(|(kind, fact, advice)| BucketProblem { kind, is_local, message: Explanation::new(fact, advice) }));
+        for (is_local, some) in [
+            (false, self.of_points()),
+            (false, self.of_sweep()),
+            (true, self.of_store()),
+            (true, self.of_partitions()),
+        ] {
+            all.extend(some.into_iter().map(|(kind, fact, advice)| BucketProblem {
+                kind,
+                is_local,
+                message: Explanation::new(fact, advice),
+            }));
         }
         all
     }
@@ -49,14 +59,24 @@ impl Facts<'_> {
         if let Some(stop) = bucket.stop {
             return stopped(stop);
         }
-        let cause = bucket.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+        let cause = bucket
+            .error
+            .as_ref()
+            .map(|error| format!(": {error}"))
+            .unwrap_or_default();
         if let Some(broker) = bucket.awaited.first() {
-            let fact = format!("uploads have not begun, because broker {broker} has not read the first restore point{cause}");
+            let fact = format!(
+                "uploads have not begun, because broker {broker} has not read the first restore point{cause}"
+            );
             return vec![(Delay, fact, SET_URL)];
         }
         let Some((point, age)) = bucket.complete.as_ref().zip(self.point_age) else {
             let advice = "if this stays, check that every broker reaches the bucket";
-            return vec![(Delay, format!("the bucket has no restore point yet{cause}"), advice)];
+            return vec![(
+                Delay,
+                format!("the bucket has no restore point yet{cause}"),
+                advice,
+            )];
         };
         let mut found = Vec::new();
         if age > self.interval * LATE_INTERVALS {
@@ -75,19 +95,28 @@ impl Facts<'_> {
         let (sweep, mut found) = (&self.image.bucket.sweep, Vec::new());
         if let Some(first) = sweep.missing.examples.first() {
             let (name, more) = (self.name(*first), more(sweep.missing.count as usize));
-            found.push((Loss, format!("a segment of {name}{more} is missing or damaged"), MEND_LOSS));
+            found.push((
+                Loss,
+                format!("a segment of {name}{more} is missing or damaged"),
+                MEND_LOSS,
+            ));
         }
         if let Some(first) = sweep.unknown.examples.first() {
             let folders = plural(sweep.unknown.count as usize, "folder");
             let fact = format!("the bucket has {folders} of unknown topics, such as topics/{first}");
-            found.push((Notice, fact, "delete them by hand, unless another cluster needs them"));
+            found.push((
+                Notice,
+                fact,
+                "delete them by hand, unless another cluster needs them",
+            ));
         }
         found
     }
 
     fn of_store(&self) -> Problems {
         let Some(store) = &self.store else {
-            let fact = "the cluster has a bucket, but this broker does not, so it cannot upload or read old records";
+            let fact =
+                "the cluster has a bucket, but this broker does not, so it cannot upload or read old records";
             return vec![(ProblemKind::Stop, fact.to_owned(), SET_URL)];
         };
         let own_stop = self.local_stop.filter(|_| self.image.bucket.stop.is_none());
@@ -99,19 +128,39 @@ impl Facts<'_> {
                 FailureKind::Full => "enlarge the store, or shorten the topics' retention",
                 _ => check_store,
             };
-            let fact = format!("requests have failed for {} s: {}", failure.age.as_secs(), failure.error);
+            let fact = format!(
+                "requests have failed for {} s: {}",
+                failure.age.as_secs(),
+                failure.error
+            );
             found.push((Failure, fact, advice));
         } else if store.slow_requests > 0 {
-            let fact = format!("the store is slow: a request has waited for {} s", store.oldest_request.as_secs());
+            let fact = format!(
+                "the store is slow: a request has waited for {} s",
+                store.oldest_request.as_secs()
+            );
             found.push((Failure, fact, check_store));
         } else if let Some((id, error)) = &self.tier.last_error {
-            found.push((Delay, format!("uploading {} fails: {error}", self.name(*id)), "check this broker's log"));
+            found.push((
+                Delay,
+                format!("uploading {} fails: {error}", self.name(*id)),
+                "check this broker's log",
+            ));
         }
         if let Some(error) = &store.key_error {
-            found.push((Notice, error.clone(), "the broker uses the former keys until that file is right"));
+            found.push((
+                Notice,
+                error.clone(),
+                "the broker uses the former keys until that file is right",
+            ));
         }
         if let Some(loss) = store.losses.first() {
-            let fact = format!("{} cannot be read at offset {}: {}", self.name(loss.partition), loss.offset, loss.error);
+            let fact = format!(
+                "{} cannot be read at offset {}: {}",
+                self.name(loss.partition),
+                loss.offset,
+                loss.error
+            );
             found.push((Loss, fact, MEND_LOSS));
         }
         found
@@ -120,26 +169,51 @@ impl Facts<'_> {
     fn of_partitions(&self) -> Problems {
         let (tier, mut found) = (&self.tier, Vec::new());
         if let Some((id, hole)) = tier.holes.first() {
-            let fact = format!("{} has no records from offset {} until {}, here or in the bucket", self.name(*id), hole.start, hole.end);
+            let fact = format!(
+                "{} has no records from offset {} until {}, here or in the bucket",
+                self.name(*id),
+                hole.start,
+                hole.end
+            );
             found.push((Loss, fact, "trim the topic past them, so that readers go on"));
         }
         if let Some((id, offset)) = tier.missing.first() {
-            found.push((Loss, format!("the segment of {} at offset {offset} is missing or damaged", self.name(*id)), MEND_LOSS));
+            found.push((
+                Loss,
+                format!(
+                    "the segment of {} at offset {offset} is missing or damaged",
+                    self.name(*id)
+                ),
+                MEND_LOSS,
+            ));
         }
         if let Some((id, offset)) = tier.held_by_transaction.first() {
-            let fact = format!("an open transaction at offset {offset} holds up the uploads of {}", self.name(*id));
+            let fact = format!(
+                "an open transaction at offset {offset} holds up the uploads of {}",
+                self.name(*id)
+            );
             found.push((Delay, fact, "end or abort that transaction"));
         }
         if let Some(id) = tier.awaiting_bucket.first() {
-            let fact = format!("the replica of {}{} waits for the bucket", self.name(*id), more(tier.awaiting_bucket.len()));
+            let fact = format!(
+                "the replica of {}{} waits for the bucket",
+                self.name(*id),
+                more(tier.awaiting_bucket.len())
+            );
             found.push((Notice, fact, "if this stays, check the store"));
         }
         found
     }
 
     fn name(&self, id: TopicIdPartition) -> String {
-        let topic = self.image.topic(id.topic_id).or_else(|| self.image.deleted_topic(id.topic_id));
-        topic.map_or_else(|| id.to_string(), |topic| format!("{}-{}", topic.name, id.partition))
+        let topic = self
+            .image
+            .topic(id.topic_id)
+            .or_else(|| self.image.deleted_topic(id.topic_id));
+        topic.map_or_else(
+            || id.to_string(),
+            |topic| format!("{}-{}", topic.name, id.partition),
+        )
     }
 }
 

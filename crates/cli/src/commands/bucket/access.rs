@@ -29,9 +29,18 @@ fn option(text: &str) -> Result<(String, String), String> {
 impl AccessFlags {
     /// Returns the configuration keys that these flags and the bucket's URL set.
     pub(crate) fn keys(&self, url: Option<&str>) -> Vec<(String, Value)> {
-        let plain = [("url", url), ("credentials", self.credentials.as_deref()), ("key_file", self.key_file.as_deref())];
-        let plain = plain.into_iter().filter_map(|(key, text)| Some((format!("bucket.{key}"), text?.into())));
-        let options = self.options.iter().map(|(name, text)| (format!("bucket.options.{name}"), text.as_str().into()));
+        let plain = [
+            ("url", url),
+            ("credentials", self.credentials.as_deref()),
+            ("key_file", self.key_file.as_deref()),
+        ];
+        let plain = plain
+            .into_iter()
+            .filter_map(|(key, text)| Some((format!("bucket.{key}"), text?.into())));
+        let options = self
+            .options
+            .iter()
+            .map(|(name, text)| (format!("bucket.options.{name}"), text.as_str().into()));
         plain.chain(options).collect()
     }
 
@@ -41,7 +50,11 @@ impl AccessFlags {
         if flags.is_empty() {
             return Ok(None);
         }
-        match BucketConfig::load(&Sources { file: None, flags, environment: true }) {
+        match BucketConfig::load(&Sources {
+            file: None,
+            flags,
+            environment: true,
+        }) {
             Ok(None) => Err(Failure::usage("the bucket's URL is missing").into()),
             loaded => Ok(loaded.map_err(|error| Failure::usage(error.to_string()))?),
         }

@@ -38,11 +38,21 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         let mut columns = Columns::new(&["BROKER", "TIME", "RESULT"]);
         for check in &checks {
             let took = output::or_dash(check.took_ms.map(|ms| format!("{ms} ms")));
-            columns.row([check.broker_id.to_string(), took, check.error.as_deref().unwrap_or("ok").to_owned()]);
+            columns.row([
+                check.broker_id.to_string(),
+                took,
+                check.error.as_deref().unwrap_or("ok").to_owned(),
+            ]);
         }
         columns
     })?;
     let failed = checks.iter().filter(|check| check.error.is_some()).count();
-    ensure!(failed == 0, Failure::new(Exit::Unhealthy, format!("{} cannot use the bucket", plural(failed, "broker"))));
+    ensure!(
+        failed == 0,
+        Failure::new(
+            Exit::Unhealthy,
+            format!("{} cannot use the bucket", plural(failed, "broker"))
+        )
+    );
     Ok(())
 }

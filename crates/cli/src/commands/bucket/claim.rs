@@ -19,10 +19,21 @@ pub(crate) struct Flags {
 }
 
 pub(super) fn run(flags: &Flags) -> Result<()> {
-    confirm::ask(flags.confirm, "Claim the bucket? A copy or a successor of this cluster loses its old records.")?;
+    confirm::ask(
+        flags.confirm,
+        "Claim the bucket? A copy or a successor of this cluster loses its old records.",
+    )?;
     run_interruptible(Effect::Changes, async {
         let claimed = flags.connect.admin().await?.claim_bucket().await?;
-        let sentence = if claimed {"claimed the bucket; uploads go on after the next restore point"} else {"the cluster has not stopped, so nothing was changed"};
-        output::done(flags.output.output, &serde_json::json!({"claimed": claimed}), sentence)
+        let sentence = if claimed {
+            "claimed the bucket; uploads go on after the next restore point"
+        } else {
+            "the cluster has not stopped, so nothing was changed"
+        };
+        output::done(
+            flags.output.output,
+            &serde_json::json!({"claimed": claimed}),
+            sentence,
+        )
     })
 }

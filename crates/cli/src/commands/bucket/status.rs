@@ -7,10 +7,10 @@ use bytesize::ByteSize;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::Admin;
-use tidelog_toolkit::units::{duration, rough_duration};
-use tidelog_toolkit::verdict::bucket::{self, BucketSummary};
-use tidelog_toolkit::verdict::HealthFinding;
 use tidelog_toolkit::FindingKind;
+use tidelog_toolkit::units::{duration, rough_duration};
+use tidelog_toolkit::verdict::HealthFinding;
+use tidelog_toolkit::verdict::bucket::{self, BucketSummary};
 use tokio::time::Instant;
 
 use crate::args::ConnectFlags;
@@ -63,7 +63,10 @@ impl BucketStatus {
     async fn read(admin: &Admin) -> Result<Self> {
         let cluster = admin.describe_cluster().await?;
         let figures = figures(admin, &cluster).await?;
-        ensure!(!figures.is_empty(), "no broker has responded; run `tidelog cluster health`");
+        ensure!(
+            !figures.is_empty(),
+            "no broker has responded; run `tidelog cluster health`"
+        );
         let text = "the cluster has no bucket; start its brokers with --bucket (see docs/bucket.md)";
         Ok(Self {
             cluster_id: cluster.cluster_id.map(|id| id.to_string()),
@@ -75,7 +78,11 @@ impl BucketStatus {
     /// Compares ages, because this machine's clock may differ from the cluster's.
     fn is_whole_within(&self, age: Duration) -> bool {
         let is_harmless = |one: &HealthFinding| one.name == FindingKind::BucketNotice;
-        self.findings.iter().all(is_harmless) && self.bucket.point_age_ms.is_some_and(|ms| u128::from(ms) < age.as_millis())
+        self.findings.iter().all(is_harmless)
+            && self
+                .bucket
+                .point_age_ms
+                .is_some_and(|ms| u128::from(ms) < age.as_millis())
     }
 
     fn tables(&self) -> Vec<Columns> {
@@ -94,7 +101,10 @@ impl BucketStatus {
         }
         let mut problems = Columns::new(&["BROKER", "PROBLEM"]);
         for finding in &self.findings {
-            problems.row([output::or_dash(finding.broker), format!("{} {}", finding.effect, finding.action)]);
+            problems.row([
+                output::or_dash(finding.broker),
+                format!("{} {}", finding.effect, finding.action),
+            ]);
         }
         vec![summary, problems]
     }

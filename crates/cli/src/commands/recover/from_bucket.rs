@@ -52,7 +52,10 @@ async fn restore(flags: &Flags, url: &str) -> Result<()> {
         refuse_living_cluster(&plan.point().image, &plan.point().voters, "--trial")?;
     }
     if !flags.trial {
-        confirm::ask(flags.confirm, "Create a new cluster, and take the bucket from the old one?")?;
+        confirm::ask(
+            flags.confirm,
+            "Create a new cluster, and take the bucket from the old one?",
+        )?;
     }
     let previewed = plan.source.name;
     let plan = reporting(plan.take_over(), || format!("writing to {url}")).await?;
@@ -80,18 +83,31 @@ async fn restore(flags: &Flags, url: &str) -> Result<()> {
 }
 
 async fn find(flags: &Flags, url: &str) -> Result<Plan> {
-    let config = flags.bucket_access.load(Some(url))?.expect("a URL gives a bucket or an error");
+    let config = flags
+        .bucket_access
+        .load(Some(url))?
+        .expect("a URL gives a bucket or an error");
     let query = Query {
         cluster: flags.cluster_id.map(ClusterId),
         trial: flags.trial.then(|| Uuid::new_v4().as_u64_pair().0),
         ..Query::default()
     };
-    let chosen = flags.with.iter().map(|id| broker_id(*id)).collect::<Result<_>>()?;
-    Plan::find(config.open()?, query, chosen).await.map_err(|error| match error {
-        RestoreError::Find(FindError::Several(_)) => Failure::usage(format!("{error} with --cluster-id")).into(),
-        RestoreError::Find(FindError::NoPoint) | RestoreError::UnknownBroker(_) => Failure::new(Exit::NotFound, error.to_string()).into(),
-        other => other.into(),
-    })
+    let chosen = flags
+        .with
+        .iter()
+        .map(|id| broker_id(*id))
+        .collect::<Result<_>>()?;
+    Plan::find(config.open()?, query, chosen)
+        .await
+        .map_err(|error| match error {
+            RestoreError::Find(FindError::Several(_)) => {
+                Failure::usage(format!("{error} with --cluster-id")).into()
+            }
+            RestoreError::Find(FindError::NoPoint) | RestoreError::UnknownBroker(_) => {
+                Failure::new(Exit::NotFound, error.to_string()).into()
+            }
+            other => other.into(),
+        })
 }
 
 fn broker_id(id: u32) -> Result<BrokerId> {
@@ -102,7 +118,11 @@ fn broker_id(id: u32) -> Result<BrokerId> {
 fn directories(flags: &Flags, plan: &Plan) -> Result<Vec<(BrokerId, PathBuf)>> {
     let all = match flags.broker {
         Some(id) => vec![(broker_id(id)?, flags.dir.clone())],
-        None => plan.brokers.iter().map(|id| (*id, flags.dir.join(format!("broker-{id}")))).collect(),
+        None => plan
+            .brokers
+            .iter()
+            .map(|id| (*id, flags.dir.join(format!("broker-{id}"))))
+            .collect(),
     };
     for (id, dir) in &all {
         let text = format!("broker {id} gets no records in this restore; start it on an empty directory");
@@ -160,8 +180,13 @@ impl Preview {
             output::line(&format!("records may be missing in {}: {reason}", some_of(names)))?;
         }
         if !self.empty_topics.is_empty() {
-            output::line(&format!("these topics are not in the bucket, and begin empty: {}", self.empty_topics.join(", ")))?;
+            output::line(&format!(
+                "these topics are not in the bucket, and begin empty: {}",
+                self.empty_topics.join(", ")
+            ))?;
         }
-        output::line("Everything later is undone, also deletions and revocations. Retention deletes what has expired since.")
+        output::line(
+            "Everything later is undone, also deletions and revocations. Retention deletes what has expired since.",
+        )
     }
 }

@@ -14,9 +14,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tidelog_broker_server::offline::{Inventory, Reach, SAVED_FILE, SavedMetadata, fill_gaps};
-use tidelog_cluster::{ClusterImage, census};
-use tidelog_cluster::recovery::{self, Survivors};
 use tidelog_broker_server::restore::NoListener;
+use tidelog_cluster::recovery::{self, Survivors};
+use tidelog_cluster::{ClusterImage, census};
 use tidelog_storage::{DirectoryMeta, RocksOptions, RocksStore};
 use tidelog_types::{BrokerId, ClusterId};
 use uuid::Uuid;
@@ -194,7 +194,8 @@ fn survivors(old: &SavedMetadata, founder: BrokerId, others: &[u32]) -> Result<S
 /// Fails if the old cluster may still work. Clients would then write to both.
 fn refuse_living_cluster(old: &ClusterImage, voters: &[BrokerId], trial_flag: &str) -> Result<()> {
     let answers = |voter: &BrokerId| {
-        let addresses = old.broker(*voter)
+        let addresses = old
+            .broker(*voter)
             .and_then(|known| known.peer_address.to_socket_addrs().ok());
         let mut addresses = addresses.into_iter().flatten();
         addresses.any(|address| TcpStream::connect_timeout(&address, DIAL_TIMEOUT).is_ok())
