@@ -167,9 +167,33 @@ pub(crate) fn decide(image: &ClusterImage, report: &LogReport) -> Vec<Change> {
     if newest.awaited.is_empty() {
         let topics = image.topics().chain(image.deleted_topics());
         changes.extend(topics.flat_map(|topic| settle(image, newest, topic)));
+        changes.extend(
+            newest
+                .logs
+                .iter()
+                .filter_map(|(id, log)| allow_reset(image, *id, log)),
+        );
     }
     changes.push(Change::Lineage(lineage));
     changes
+}
+
+/// Lets a copy that ends within its archive begin at the archive's end, before it is extended. A
+/// later reset (R35) would undo the extension.
+fn allow_reset(image: &ClusterImage, partition: TopicIdPartition, log: &LogRemains) -> Option<Change> {
+    let mut archive = *image.archive(partition)?;
+    let id = partition.topic_id;
+    let keeps_all = archive.was_compacted
+        || image
+            .topic(id)
+            .or_else(|| image.deleted_topic(id))?
+            .is_compacted();
+    let is_short = log.longest.map_or(Offset::ZERO, |copy| copy.end) < archive.end;
+    archive.is_evictable = true;
+    (is_short && !keeps_all && archive.live_segment().is_some()).then_some(Change::Archive {
+        partition,
+        archive: Some(archive),
+    })
 }
 
 /// Gives each partition to its longest copy. That includes the partitions that were added after the

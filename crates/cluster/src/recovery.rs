@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidelog_types::archive::Archive;
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, PartitionRegistration, ProducerId, TopicIdPartition};
 
 use crate::broker::{BrokerImage, DiskPace};
@@ -47,6 +48,30 @@ pub struct Recovery {
     /// The new cluster's metadata.
     pub image: ClusterImage,
     pub losses: Vec<(TopicIdPartition, Loss)>,
+}
+
+impl Recovery {
+    /// Uploads again the logs that survived whole. The old cluster went on after this metadata, and
+    /// may have deleted their segments.
+    pub fn renew_archives(&mut self) {
+        let lacking: BTreeSet<_> = self.losses.iter().map(|(id, _)| *id).collect();
+        let index = self.image.index;
+        let whole = self
+            .image
+            .archives()
+            .filter(|(id, old)| !old.is_evictable && !lacking.contains(id));
+        let renewed = whole.map(|(partition, old)| Change::Archive {
+            partition,
+            archive: Some(Archive {
+                generation: index.0,
+                start: old.start,
+                end: old.start,
+                ..Archive::default()
+            }),
+        });
+        let changes: Vec<_> = renewed.collect();
+        self.image.replay(index, &changes);
+    }
 }
 
 /// True if the broker's replica has every acknowledged record (P18).

@@ -162,6 +162,7 @@ mod tests {
             include_str!("../fixtures/security-v1.hex"),
             include_str!("../fixtures/access-keys-v1.hex"),
             include_str!("../fixtures/routing-v1.hex"),
+            include_str!("../fixtures/bucket-v1.hex"),
             include_str!("../fixtures/value-v1.hex"),
             include_str!("../fixtures/node-v1.hex"),
         ];

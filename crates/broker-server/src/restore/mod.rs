@@ -7,10 +7,12 @@
 
 mod directory;
 mod error;
+mod handover;
 mod plan;
 pub(crate) mod start;
 
 pub use directory::{NoListener, is_unused};
 pub use error::RestoreError;
+pub use handover::Handover;
 pub use plan::Plan;
 pub use tidelog_archive::points::find::{FindError, Query};

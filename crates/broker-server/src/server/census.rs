@@ -63,7 +63,7 @@ pub(super) async fn take_part(
     if gaps.is_empty() {
         return Ok(());
     }
-    let filled = spawn_blocking(move || replicas.fill_gaps(gaps))
+    let filled = spawn_blocking(move || replicas.fill_gaps(gaps, &image))
         .await
         .map_err(|error| error.to_string())?;
     let partitions = filled.map_err(|error| format!("storage failed: {}", error.for_operator()))?;

@@ -5,9 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_log::{Append, BatchToAppend, LogStore, StoreError};
+use tidelog_cluster::ClusterImage;
+use tidelog_log::{Append, BatchToAppend, LogStore, ResetLog, StoreError};
 use tidelog_record::{Batch, EmptiedRange};
-use tidelog_types::{EpochEntry, Offset, TopicIdPartition};
+use tidelog_replica::archived::continues;
+use tidelog_replica::{EpochCache, ProducerTable};
+use tidelog_types::{EpochEntry, LocalPartition, Offset, TopicIdPartition};
 
 use crate::clock::machine_ms;
 use crate::partition::ReplicaManager;
@@ -20,12 +23,8 @@ pub type Gaps = BTreeMap<TopicIdPartition, EpochEntry>;
 
 /// Durably extends the logs that are too short. No replica may be using them. Blocks.
 pub fn fill_gaps(store: &dyn LogStore, gaps: &Gaps) -> Result<(), StoreError> {
-    let stored = store.partitions()?.into_iter();
-    let locals: BTreeMap<_, _> = stored.map(|stored| (stored.partition, stored.local)).collect();
-    for (id, gap) in gaps {
-        let local = locals
-            .get(id)
-            .map_or_else(|| store.create(*id), |local| Ok(*local))?;
+    for (id, local) in logs_of(store, gaps)? {
+        let gap = gaps[&id];
         let (end, next) = (store.load(local)?.log_end, gap.start_offset);
         if end >= next {
             continue;
@@ -59,10 +58,40 @@ pub fn fill_gaps(store: &dyn LogStore, gaps: &Gaps) -> Result<(), StoreError> {
     store.sync()
 }
 
+/// Makes those logs begin at their archive's end that do not continue it (R35). All producers of
+/// the old cluster have ended.
+fn skip_archived(store: &dyn LogStore, gaps: &Gaps, image: &ClusterImage) -> Result<(), StoreError> {
+    for (id, partition) in logs_of(store, gaps)? {
+        let Some(archive) = image.archive(id).filter(|archive| archive.is_evictable) else {
+            continue;
+        };
+        let log = store.load(partition)?;
+        let (epochs, start) = (EpochCache::new(log.epochs, log.log_start), archive.end);
+        let last_epoch = archive.live_segment().and(archive.last_epoch);
+        if !continues(&epochs, log.log_start..log.log_end, start, last_epoch) {
+            let producers = ProducerTable::default().reset(start);
+            store.reset_log(ResetLog {
+                partition,
+                start,
+                producers,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the logs with gaps, and creates the missing ones.
+fn logs_of(store: &dyn LogStore, gaps: &Gaps) -> Result<Vec<(TopicIdPartition, LocalPartition)>, StoreError> {
+    let stored = store.partitions()?.into_iter();
+    let locals: BTreeMap<_, _> = stored.map(|stored| (stored.partition, stored.local)).collect();
+    let local = |id| locals.get(&id).copied().map_or_else(|| store.create(id), Ok);
+    gaps.keys().map(|id| Ok((*id, local(*id)?))).collect()
+}
+
 impl ReplicaManager {
     /// Like [`fill_gaps`], for a broker that has not registered yet. Returns the number of logs
     /// that were too short.
-    pub fn fill_gaps(&self, mut gaps: Gaps) -> Result<usize, StoreError> {
+    pub fn fill_gaps(&self, mut gaps: Gaps, image: &ClusterImage) -> Result<usize, StoreError> {
         gaps.retain(|id, gap| {
             self.partition(*id)
                 .map_or(Offset::ZERO, |own| own.status().log_end)
@@ -71,6 +100,7 @@ impl ReplicaManager {
         for partition in gaps.keys().filter_map(|id| self.partition(*id)) {
             self.remove(&partition);
         }
+        skip_archived(&*self.context.store, &gaps, image)?;
         fill_gaps(&*self.context.store, &gaps)?;
         self.load_replicas()?;
         Ok(gaps.len())

@@ -247,6 +247,14 @@ fn check_intervals(store: &dyn LogStore, local: LocalPartition, log: &RefLog, si
     let count = all.intervals.len().min(2);
     assert_eq!(some.intervals, all.intervals[..count]);
     assert_eq!(some.tail.is_some(), count == all.intervals.len());
+    let mut rest_bytes = all.size_bytes;
+    for interval in &some.intervals {
+        rest_bytes -= interval.size_bytes;
+        assert_eq!(
+            store.bytes_from(local, interval.last_batch.next()).unwrap(),
+            rest_bytes
+        );
+    }
 }
 
 fn check_read(

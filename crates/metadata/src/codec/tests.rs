@@ -1,6 +1,8 @@
 //! Round-trip tests of commands, outcomes and records, and decoding of the committed version 1
 //! fixtures.
 
+mod bucket;
+
 use tidelog_cluster::command::{
     AddPartitions, AlterPartition, AlterQueue, AlterTopicConfigs, CreateQueue, CreateTopic, DeleteTopic,
     InitCluster, MarkBroker, PurgeTopics, RegisterBroker, RestoreTopic,

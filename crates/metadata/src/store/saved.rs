@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use openraft::{BasicNode, CommittedLeaderId};
 use rocksdb::{DB, WriteBatch};
-use tidelog_cluster::{Change, ClusterImage, MetadataIndex};
+use tidelog_cluster::{Change, ClusterImage, MetadataIndex, archives};
 use tidelog_storage::rocks::{DirectoryMeta, create_dir_durably, open_unchanged, with_frozen};
 use tidelog_types::{BrokerId, ClusterId};
 use tokio_util::sync::CancellationToken;
@@ -84,6 +84,27 @@ impl SavedMetadata {
     /// Returns the content of [`SAVED_FILE`].
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.to_bytes()
+    }
+
+    /// Takes the archives of a later state. A log that was read in between may have evicted records
+    /// which only those have.
+    #[must_use]
+    pub fn with_archives_of(mut self, later: &Self) -> Self {
+        if later.position() > self.position() {
+            let image = Arc::make_mut(&mut self.0.image);
+            let known = later
+                .image()
+                .archives()
+                .filter(|(id, _)| archives::of(image, *id).is_some());
+            let changes: Vec<_> = known
+                .map(|(partition, archive)| Change::Archive {
+                    partition,
+                    archive: Some(*archive),
+                })
+                .collect();
+            image.replay(image.index, &changes);
+        }
+        self
     }
 
     pub fn image(&self) -> &Arc<ClusterImage> {

@@ -44,6 +44,7 @@ pub(super) fn take(flags: &Flags, owner: DirectoryMeta) -> Result<Moment> {
             !known.replicas.contains(&broker) || now.is_some_and(|now| stays(known, now, broker))
         });
         if is_whole || after.position() <= metadata.position() {
+            let metadata = metadata.with_archives_of(&after);
             return Ok(Moment { metadata, store });
         }
     }

@@ -49,7 +49,7 @@ async fn restore(flags: &Flags, url: &str) -> Result<()> {
     }
     directories(flags, &plan)?;
     if !(flags.force || flags.trial || plan.source.is_taken) {
-        refuse_living_cluster(&plan.point().image, &plan.point().voters, "--trial")?;
+        refuse_living_cluster(&plan.point().image, &plan.point().voters)?;
     }
     if !flags.trial {
         confirm::ask(
@@ -133,7 +133,7 @@ fn directories(flags: &Flags, plan: &Plan) -> Result<Vec<(BrokerId, PathBuf)>> {
 }
 
 /// Awaits `work`, and reports on it if that takes long.
-async fn reporting<T>(work: impl Future<Output = T>, text: impl Fn() -> String) -> T {
+pub(super) async fn reporting<T>(work: impl Future<Output = T>, text: impl Fn() -> String) -> T {
     let (mut work, mut pause) = (Box::pin(work), FIRST_REPORT);
     loop {
         if let Ok(result) = tokio::time::timeout(pause, &mut work).await {

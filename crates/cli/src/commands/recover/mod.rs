@@ -4,6 +4,7 @@
 //! works from that file and may be repeated. Removing it ends the recovery.
 
 mod from_bucket;
+mod handover;
 mod preview;
 
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -14,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tidelog_broker_server::offline::{Inventory, Reach, SAVED_FILE, SavedMetadata, fill_gaps};
-use tidelog_broker_server::restore::NoListener;
+use tidelog_broker_server::restore::{Handover, NoListener};
 use tidelog_cluster::recovery::{self, Survivors};
 use tidelog_cluster::{ClusterImage, census};
 use tidelog_storage::{DirectoryMeta, RocksOptions, RocksStore};
@@ -49,8 +50,11 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "ID", requires = "from")]
     cluster_id: Option<Uuid>,
     /// Make a drill: the old cluster goes on, and none of its objects is changed
-    #[arg(long, requires = "from")]
+    #[arg(long, conflicts_with = "join")]
     trial: bool,
+    /// The old cluster's bucket, which the new one takes over. Only without --from
+    #[arg(long, value_name = "URL", conflicts_with_all = ["from", "join", "trial"])]
+    bucket: Option<String>,
     #[command(flatten)]
     bucket_access: AccessFlags,
     /// Show what is kept and what is lost, and change nothing
@@ -122,6 +126,8 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
     if flags.output.output != OutputFormat::Json {
         shown.print()?;
     }
+    let runtime = super::runtime()?;
+    let handover = runtime.block_on(handover::prepare(flags, old.image()))?;
     if flags.dry_run {
         return output::done(flags.output.output, &shown, "nothing was changed (dry run)");
     }
@@ -130,17 +136,22 @@ fn found_cluster(flags: &Flags, backup_began_ms: Option<i64>) -> Result<()> {
         "some partitions have no replica left that was in sync; name other surviving brokers with --with, or pass \
          --accept-loss"
     );
-    if !flags.force {
-        refuse_living_cluster(old.image(), &old.voters(), "--force")?;
+    if !(flags.force || flags.trial) {
+        refuse_living_cluster(old.image(), &old.voters())?;
     }
     confirm::ask(flags.confirm, "Create a new cluster from this directory?")?;
 
     let store = begin(dir, owner, &old, cluster)?;
+    if let Some(handover) = handover {
+        runtime.block_on(handover.complete(old.image(), &mut recovery))?;
+    } else if old.image().bucket.is_active() {
+        Handover::skip(old.image(), &mut recovery);
+    }
     // Otherwise the brokers fill the gaps, once they have compared their logs.
     if recovery.image.lineage.unfinished().is_none() {
         fill_gaps(&*store, &gaps)?;
     }
-    super::runtime()?.block_on(old.found(dir, owner, recovery.image))?;
+    runtime.block_on(old.found(dir, owner, recovery.image))?;
     end(dir, &store)?;
     shown.cluster_id = Some(cluster.to_string());
     let sentence = format!(
@@ -192,7 +203,7 @@ fn survivors(old: &SavedMetadata, founder: BrokerId, others: &[u32]) -> Result<S
 }
 
 /// Fails if the old cluster may still work. Clients would then write to both.
-fn refuse_living_cluster(old: &ClusterImage, voters: &[BrokerId], trial_flag: &str) -> Result<()> {
+fn refuse_living_cluster(old: &ClusterImage, voters: &[BrokerId]) -> Result<()> {
     let answers = |voter: &BrokerId| {
         let addresses = old
             .broker(*voter)
@@ -209,7 +220,7 @@ fn refuse_living_cluster(old: &ClusterImage, voters: &[BrokerId], trial_flag: &s
     if 2 * living.len() > voters.len() {
         bail!(
             "the old cluster may still work, because its voters {} accept connections; stop them, or pass \
-             {trial_flag} if this is a trial beside it",
+             --trial for a drill beside it, or --force if those are other programs",
             join(&living)
         );
     }
