@@ -208,11 +208,12 @@ impl AdminApi {
             "" => 0,
             token => token.parse::<usize>().map_err(|_| invalid_token())?,
         };
+        let has_bucket = self.service.image().bucket.is_active() && !topic.is_internal;
         let entries = topic.partitions.iter().zip(0..).skip(first);
         let mut partitions = Vec::new();
         let more = page.fill(
             &mut partitions,
-            entries.map(|(registration, partition)| encode::partition(registration, partition)),
+            entries.map(|(registration, partition)| encode::partition(registration, partition, has_bucket)),
         );
         // Query only the leaders of the partitions on this page.
         let end = first.saturating_add(partitions.len());
@@ -232,7 +233,7 @@ impl AdminApi {
         };
         if caller.may(Operation::DescribeConfigs, &topic.name) {
             response.configs = topic.configs.overrides().clone().into_iter().collect();
-            response.effective_configs = encode::effective_configs(&topic);
+            response.effective_configs = encode::effective_configs(&topic, has_bucket);
         }
         Ok(response)
     }

@@ -47,6 +47,7 @@ fn offset(answer: v1::PartitionOffset) -> Result<QueriedOffset, Refusal> {
             timestamp_ms: answer.timestamp_ms,
             leader_epoch: LeaderEpoch(answer.leader_epoch),
             size_bytes: answer.size_bytes,
+            tiers: answer.tiers.map(Into::into),
         }),
     }
 }

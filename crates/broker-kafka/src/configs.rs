@@ -7,8 +7,9 @@ use tidelog_broker::service::access::Operation;
 use tidelog_broker::service::cluster::BrokerConfigs;
 use tidelog_broker::service::topics::ConfigChanges;
 use tidelog_broker::service::{MAX_CHANGE_WAIT, TopicRef};
+use tidelog_cluster::configs::bucket::add_bucket_defaults;
 use tidelog_cluster::configs::{
-    EffectiveConfig, MAX_MESSAGE_BYTES, SETTINGS, is_known, is_list, new_topic_retention_ms,
+    EffectiveConfig, MAX_MESSAGE_BYTES, SETTINGS, TopicConfigs, is_known, is_list, new_topic_retention_ms,
 };
 use tidelog_cluster::image::TopicImage;
 use tidelog_kafka::messages::alter_configs_request::AlterableConfig as NewConfig;
@@ -109,13 +110,22 @@ pub(crate) fn describe(call: &Call, request: Request) -> Response {
     }
 }
 
+/// Returns a topic's configs as Kafka lists them.
+pub(crate) fn listed(call: &Call, configs: &TopicConfigs, replication_factor: u32) -> Vec<EffectiveConfig> {
+    let mut listed = configs.effective_for_kafka(replication_factor);
+    if call.api.topics.image().bucket.is_active() {
+        add_bucket_defaults(&mut listed);
+    }
+    listed
+}
+
 fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<EffectiveConfig>, Refusal> {
     let (name, operation) = (&resource.resource_name, Operation::DescribeConfigs);
     match resource.resource_type {
         TOPIC => {
             let topic = TopicRef::named(name.as_str());
             let topic = call.api.topics.with_configs(&call.caller, &topic, operation)?;
-            Ok(topic.configs.effective_for_kafka(replication_factor(&topic)))
+            Ok(listed(call, &topic.configs, replication_factor(&topic)))
         }
         GROUP => name.parse().map_or(Ok(Vec::new()), |group| {
             call.api.queues.configs(&call.caller, &group)

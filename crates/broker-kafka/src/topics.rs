@@ -151,7 +151,7 @@ fn created(call: &Call, name: TopicName, made: Result<CreatedTopicInfo, Refusal>
                 .with_configs((call.version() >= 5).then(Vec::new))
         }
         Ok(made) => {
-            let configs = made.configs.effective_for_kafka(made.replication_factor);
+            let configs = crate::configs::listed(call, &made.configs, made.replication_factor);
             let configs = configs.into_iter().map(|config| {
                 CreatableTopicConfigs::default()
                     .with_name(text(config.name))

@@ -167,4 +167,5 @@ pub use queue_types::{
 };
 pub use record::{ConsumedRecord, Header, OnceMetadata, Record, RecordMetadata};
 pub use refusal::Refusal;
+pub use tidelog_types::bucket::PartitionTiers;
 pub use transactions::{Transaction, TransactionalProducer, TransactionsBuilder};

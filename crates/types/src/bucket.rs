@@ -23,6 +23,17 @@ pub struct BucketReport {
     pub problems: Vec<BucketProblem>,
 }
 
+/// The places of a tiered partition's records. A record can be in both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartitionTiers {
+    /// The first offset on the leader's disk.
+    pub local_start: u64,
+    /// Size of the batches on the leader's disk.
+    pub local_bytes: u64,
+    /// Size of the batches in the bucket's segments.
+    pub archived_bytes: u64,
+}
+
 /// One thing about the bucket that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketProblem {

@@ -10,6 +10,7 @@ use tidelog_broker::service::log::leaders::LogBounds;
 use tidelog_broker::service::{Caller, TopicRef};
 use tidelog_cluster::FeatureLevel;
 use tidelog_cluster::configs::EffectiveConfig;
+use tidelog_cluster::configs::bucket::add_bucket_defaults;
 use tidelog_cluster::image::{ClusterImage, TopicImage};
 use tidelog_proto::v1;
 use tidelog_types::advice::HasAdvice;
@@ -91,7 +92,7 @@ pub(super) fn bucket_checks(checks: Checks) -> v1::CheckBucketResponse {
     }
 }
 
-pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {
+pub(super) fn effective_configs(topic: &TopicImage, has_bucket: bool) -> Vec<v1::TopicConfig> {
     let replication_factor = topic.partitions.first().map_or(1, PartitionRegistration::factor);
     let config = |config: EffectiveConfig| v1::TopicConfig {
         name: config.name.to_owned(),
@@ -102,13 +103,20 @@ pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {
             v1::ConfigSource::Topic.into()
         },
     };
-    let configs = topic.configs.effective(replication_factor);
+    let mut configs = topic.configs.effective(replication_factor);
+    if has_bucket {
+        add_bucket_defaults(&mut configs);
+    }
     configs.into_iter().map(config).collect()
 }
 
 /// Describes a partition from the metadata. The offsets and the size are set to `u64::MAX` as
 /// placeholders, so that a page reserves enough space for the real values.
-pub(super) fn partition(registration: &PartitionRegistration, partition: u32) -> v1::PartitionDescription {
+pub(super) fn partition(
+    registration: &PartitionRegistration,
+    partition: u32,
+    has_bucket: bool,
+) -> v1::PartitionDescription {
     v1::PartitionDescription {
         partition,
         leader: registration.leader.map_or(0, BrokerId::get),
@@ -121,6 +129,11 @@ pub(super) fn partition(registration: &PartitionRegistration, partition: u32) ->
         high_watermark: Some(u64::MAX),
         log_start_offset: Some(u64::MAX),
         size_bytes: Some(u64::MAX),
+        tiers: has_bucket.then_some(v1::PartitionTiers {
+            local_start_offset: u64::MAX,
+            local_bytes: u64::MAX,
+            archived_bytes: u64::MAX,
+        }),
     }
 }
 
@@ -129,6 +142,7 @@ pub(super) fn put_bounds(partition: &mut v1::PartitionDescription, bounds: Optio
     partition.high_watermark = bounds.map(|bounds| bounds.high_watermark.0);
     partition.log_start_offset = bounds.map(|bounds| bounds.log_start.0);
     partition.size_bytes = bounds.and_then(|bounds| bounds.size_bytes);
+    partition.tiers = bounds.and_then(|bounds| bounds.tiers).map(Into::into);
 }
 
 /// Returns the requested page of topics, without duplicates, and the next page's token. The token

@@ -159,6 +159,7 @@ fn placement(
         from: ids(known.origin()),
         to: ids(known.target()),
         moving: known.reassignment.is_some(),
+        tail_bytes: local.as_ref().and_then(|local| local.tail_bytes),
         size_bytes: local.map(|local| local.size_bytes),
         copy: copy.into(),
     }

@@ -159,6 +159,7 @@ pub(super) fn offsets(
                 timestamp_ms: found.timestamp_ms,
                 leader_epoch: found.leader_epoch.0,
                 size_bytes: found.size_bytes,
+                tiers: found.tiers.map(Into::into),
                 ..key
             },
             Err(error) => v1::PartitionOffset {

@@ -122,6 +122,8 @@ impl MetricsCollector {
             };
             Some((partition_of, stat))
         };
+        let mut erasure = self.replicas.pending_erasure();
+        erasure.partitions += self.replicas.unerased_in_bucket(&image);
         LogStats {
             logs: partitions.iter().filter_map(stat).collect(),
             deleted: self.replicas.deleted_bytes(),
@@ -132,7 +134,7 @@ impl MetricsCollector {
             copied_bytes: self.replicas.copied_bytes(),
             remembered_ids: self.replicas.remembered_ids(),
             duplicate_records: self.replicas.duplicate_records(),
-            erasure: self.replicas.pending_erasure(),
+            erasure,
         }
     }
 }

@@ -170,7 +170,7 @@ impl LogStats {
             ),
             (
                 "erasure_pending_partitions",
-                "Partitions with deleted records that are not yet erased from this broker's disk",
+                "Partitions with deleted records that are not yet erased from this broker's disk or the bucket",
                 self.erasure.partitions,
             ),
             (

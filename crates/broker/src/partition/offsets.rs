@@ -11,6 +11,7 @@ use tidelog_archive::read::Source;
 use tidelog_fair::{Pacer, Party};
 use tidelog_log::{LogStore, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
+use tidelog_types::bucket::PartitionTiers;
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, LocalPartition, Offset, Refusal};
 
 use super::partition::Partition;
@@ -46,8 +47,10 @@ pub struct QueriedOffset {
     /// Epoch of the responding leader.
     pub leader_epoch: LeaderEpoch,
     /// Size of the whole log in bytes, set only for the latest offset: see
-    /// [`LogStore::size_bytes`].
+    /// [`Partition::sizes`].
     pub size_bytes: Option<u64>,
+    /// Set with `size_bytes`, for a tiered partition.
+    pub tiers: Option<PartitionTiers>,
 }
 
 impl Partition {
@@ -125,18 +128,33 @@ impl Partition {
                 timestamp_ms: Some(at),
                 leader_epoch,
                 size_bytes: None,
+                tiers: None,
             });
         }
-        let size_bytes = match query {
-            OffsetQuery::Latest => self.context.store.size_bytes(self.local).ok(),
-            _ => None,
-        };
+        let sizes = (query == OffsetQuery::Latest).then(|| self.sizes()).flatten();
         Ok(QueriedOffset {
             offset,
             timestamp_ms: None,
             leader_epoch,
-            size_bytes,
+            size_bytes: sizes.map(|(size_bytes, _)| size_bytes),
+            tiers: sizes.and_then(|(_, tiers)| tiers),
         })
+    }
+
+    /// Returns the size of the whole log, and its tiers if it has any. Once records are evicted,
+    /// that size is the archive's plus an estimate of the tail's. `None` if the log is deleted.
+    pub fn sizes(&self) -> Option<(u64, Option<PartitionTiers>)> {
+        let local_bytes = self.context.store.size_bytes(self.local).ok()?;
+        let state = self.state.lock();
+        let log = state.replica().log();
+        let tiers = log.archive().map(|archive| PartitionTiers {
+            local_start: log.local_start().max(log.log_start()).0,
+            local_bytes,
+            archived_bytes: archive.size_bytes(),
+        });
+        let evicted = tiers.filter(|_| log.local_start() > log.log_start());
+        let whole_bytes = evicted.map_or(0, |tiers| tiers.archived_bytes + log.copy_bytes(local_bytes));
+        Some((whole_bytes.max(local_bytes), tiers))
     }
 
     async fn first_since(

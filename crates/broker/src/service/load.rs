@@ -384,7 +384,7 @@ impl LoadService {
                     .unwrap_or(Some(status.log_start))
             });
             let load = topics.entry(partition.id().topic_id).or_default();
-            load.size_bytes += partition.size_bytes();
+            load.size_bytes += partition.sizes().map_or(0, |(size_bytes, _)| size_bytes);
             load.offsets += end.saturating_sub(status.log_start.0);
             load.records_per_second +=
                 earlier.map_or(0, |earlier| end.saturating_sub(earlier.0)) as f64 / seconds;

@@ -54,6 +54,8 @@ pub struct Placements {
 /// This broker's replica of a partition.
 pub struct LocalReplica {
     pub size_bytes: u64,
+    /// For a tiered partition, the bytes that a new replica would copy.
+    pub tail_bytes: Option<u64>,
     /// Set while a move copies it.
     pub copy: Option<CopyState>,
 }
@@ -266,8 +268,15 @@ impl Placements {
             .replicas
             .partition(id)
             .filter(|_| known.replicas.contains(&local))?;
+        // A small log that has evicted nothing is copied whole.
+        let small_bytes = tidelog_archive::tier::Settings::default().segment_bytes;
+        let archive = self
+            .image
+            .archive(id)
+            .filter(|archive| archive.is_evictable || archive.size_bytes() > small_bytes);
         Some(LocalReplica {
             size_bytes: partition.size_bytes(),
+            tail_bytes: archive.map(|_| partition.copy_bytes()),
             copy: known.is_copying(local).then(|| partition.copy_state()),
         })
     }

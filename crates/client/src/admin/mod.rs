@@ -17,6 +17,7 @@ mod transactions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidelog_types::bucket::PartitionTiers;
 use tidelog_types::{ErrorCode, Isolation, TopicPartition};
 use tokio::time::Instant;
 
@@ -243,9 +244,18 @@ impl Admin {
     /// Describes a topic with its leaders, replicas and offsets. Prefers a broker whose metadata is
     /// current; see [`TopicDescription::answered_by`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription> {
+        Ok(self.describe_topic_with_tiers(name).await?.0)
+    }
+
+    /// Like [`Admin::describe_topic`], and also returns the local and archived parts of each
+    /// partition, by its index. Only tiered partitions whose leaders responded have an entry.
+    pub async fn describe_topic_with_tiers(
+        &self,
+        name: &str,
+    ) -> Result<(TopicDescription, BTreeMap<u32, PartitionTiers>)> {
         let call = |channel, left| wire::describe_topic(channel, name.to_owned(), left);
-        let topic = self
-            .call_fresh_broker(call, |topic| topic.answered_by.as_ref())
+        let (topic, tiers) = self
+            .call_fresh_broker(call, |(topic, _)| topic.answered_by.as_ref())
             .await?;
         if let Ok(name) = name.parse() {
             let cached = self.client.inner.metadata.snapshot().id(&name);
@@ -254,7 +264,7 @@ impl Admin {
                 self.refresh_cached_topics().await;
             }
         }
-        Ok(topic)
+        Ok((topic, tiers))
     }
 
     /// Lists all topics, sorted by name. Internal topics are listed only if `include_internal` is

@@ -391,7 +391,7 @@ pub struct PartitionDescription {
     pub log_start: Option<u64>,
     /// The size of the leader's log in bytes: all batches as stored, including uncommitted ones.
     /// May be up to 256 KiB too high after the log start has moved. `None` if the leader could not
-    /// be reached or is too old to report it.
+    /// be reached or is too old to report it. Records that only the bucket has count too.
     pub size_bytes: Option<u64>,
 }
 

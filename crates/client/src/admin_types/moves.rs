@@ -99,6 +99,8 @@ pub struct Placement {
     pub moving: bool,
     /// The size of the answering broker's replica in bytes, if it has one.
     pub size_bytes: Option<u64>,
+    /// The part of that size that a new replica would copy, if the bucket spares it the rest.
+    pub tail_bytes: Option<u64>,
     /// Set if a move copies the partition to the answering broker.
     pub copy: Option<CopyState>,
 }

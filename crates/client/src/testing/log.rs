@@ -296,5 +296,6 @@ fn find_offset(model: &Model, broker: u32, query: v1::PartitionOffsetQuery) -> v
         timestamp_ms: None,
         leader_epoch: partition.leadership.epoch,
         size_bytes: None,
+        tiers: None,
     }
 }

@@ -1,11 +1,13 @@
 //! The Admin service.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_proto::v1;
 use tidelog_proto::v1::admin_client::AdminClient;
 use tidelog_types::advice::Explanation;
+use tidelog_types::bucket::PartitionTiers;
 use tidelog_types::sickness::{Sickness, Stage, Symptom};
 use tidelog_types::{ClusterId, DirectoryId, TopicId};
 
@@ -172,10 +174,11 @@ pub(crate) async fn describe_topic(
     channel: Channel,
     name: String,
     timeout: Duration,
-) -> Result<TopicDescription> {
+) -> Result<(TopicDescription, BTreeMap<u32, PartitionTiers>)> {
     let mut message = v1::DescribeTopicRequest { name, page: None };
     let mut client = client(channel);
     let mut whole: Option<TopicDescription> = None;
+    let mut tiers = BTreeMap::new();
     loop {
         let result = client.describe_topic(request(message.clone(), timeout)).await;
         let response = result.map_err(|status| status_error(&status))?.into_inner();
@@ -186,9 +189,12 @@ pub(crate) async fn describe_topic(
         let is_torn = kept.is_none() && message.page.is_some();
         message.page = next_page(response.next_token);
         if is_torn {
+            tiers.clear();
             message.page = None;
             continue;
         }
+        let tiered = response.partitions.iter();
+        tiers.extend(tiered.filter_map(|one| Some((one.partition, one.tiers?.into()))));
         let mut description = kept.unwrap_or_else(|| TopicDescription {
             name: response.name,
             topic_id,
@@ -202,7 +208,7 @@ pub(crate) async fn describe_topic(
             .partitions
             .extend(response.partitions.into_iter().map(partition));
         if message.page.is_none() {
-            return Ok(description);
+            return Ok((description, tiers));
         }
         whole = Some(description);
     }

@@ -115,6 +115,7 @@ fn placement(proto: v1::Placement) -> Placement {
         to: proto.to,
         moving: proto.moving,
         size_bytes: proto.size_bytes,
+        tail_bytes: proto.tail_bytes,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidelog_types::advice::{Explanation, HasAdvice};
-use tidelog_types::bucket::{BucketProblem, BucketReport, ProblemKind};
+use tidelog_types::bucket::{BucketProblem, BucketReport, PartitionTiers, ProblemKind};
 
 use crate::v1;
 
@@ -47,6 +47,26 @@ impl From<v1::BucketReport> for BucketReport {
             backlog_bytes: report.backlog_bytes,
             cache_bytes: report.cache_bytes,
             problems: problems.collect(),
+        }
+    }
+}
+
+impl From<PartitionTiers> for v1::PartitionTiers {
+    fn from(tiers: PartitionTiers) -> Self {
+        Self {
+            local_start_offset: tiers.local_start,
+            local_bytes: tiers.local_bytes,
+            archived_bytes: tiers.archived_bytes,
+        }
+    }
+}
+
+impl From<v1::PartitionTiers> for PartitionTiers {
+    fn from(tiers: v1::PartitionTiers) -> Self {
+        Self {
+            local_start: tiers.local_start_offset,
+            local_bytes: tiers.local_bytes,
+            archived_bytes: tiers.archived_bytes,
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use tidelog_cluster::image::{ClusterImage, TopicImage};
+use tidelog_types::bucket::PartitionTiers;
 use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
 use tidelog_types::{BrokerId, Isolation, Offset, PartitionIndex, Refusal, TopicPartition};
 
@@ -32,6 +33,7 @@ pub struct LogBounds {
     /// Size of the log on the leader, in bytes. `None` if the leader runs a Tidelog version that
     /// does not report it.
     pub size_bytes: Option<u64>,
+    pub tiers: Option<PartitionTiers>,
 }
 
 /// The results of offset queries, in query order.
@@ -207,6 +209,7 @@ impl Leaders {
                 log_start: earliest.offset,
                 high_watermark: latest.offset,
                 size_bytes: latest.size_bytes,
+                tiers: latest.tiers,
             };
             let topic = topic.name.clone();
             Some((TopicPartition { topic, partition }, bounds))
