@@ -60,7 +60,7 @@ const change = (page, path, config) => {
       value: amountOf(config)?.typed ?? config.value,
     }),
     h('p', { class: 'quiet' }, unitOf(config)?.hint),
-    /^(retention|cleanup)/.test(config.name) &&
+    /^(retention|cleanup|remote\.storage)/.test(config.name) &&
       h('p', { class: 'warn' }, 'A change can delete records for good.'),
   );
 };

@@ -5,7 +5,7 @@ import { span } from './chart.js';
 import { button, h, link } from './dom.js';
 import { movesLine } from './moves.js';
 import { lag, missing, table } from './table.js';
-import { bytes, clock, counted, rate } from './text.js';
+import { bytes, clock, counted, duration, rate } from './text.js';
 import { createTopic } from './topics.js';
 
 const finding = ({ name, severity, title, since, effect, action, group, queue }) => h('section', { class: severity === 'error' ? 'finding' : 'finding w' },
@@ -17,6 +17,10 @@ const merged = (findings) => {
   const down = findings.find(({ name, since }) => name === 'BrokerDown' && since), behind = down && findings.find(({ name }) => name === 'UnderReplicated');
   return findings.filter((one) => one !== behind).map((one) => (behind && one === down ? { ...one, effect: `${one.effect} ${behind.title}. ${behind.effect}` } : one));
 };
+
+const bucketLine = ({ url, stored_bytes: size, point_age_ms: age }) => h('p', { class: 'quiet' },
+  age === null ? 'There is no restore point yet.' : `The newest restore point is ${duration(age)} old.`,
+  ' The bucket ', url && h('code', {}, url), ` holds ${bytes(size).replace(' ', '\xa0')}.`);
 
 const short = (title, columns, rows) => h('section', {}, h('h2', {}, title),
   rows.length ? table(title, [[columns[0]], [columns[1], 'n']], rows) : h('p', { class: 'quiet' }, 'None yet.'));
@@ -38,6 +42,7 @@ export const overview = (page) => ({
     if (!data.topics && !data.findings.length) {
       return history.may_describe_cluster ? [
         h('h1', {}, 'The cluster is ready and has no topics.'),
+        data.bucket && bucketLine(data.bucket),
         h('p', {}, `Create the first one ${page.mayChange ? 'here, or ' : ''}from a shell:`),
         h('p', {}, h('code', {}, 'tidelog topic create orders --partitions 6')),
         page.mayChange && button('New topic', () => createTopic(page), { class: 'main' }),
@@ -46,6 +51,7 @@ export const overview = (page) => ({
     return [
       h('h1', { 'aria-live': 'polite' }, data.verdict),
       h('p', { class: 'quiet' }, aliveCount(data.brokers_alive ?? data.brokers, data.brokers), `, ${counted(data.topics, 'topic')}, ${counted(data.groups, 'group')}.`),
+      data.bucket && bucketLine(data.bucket),
       missing(data),
       h('div', {}, merged(data.findings).map(finding)),
       movesLine(moves),

@@ -23,6 +23,7 @@ const facts = (data) => {
     `${counted(data.partitions.length, 'partition')} with ${counted(data.partitions[0].replicas.length, 'replica')}${data.partitions.length > 1 ? ' each' : ''}`,
     data.records !== null && counted(data.records, 'record'),
     data.size_bytes !== null && bytes(data.size_bytes),
+    data.tiers && `${bytes(data.tiers.local_bytes)} on disk, ${bytes(data.tiers.archived_bytes)} in the bucket`,
     `${rate(data.records_per_second)} records/s`,
     policy.includes('compact') && 'compacted',
     policy.includes('delete') && (retention < 0 ? 'kept without a time limit' : `kept for ${duration(retention)}`),
@@ -50,14 +51,19 @@ const holdups = ({ partitions, transactions }) => {
   return [...named, unnamed].filter(Boolean).map((text) => h('p', { class: 'warn' }, text));
 };
 
-const partitions = (page, name) => (data) => [
+const TIERS = [['On disk from', 'local_start', count], ['On disk', 'local_bytes', bytes], ['In the bucket', 'archived_bytes', bytes]];
+const tiersOf = (data) => (data.partitions.some((one) => one.tiers) ? TIERS : []);
+
+const partitions = (page, name) => (data, tiers = tiersOf(data)) => [
   h('div', {}, chart(page, 'Records a second', [['written', data.history.records_per_second]], { unit: rate })),
   h('div', { class: 'bar' }, page.may('alter', 'topic') && addPartitions(page, data)),
-  longTable(page, 'Partitions', [['Partition'], ['Leader'], ['In sync'], ['First offset', 'n wide'], ['End offset', 'n'], ['Size', 'n wide']], data.partitions, (one) => [
+  longTable(page, 'Partitions', [['Partition'], ['Leader'], ['In sync'], ['First offset', 'n wide'], ['End offset', 'n'], ['Size', 'n wide'],
+    ...tiers.map(([title]) => [title, 'n wide'])], data.partitions, (one) => [
     h('a', { href: href(['topics', name], { partition: one.partition }) }, `Partition ${one.partition}`),
     one.leader === null ? h('span', { class: 'bad' }, 'none') : link(['brokers', one.leader], `Broker\xa0${one.leader}`),
     [one.isr.join(', '), one.isr.length < one.replicas.length && h('span', { class: 'warn' }, ` of ${one.replicas.join(', ')}`)],
     count(one.start), count(one.end), bytes(one.size_bytes),
+    ...tiers.map(([, field, format]) => format(one.tiers?.[field] ?? null)),
   ]),
 ];
 

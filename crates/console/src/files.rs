@@ -64,11 +64,45 @@ fn served_text(name: &str) -> Option<Cow<'static, str>> {
     }
     let settings = topic::SETTINGS.rows.iter().chain(queue::SETTINGS.rows);
     let meanings: Value = settings
-        .map(|setting| json!([setting.name, setting.meaning]))
+        .map(|setting| (setting.name, setting.meaning))
+        .chain(BUCKET_MEANINGS)
+        .map(|pair| json!(pair))
         .collect();
     let filled = format!("MEANINGS = new Map({meanings})");
     Some(text.replace("MEANINGS = new Map()", &filled).into())
 }
+
+/// The topic configs that are outside the table of settings, because they need a bucket.
+const BUCKET_MEANINGS: [(&str, &str); 7] = [
+    (
+        "local.retention.bytes",
+        "With a bucket, the size above which a partition's uploaded records leave the disks.",
+    ),
+    (
+        "local.retention.ms",
+        "With a bucket, the age at which uploaded records leave the disks. They go sooner if space is short.",
+    ),
+    (
+        "remote.log.copy.disable",
+        "With a bucket, true stops uploads. Reads and retention go on.",
+    ),
+    (
+        "remote.log.delete.on.disable",
+        "Allows leaving the bucket although that deletes the records which only the bucket has.",
+    ),
+    (
+        "remote.storage.enable",
+        "With a bucket, false keeps the topic out of it. A restore then brings the topic back empty.",
+    ),
+    (
+        "segment.bytes",
+        "With a bucket, lowers the size at which records are uploaded as a segment.",
+    ),
+    (
+        "segment.ms",
+        "With a bucket, lowers the age at which records are uploaded as a segment.",
+    ),
+];
 
 /// Returns the checksum of all files.
 fn version() -> String {

@@ -1,6 +1,6 @@
 //! One client for each login, with what is cached for it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tidelog_client::{
-    Admin, Client, ClientBuilder, ErrorCode, ExchangeDescription, QueueOverview, TopicDescription,
+    Admin, Client, ClientBuilder, ErrorCode, ExchangeDescription, PartitionTiers, QueueOverview,
+    TopicDescription,
 };
 use tidelog_toolkit::moves::Survey;
 use tidelog_toolkit::schemas::Decoder;
@@ -249,7 +250,14 @@ impl Session {
 
     /// Describes a topic. If it does not exist, the error suggests a similar name.
     pub(crate) async fn topic(&self, name: &str) -> Result<TopicDescription, ApiError> {
-        match self.admin().describe_topic(name).await {
+        Ok(self.topic_with_tiers(name).await?.0)
+    }
+
+    pub(crate) async fn topic_with_tiers(
+        &self,
+        name: &str,
+    ) -> Result<(TopicDescription, BTreeMap<u32, PartitionTiers>), ApiError> {
+        match self.admin().describe_topic_with_tiers(name).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 let snapshot = self.snapshot().await?;
                 let names = snapshot.topics.iter().map(|topic| topic.name.as_str());

@@ -28,6 +28,7 @@ pub mod reset;
 pub mod schemas;
 pub mod settings;
 pub mod suggest;
+pub mod tiers;
 pub mod units;
 pub mod verdict;
 

@@ -24,9 +24,17 @@ pub struct Survey {
     /// The broker that is severely sick. It joins no ISR, so no move to it can end.
     pub sick: Option<u32>,
     /// By topic, partition and broker.
-    replicas: BTreeMap<(String, u32, u32), (u64, Option<CopyState>)>,
+    replicas: BTreeMap<(String, u32, u32), ReplicaFigures>,
     /// The room of each broker that has responded.
     rooms: BTreeMap<u32, u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ReplicaFigures {
+    size_bytes: u64,
+    /// The part that a move copies: a tiered partition's tail, or else everything.
+    copy_bytes: u64,
+    copy: Option<CopyState>,
 }
 
 /// A replica on its way, or a move that has nothing to copy.
@@ -113,7 +121,11 @@ impl Survey {
             let own = view.placements.iter().filter_map(|one| {
                 Some((
                     (one.topic.clone(), one.partition, broker),
-                    (one.size_bytes?, one.copy),
+                    ReplicaFigures {
+                        size_bytes: one.size_bytes?,
+                        copy_bytes: one.tail_bytes.or(one.size_bytes)?,
+                        copy: one.copy,
+                    },
                 ))
             });
             replicas.extend(own);
@@ -174,25 +186,29 @@ impl Survey {
             .placements
             .iter()
             .filter(|one| one.moving && one.to.contains(&broker));
-        let left = coming.map(|one| self.size_bytes(one) - self.size_at(one, broker).unwrap_or(0));
+        let left = coming.map(|one| self.size_bytes(one) - self.copy_at(one, broker).unwrap_or(0));
         Some(self.rooms.get(&broker)?.saturating_sub(left.sum()))
     }
 
-    /// Returns the size of the largest replica that is known.
+    /// Returns the bytes that a new replica would copy, by the largest replica that is known.
     pub fn size_bytes(&self, placement: &Placement) -> u64 {
         let brokers = placement.from.iter().chain(&placement.to);
         brokers
-            .filter_map(|broker| self.size_at(placement, *broker))
+            .filter_map(|broker| self.copy_at(placement, *broker))
             .max()
             .unwrap_or(0)
     }
 
     /// Returns the size of a broker's replica, if that broker has responded.
     pub fn size_at(&self, placement: &Placement, broker: u32) -> Option<u64> {
-        self.replica(placement, broker).map(|(size_bytes, _)| size_bytes)
+        self.replica(placement, broker).map(|own| own.size_bytes)
     }
 
-    fn replica(&self, placement: &Placement, broker: u32) -> Option<(u64, Option<CopyState>)> {
+    fn copy_at(&self, placement: &Placement, broker: u32) -> Option<u64> {
+        self.replica(placement, broker).map(|own| own.copy_bytes)
+    }
+
+    fn replica(&self, placement: &Placement, broker: u32) -> Option<ReplicaFigures> {
         let key = (placement.topic.clone(), placement.partition, broker);
         self.replicas.get(&key).copied()
     }
@@ -220,8 +236,8 @@ impl Survey {
                     partition: one.partition,
                     from,
                     to,
-                    copied_bytes: to.and_then(|to| self.size_at(one, to)),
-                    size_bytes: one.leader.and_then(|leader| self.size_at(one, leader)),
+                    copied_bytes: to.and_then(|to| self.copy_at(one, to)),
+                    size_bytes: one.leader.and_then(|leader| self.copy_at(one, leader)),
                     state,
                     description,
                 }
@@ -272,7 +288,7 @@ impl Survey {
                 // A copy that has not grown is waiting for the one before it.
                 now.1 > before.1 && now.0.saturating_sub(now.1) > before.0.saturating_sub(before.1)
             });
-        match self.replica(one, to).and_then(|(_, copy)| copy) {
+        match self.replica(one, to).and_then(|own| own.copy) {
             Some(CopyState::DiskFull) => (
                 TransferState::DiskFull,
                 format!(
@@ -329,10 +345,15 @@ mod tests {
 
     /// Partition 0 moves from broker 1 to broker 3, which has `copied` of its `size`.
     fn survey(size: u64, copied: u64, copy: CopyState) -> Survey {
+        with_tails(size, copied, copy, None)
+    }
+
+    fn with_tails(size: u64, copied: u64, copy: CopyState, max_tail: Option<u64>) -> Survey {
         let view = |broker_id, size_bytes, copy| {
             let mut one = Placement::default();
             (one.leader, one.isr, one.from, one.to) = (Some(1), vec![1, 2], vec![1, 2], vec![3, 2]);
             (one.moving, one.size_bytes, one.copy) = (true, Some(size_bytes), copy);
+            one.tail_bytes = max_tail.map(|tail| tail.min(size_bytes));
             let mut view = BrokerPlacements::default();
             (view.metadata_index, view.placements) = (9, vec![one]);
             view.answered_by = Some(BrokerStanding {
@@ -346,6 +367,17 @@ mod tests {
         let before_the_move = BrokerPlacements::default();
         let views = [view(1, size, None), view(3, copied, Some(copy)), before_the_move];
         Survey::of(cluster(), views.into_iter()).unwrap()
+    }
+
+    #[test]
+    fn move_of_tiered_partition_counts_only_its_tail() {
+        let survey = with_tails(1_000, 10, CopyState::Copying, Some(30));
+        let placement = &survey.newest.placements[0];
+        assert_eq!(survey.transfers(None)[0].left_bytes(), 20);
+        assert_eq!(
+            (survey.size_bytes(placement), survey.size_at(placement, 1)),
+            (30, Some(1_000))
+        );
     }
 
     #[test]

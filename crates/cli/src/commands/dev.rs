@@ -78,6 +78,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
         default_port: flags.port == DEFAULT_PORT,
         dir,
         is_temporary: temporary.is_some(),
+        bucket: flags.bucket.as_deref(),
     };
     runtime()?.block_on(serve(configs, &banner))
 }
@@ -162,6 +163,7 @@ struct Banner<'a> {
     default_port: bool,
     dir: &'a Path,
     is_temporary: bool,
+    bucket: Option<&'a str>,
 }
 
 impl Banner<'_> {
@@ -206,6 +208,10 @@ impl Banner<'_> {
         } else {
             format!("  data      in {dir}, kept for the next start; delete it with rm -r {dir}")
         });
+        lines.extend(
+            self.bucket
+                .map(|url| format!("  bucket    {url}, kept on exit; see tidelog bucket status")),
+        );
         lines.push(if self.default_port {
             "  commands  connect to this cluster by default: tidelog topic list".to_owned()
         } else {
@@ -241,6 +247,7 @@ mod tests {
             default_port,
             dir: Path::new("/data"),
             is_temporary,
+            bucket: (!is_temporary).then_some("s3://logs"),
         };
         banner.text(&[&one(7171), &one(7271)], 42)
     }
@@ -255,12 +262,14 @@ mod tests {
             "AMQP      amqp://127.0.0.1:5672 or amqp://127.0.0.1:5772",
             "schemas   http://127.0.0.1:8081 or http://127.0.0.1:8181",
             "rm -r /data",
+            "bucket    s3://logs",
             "connect to this cluster by default",
             "kill 42",
         ] {
             assert!(kept.contains(expected), "{expected}: {kept}");
         }
         let elsewhere = text(false, true);
+        assert!(!elsewhere.contains("bucket"), "{elsewhere}");
         assert!(
             elsewhere.contains("export TIDELOG_BOOTSTRAP=127.0.0.1:7171,127.0.0.1:7271"),
             "{elsewhere}"

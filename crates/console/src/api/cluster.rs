@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::Extensions;
 use serde_json::{Value, json};
 use tidelog_client::AclOperation;
-use tidelog_toolkit::verdict::{Severity, headline, queues};
+use tidelog_toolkit::verdict::{Severity, bucket, headline, queues};
 use tidelog_types::UserName;
 
 use super::input::Query;
@@ -97,6 +97,7 @@ pub(super) async fn overview(session: Session, query: Query) -> Answer {
     Ok(Json(json!({
         "verdict": verdict,
         "findings": findings,
+        "bucket": bucket::summary(&snapshot.figures),
         "brokers": brokers.len(),
         "brokers_alive": brokers.iter().filter(|broker| broker.alive).count(),
         "topics": topics.len(),

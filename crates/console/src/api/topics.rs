@@ -9,6 +9,7 @@ use tidelog_client::{
     ConfigChange, ConfigSource, HistoryQuery, NewTopic, PartitionDescription, TopicId, TopicKey,
 };
 use tidelog_toolkit::suggest::near;
+use tidelog_toolkit::tiers::{ShownTiers, TierSizes};
 use tidelog_toolkit::units::without_unit;
 use tidelog_toolkit::verdict::queues::FEATURE_LEVEL;
 
@@ -75,7 +76,7 @@ pub(super) async fn list(session: Session, query: Query) -> Answer {
 
 pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
     query.allow(&[])?;
-    let (topic, snapshot) = tokio::try_join!(session.topic(&name), session.snapshot())?;
+    let ((topic, tiers), snapshot) = tokio::try_join!(session.topic_with_tiers(&name), session.snapshot())?;
     let sum = |figure: fn(&PartitionDescription) -> Option<u64>| {
         topic.partitions.iter().map(figure).sum::<Option<u64>>()
     };
@@ -98,6 +99,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
             "end": partition.high_watermark,
             "stable_offset": holdups.stable_offsets.get(&partition.partition),
             "size_bytes": partition.size_bytes,
+            "tiers": tiers.get(&partition.partition).map(ShownTiers::from),
         })
     });
     let configs = topic.effective_configs.iter().map(|config| {
@@ -121,6 +123,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         "name": topic.name,
         "id": topic.topic_id,
         "size_bytes": sum(|partition| partition.size_bytes),
+        "tiers": TierSizes::total(&tiers).filter(|_| tiers.len() == topic.partitions.len()),
         // Compaction leaves offsets without records.
         "records": offsets.filter(|_| policy.is_some_and(|policy| !policy.value.contains("compact"))),
         "records_per_second": tenths(snapshot.topic(&name).records_per_second),

@@ -100,3 +100,97 @@ fn finding(
         )
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::time::Duration;
+
+    use tidelog_client::{BrokerFigures, BrokerReport};
+    use tidelog_types::advice::Explanation;
+
+    use super::*;
+
+    fn figures(buckets: impl IntoIterator<Item = Option<BucketReport>>) -> Figures {
+        let report = |broker_id, bucket| BrokerReport {
+            figures: BrokerFigures {
+                broker_id,
+                version: String::new(),
+                uptime: Duration::ZERO,
+                disk_total_bytes: 0,
+                disk_free_bytes: 0,
+                disk_used_bytes: 0,
+                troubles: Vec::new(),
+                standing: None,
+                feature_level: 5,
+            },
+            troubles: Vec::new(),
+            replacements: BTreeMap::new(),
+            sick_broker: None,
+            bucket,
+            shared_limits: Vec::new(),
+        };
+        (1..)
+            .zip(buckets)
+            .map(|(id, bucket)| (id, report(id, bucket)))
+            .collect()
+    }
+
+    fn report(url: &str, point_ms: u32, problems: &[(ProblemKind, bool)]) -> BucketReport {
+        let problem = |&(kind, is_local): &(ProblemKind, bool)| BucketProblem {
+            kind,
+            is_local,
+            message: Explanation::new(kind.name(), "check it"),
+        };
+        BucketReport {
+            url: url.to_owned(),
+            point_ms: Some(point_ms.into()),
+            point_age: Some(Duration::from_millis(100 - u64::from(point_ms))),
+            stored_bytes: 2 * u64::from(point_ms),
+            backlog_bytes: 7,
+            cache_bytes: 0,
+            problems: problems.iter().map(problem).collect(),
+        }
+    }
+
+    #[test]
+    fn summary_has_the_newest_point_and_all_backlogs() {
+        assert_eq!(summary(&figures([None, None])), None);
+        let reports = [report("/b", 90, &[]), report("", 90, &[]), report("/b", 30, &[])];
+        let expected = BucketSummary {
+            url: "/b".to_owned(),
+            point_ms: Some(90),
+            point_age_ms: Some(10),
+            stored_bytes: 180,
+            backlog_bytes: 21,
+        };
+        assert_eq!(summary(&figures(reports.map(Some))), Some(expected));
+    }
+
+    #[test]
+    fn shared_problems_come_once_from_the_newest_metadata() {
+        use ProblemKind::{Delay, Failure, Loss, Stop};
+        let reports = [
+            report("/b", 90, &[(Delay, false), (Failure, true)]),
+            report("/b", 90, &[(Delay, false)]),
+            report("/b", 30, &[(Stop, false), (Loss, true)]),
+        ];
+        let found = findings(&figures(reports.map(Some)));
+        let found: Vec<_> = found
+            .iter()
+            .map(|one| (one.severity, one.broker, one.brief.as_str()))
+            .collect();
+        assert_eq!(
+            found,
+            [
+                (Severity::Error, Some(3), "bucket at broker 3: loss; check it"),
+                (
+                    Severity::Warning,
+                    Some(1),
+                    "bucket at broker 1: failure; check it"
+                ),
+                (Severity::Warning, None, "bucket: delay; check it"),
+            ]
+        );
+    }
+}

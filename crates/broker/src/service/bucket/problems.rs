@@ -101,6 +101,10 @@ impl Facts<'_> {
                 MEND_LOSS,
             ));
         }
+        if let Some(error) = &sweep.error {
+            let fact = format!("dead objects are not deleted, so erasures wait: {error}");
+            found.push((Notice, fact, "check that the store allows listing and deleting"));
+        }
         if let Some(first) = sweep.unknown.examples.first() {
             let folders = plural(sweep.unknown.count as usize, "folder");
             let fact = format!("the bucket has {folders} of unknown topics, such as topics/{first}");
@@ -231,5 +235,123 @@ fn more(count: usize) -> String {
     match count {
         0 | 1 => String::new(),
         _ => format!(" (and of {})", plural(count - 1, "other partition")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_archive::objects::BucketError;
+    use tidelog_bucket::Operation;
+    use tidelog_cluster::bucket::state::{BucketImage, PointName, PointSummary, Sample};
+    use tidelog_cluster::level::FOURTH;
+    use tidelog_types::{ClusterId, Offset, PartitionIndex, TopicId};
+    use uuid::Uuid;
+
+    use super::*;
+
+    const PARTITION: TopicIdPartition = TopicIdPartition {
+        topic_id: TopicId(Uuid::max()),
+        partition: PartitionIndex(0),
+    };
+
+    fn image(change: impl FnOnce(&mut BucketImage)) -> ClusterImage {
+        let name = PointName {
+            cluster: ClusterId(Uuid::max()),
+            round: 1,
+            random: 1,
+        };
+        let mut bucket = BucketImage {
+            complete: Some(PointSummary {
+                name,
+                cut_ms: 0,
+                pack_bytes: 0,
+                behind: Sample::default(),
+            }),
+            ..BucketImage::default()
+        };
+        change(&mut bucket);
+        let mut image = ClusterImage::default();
+        (image.feature_level, image.bucket) = (FIFTH, bucket.into());
+        image
+    }
+
+    fn facts(image: &ClusterImage) -> Facts<'_> {
+        Facts {
+            image,
+            point_age: Some(Duration::from_mins(3)),
+            interval: Duration::from_mins(1),
+            store: Some(Status::default()),
+            tier: tier::Status::default(),
+            local_stop: None,
+        }
+    }
+
+    #[track_caller]
+    fn assert_only(facts: &Facts, kind: ProblemKind, is_local: bool, words: &str) {
+        let problems = facts.problems();
+        let found: Vec<_> = problems
+            .iter()
+            .map(|one| (one.kind, one.is_local, one.message.to_string().contains(words)))
+            .collect();
+        assert_eq!(found, [(kind, is_local, true)], "{problems:?}");
+    }
+
+    #[test]
+    fn point_is_late_after_three_intervals() {
+        let image = image(|bucket| bucket.error = Some("timeout".to_owned()));
+        let mut facts = facts(&image);
+        assert_eq!(facts.problems(), []);
+        facts.point_age = Some(Duration::from_secs(181));
+        assert_only(&facts, Delay, false, "181 s old: timeout");
+    }
+
+    #[test]
+    fn missing_first_point_names_a_low_level() {
+        let mut image = image(|bucket| bucket.complete = None);
+        assert_only(&facts(&image), Delay, false, "no restore point yet");
+        image.feature_level = FOURTH;
+        assert_only(&facts(&image), Delay, false, "finalize");
+    }
+
+    #[test]
+    fn stop_is_local_only_until_the_cluster_stops() {
+        for stop in [None, Some(Stop::ForeignPoint)] {
+            let image = image(|bucket| bucket.stop = stop);
+            let mut facts = facts(&image);
+            facts.local_stop = Some(Stop::ForeignPoint);
+            assert_only(&facts, ProblemKind::Stop, stop.is_none(), "claim");
+        }
+    }
+
+    #[test]
+    fn sweep_reports_its_error_and_missing_segments() {
+        let failed = image(|bucket| bucket.sweep.error = Some("403".to_owned()));
+        assert_only(&facts(&failed), Notice, false, "erasures wait: 403");
+        let lost = image(|bucket| bucket.sweep.missing = [PARTITION; 20].into_iter().collect());
+        assert_only(&facts(&lost), Loss, false, "19 other partitions");
+    }
+
+    #[test]
+    fn failure_of_the_store_hides_its_consequences() {
+        let image = image(|_| ());
+        let mut facts = facts(&image);
+        facts.tier.last_error = Some((PARTITION, "403".to_owned()));
+        assert_only(&facts, Delay, true, "fails: 403");
+        facts.store.as_mut().unwrap().failure = Some(tidelog_bucket::Failure {
+            operation: Operation::Write,
+            error: BucketError::new(FailureKind::Forbidden, "403"),
+            age: Duration::from_secs(9),
+        });
+        assert_only(&facts, Failure, true, "9 s: 403; check the credentials");
+        facts.store = None;
+        assert_only(&facts, ProblemKind::Stop, true, SET_URL);
+    }
+
+    #[test]
+    fn hole_is_a_loss_with_its_offsets() {
+        let image = image(|_| ());
+        let mut facts = facts(&image);
+        facts.tier.holes.push((PARTITION, Offset(3)..Offset(8)));
+        assert_only(&facts, Loss, true, "from offset 3 until 8");
     }
 }

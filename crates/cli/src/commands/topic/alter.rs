@@ -10,7 +10,7 @@ use tidelog_cluster::balance::Goal;
 use tidelog_cluster::configs::TopicConfigs;
 use tidelog_types::plural;
 
-use super::configs::{name_and_value, no_effect_note, without_effect};
+use super::configs::{finds_bucket, name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
 use crate::commands::cluster::plan::{self, Plan};
 use crate::commands::confirm::ConfirmFlag;
@@ -98,7 +98,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     // Report only configs that have no effect under any `cleanup.policy`. Configs that are
     // ineffective only under the topic's current policy are shown by `topic describe`.
     let set = flags.config.iter().map(|(name, _)| name.as_str());
-    let idle = no_effect_note(&without_effect(set, "compact,delete"));
+    let has_bucket = finds_bucket(&admin, &flags.name, set.clone()).await;
+    let idle = no_effect_note(&without_effect(set, "compact,delete", has_bucket));
     output::done(
         flags.output.output,
         &shown,

@@ -1,7 +1,11 @@
 //! Parses topic configs with units, and finds configs that have no effect.
 
 use tidelog_broker_server::has_no_effect;
+use tidelog_client::{Admin, ConfigSource, TopicDescription};
+use tidelog_cluster::configs::bucket::needs_bucket;
 use tidelog_toolkit::units::without_unit;
+
+use crate::commands::cluster::status::figures;
 
 /// Parses NAME=VALUE and converts units: `retention.ms=7d` becomes 604800000, and
 /// `max.message.bytes=4MiB` 4194304. A value without a unit is left unchanged.
@@ -18,9 +22,33 @@ pub(crate) fn name_and_value(text: &str) -> Result<(String, String), String> {
 pub(super) fn without_effect<'a>(
     names: impl IntoIterator<Item = &'a str>,
     cleanup_policy: &str,
+    has_bucket: bool,
 ) -> Vec<&'a str> {
-    let names = names.into_iter();
+    let names = names
+        .into_iter()
+        .filter(|name| !(has_bucket && needs_bucket(name)));
     names.filter(|name| has_no_effect(name, cleanup_policy)).collect()
+}
+
+/// True if one of `names` needs a bucket, and the cluster has one. Not every user may ask the
+/// brokers, so the defaults among the topic's configs count too.
+pub(super) async fn finds_bucket(admin: &Admin, topic: &str, mut names: impl Iterator<Item = &str>) -> bool {
+    if !names.any(needs_bucket) {
+        return false;
+    }
+    let reports = async { figures(admin, &admin.describe_cluster().await?).await };
+    match reports.await {
+        Ok(reports) if !reports.is_empty() => reports.values().any(|report| report.bucket.is_some()),
+        _ => admin
+            .describe_topic_with_tiers(topic)
+            .await
+            .is_ok_and(|(topic, tiers)| !tiers.is_empty() || has_bucket_defaults(&topic)),
+    }
+}
+
+fn has_bucket_defaults(topic: &TopicDescription) -> bool {
+    let mut configs = topic.effective_configs.iter();
+    configs.any(|config| config.source == ConfigSource::Default && needs_bucket(&config.name))
 }
 
 /// Formats a note that lists the configs that have no effect, to be appended to a result message.
@@ -66,8 +94,16 @@ mod tests {
     #[test]
     fn configs_without_effect_are_listed() {
         let names = ["segment.bytes", "retention.ms", "max.message.bytes"];
-        assert_eq!(without_effect(names, "delete"), ["segment.bytes"]);
-        let idle = without_effect(names, "compact");
+        assert_eq!(without_effect(names, "delete", false), ["segment.bytes"]);
+        assert_eq!(
+            without_effect(
+                ["segment.bytes", "local.retention.ms", "flush.ms"],
+                "delete",
+                true
+            ),
+            ["flush.ms"]
+        );
+        let idle = without_effect(names, "compact", false);
         assert_eq!(
             no_effect_note(&idle),
             "; these configs have no effect on this topic: segment.bytes, retention.ms"

@@ -3,10 +3,10 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{CreatedTopic, ErrorCode, NewTopic};
+use tidelog_client::{Admin, CreatedTopic, ErrorCode, NewTopic};
 use tidelog_types::plural;
 
-use super::configs::{name_and_value, no_effect_note, without_effect};
+use super::configs::{finds_bucket, name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
 use crate::exit::Failure;
 use crate::output::OutputFlag;
@@ -67,10 +67,11 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             return Err(suggest::config_error(names, error));
         }
     };
+    let idle = idle(&admin, flags).await;
     output::done(
         flags.output.output,
-        &shown(flags, created.as_ref()),
-        &message(flags, created.as_ref()),
+        &shown(flags, created.as_ref(), &idle),
+        &message(flags, created.as_ref(), &idle),
     )
 }
 
@@ -103,7 +104,7 @@ fn flag_of(name: &str, value: &str) -> Option<Failure> {
     )))
 }
 
-fn shown(flags: &Flags, created: Option<&CreatedTopic>) -> CreateOutput {
+fn shown(flags: &Flags, created: Option<&CreatedTopic>, idle: &[&str]) -> CreateOutput {
     let topic_id = created.and_then(|created| created.topic_id);
     CreateOutput {
         name: flags.name.clone(),
@@ -111,18 +112,20 @@ fn shown(flags: &Flags, created: Option<&CreatedTopic>) -> CreateOutput {
         created: topic_id.is_some(),
         partitions: created.map(|created| created.partitions),
         replication_factor: created.map(|created| created.replication_factor),
-        without_effect: idle(flags).into_iter().map(str::to_owned).collect(),
+        without_effect: idle.iter().copied().map(str::to_owned).collect(),
     }
 }
 
-fn idle(flags: &Flags) -> Vec<&str> {
+async fn idle<'a>(admin: &Admin, flags: &'a Flags) -> Vec<&'a str> {
     let mut set = flags.config.iter().rev();
     let policy = set.find(|(name, _)| name == "cleanup.policy");
     let policy = policy.map_or("delete", |(_, policy)| policy.as_str());
-    without_effect(flags.config.iter().map(|(name, _)| name.as_str()), policy)
+    let names = flags.config.iter().map(|(name, _)| name.as_str());
+    let has_bucket = finds_bucket(admin, &flags.name, names.clone()).await;
+    without_effect(names, policy, has_bucket)
 }
 
-fn message(flags: &Flags, created: Option<&CreatedTopic>) -> String {
+fn message(flags: &Flags, created: Option<&CreatedTopic>, idle: &[&str]) -> String {
     let name = &flags.name;
     match created {
         None => format!("topic {name} already exists"),
@@ -135,7 +138,7 @@ fn message(flags: &Flags, created: Option<&CreatedTopic>) -> String {
             },
             plural(created.partitions, "partition"),
             created.replication_factor,
-            no_effect_note(&idle(flags))
+            no_effect_note(idle)
         ),
     }
 }

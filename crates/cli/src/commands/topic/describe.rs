@@ -6,9 +6,10 @@ use anyhow::Result;
 use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::{ConfigSource, PartitionDescription, TopicConfig, TopicDescription};
+use tidelog_client::{ConfigSource, PartitionDescription, PartitionTiers, TopicConfig, TopicDescription};
+use tidelog_toolkit::tiers::{ShownTiers, TierSizes};
 
-use super::configs::without_effect;
+use super::configs::{finds_bucket, without_effect};
 use super::readers;
 use super::retention::kept;
 use crate::args::ConnectFlags;
@@ -44,6 +45,8 @@ struct ShownTopic {
     records: u64,
     /// The total size, summed over all partitions whose leaders reported a size.
     size_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiers: Option<TierSizes>,
     partitions: Vec<ShownPartition>,
     /// The queues that read the topic. Null if they cannot be listed.
     queues: Option<Vec<String>>,
@@ -73,14 +76,16 @@ struct ShownPartition {
     start: Option<u64>,
     /// The number of readable offsets. Null if the leader did not respond.
     records: Option<u64>,
-    /// The size of the leader's log. Null if the leader did not report it.
+    /// The size of the log, on the leader or in the bucket. Null if the leader did not report it.
     size_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiers: Option<ShownTiers>,
 }
 
 /// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
-    let topic = match admin.describe_topic(&flags.name).await {
+    let (topic, tiers) = match admin.describe_topic_with_tiers(&flags.name).await {
         Ok(topic) => topic,
         Err(error) => return Err(suggest::topic_error(&admin, &flags.name, error).await),
     };
@@ -93,14 +98,17 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         );
     }
     warn_of_open(&admin, &topic, |_| true).await;
+    let set = topic.configs.keys().map(String::as_str);
+    let has_bucket = !tiers.is_empty() || finds_bucket(&admin, &topic.name, set).await;
     let shown = ShownTopic {
         queues: readers::queues(&admin, &flags.name).await,
-        ..ShownTopic::from(topic)
+        ..ShownTopic::new(topic, &tiers, has_bucket)
     };
     output::show_all(flags.output.output, &shown, |_| {
         let mut tables = vec![summary(&shown)];
         tables.extend(queues(&shown));
         tables.extend([configs(&shown), partitions(&shown)]);
+        tables.extend(tier_table(&shown));
         tables
     })?;
     Ok(refuse_stale(answered_by.as_ref())?)
@@ -187,14 +195,40 @@ fn partitions(topic: &ShownTopic) -> Columns {
     columns
 }
 
-impl From<TopicDescription> for ShownTopic {
-    fn from(topic: TopicDescription) -> Self {
-        let partitions: Vec<_> = topic.partitions.into_iter().map(ShownPartition::from).collect();
+fn tier_table(topic: &ShownTopic) -> Option<Columns> {
+    let total = topic.tiers?;
+    let mut columns = Columns::new(&["PARTITION", "LOCAL-START", "LOCAL", "ARCHIVED"]);
+    let mut row = |name, local_start: Option<u64>, sizes: Option<TierSizes>| {
+        columns.row([
+            name,
+            or_dash(local_start),
+            or_dash(sizes.map(|sizes| BinaryBytes(sizes.local_bytes))),
+            or_dash(sizes.map(|sizes| BinaryBytes(sizes.archived_bytes))),
+        ]);
+    };
+    for ShownPartition { partition, tiers, .. } in &topic.partitions {
+        row(
+            partition.to_string(),
+            tiers.map(|own| own.local_start),
+            tiers.map(|own| own.sizes),
+        );
+    }
+    row("total".to_owned(), None, Some(total));
+    Some(columns)
+}
+
+impl ShownTopic {
+    fn new(topic: TopicDescription, tiers: &BTreeMap<u32, PartitionTiers>, has_bucket: bool) -> Self {
+        let shown = |partition: PartitionDescription| ShownPartition {
+            tiers: tiers.get(&partition.partition).map(ShownTiers::from),
+            ..ShownPartition::from(partition)
+        };
+        let partitions: Vec<_> = topic.partitions.into_iter().map(shown).collect();
         let mut configs = topic.effective_configs.iter();
         let policy = configs.find(|config| config.name == "cleanup.policy");
         let policy = policy.map_or("delete", |policy| policy.value.as_str());
         let set = topic.configs.keys().map(String::as_str);
-        let idle: Vec<_> = without_effect(set, policy)
+        let idle: Vec<_> = without_effect(set, policy, has_bucket)
             .into_iter()
             .map(str::to_owned)
             .collect();
@@ -218,6 +252,7 @@ impl From<TopicDescription> for ShownTopic {
                 .filter_map(|partition| partition.size_bytes)
                 .sum(),
             partitions,
+            tiers: TierSizes::total(tiers),
             queues: None,
         }
     }
@@ -254,6 +289,7 @@ impl From<PartitionDescription> for ShownPartition {
                 .zip(partition.log_start)
                 .map(|(end, start)| end.saturating_sub(start)),
             size_bytes: partition.size_bytes,
+            tiers: None,
         }
     }
 }
@@ -289,10 +325,9 @@ mod tests {
         );
     }
 
-    #[test]
-    fn topic_size_sums_known_partition_sizes() {
+    fn topic(tiers: &BTreeMap<u32, PartitionTiers>) -> ShownTopic {
         let sizes = [Some(1_536), None, Some(1_048_576)];
-        let topic = ShownTopic::from(TopicDescription {
+        let topic = TopicDescription {
             name: "orders".to_owned(),
             topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
             internal: false,
@@ -303,7 +338,33 @@ mod tests {
                 .map(|(number, size)| partition(number, size))
                 .collect(),
             answered_by: None,
-        });
+        };
+        ShownTopic::new(topic, tiers, !tiers.is_empty())
+    }
+
+    #[test]
+    fn only_tiered_topic_shows_local_and_archived_bytes() {
+        assert!(tier_table(&topic(&BTreeMap::new())).is_none());
+        let tiers = PartitionTiers {
+            local_start: 5,
+            local_bytes: 512,
+            archived_bytes: 1_024,
+        };
+        let topic = topic(&[(0, tiers), (2, tiers)].into());
+        let table = tier_table(&topic).unwrap().text();
+        let words: Vec<_> = table.split_whitespace().skip(4).collect();
+        assert_eq!(
+            words.join(" "),
+            "0 5 512 B 1.00 KiB 1 - - - 2 5 512 B 1.00 KiB total - 1.00 KiB 2.00 KiB"
+        );
+        let json = serde_json::to_value(&topic).unwrap();
+        assert_eq!(json["tiers"]["archived_bytes"], 2_048);
+        assert_eq!(json["partitions"][2]["tiers"]["local_start"], 5);
+    }
+
+    #[test]
+    fn topic_size_sums_known_partition_sizes() {
+        let topic = topic(&BTreeMap::new());
         assert_eq!(topic.size_bytes, 1_050_112);
         assert!(summary(&topic).text().contains("  1.00 MiB  "));
         let table = partitions(&topic).text();
