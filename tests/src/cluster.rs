@@ -229,6 +229,12 @@ impl Cluster {
         self.brokers.iter_mut().try_for_each(Broker::kill)
     }
 
+    /// Kills every broker at once, and empties their data directories.
+    pub fn destroy(&mut self) -> Result<()> {
+        self.kill_all()?;
+        self.brokers.iter().try_for_each(Broker::empty_directory)
+    }
+
     /// Waits until every running broker is ready.
     pub async fn wait_ready(&mut self, deadline: Duration) -> Result<()> {
         let end = Instant::now() + deadline;
@@ -297,6 +303,30 @@ impl Broker {
         &self.data_dir
     }
 
+    /// Deletes a stopped broker's data. The directory stays, because it may be a mount point.
+    pub fn empty_directory(&self) -> Result<()> {
+        for entry in std::fs::read_dir(&self.data_dir)? {
+            let path = entry?.path();
+            if path.is_dir() {
+                std::fs::remove_dir_all(path)?;
+            } else {
+                std::fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the sum of the series in `/metrics` that begin with `prefix`.
+    pub fn metric(&self, prefix: &str) -> Result<u64> {
+        let (status, text) = http_get(&self.http_address(), "/metrics")?;
+        ensure!(status == 200, "{status}: {text}");
+        let value = |line: &str| Ok(line.rsplit(' ').next().unwrap_or(line).parse::<f64>()? as u64);
+        text.lines()
+            .filter(|line| line.starts_with(prefix))
+            .map(value)
+            .sum()
+    }
+
     /// Returns the process id while the broker is running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
@@ -346,6 +376,11 @@ impl Broker {
         self.launcher = launcher.map(Path::to_path_buf);
     }
 
+    /// Adds to the command line of the broker's next starts.
+    pub fn add_flags(&mut self, flags: impl IntoIterator<Item = String>) {
+        self.extra.extend(flags);
+    }
+
     /// Sets an environment variable for the broker's next starts.
     pub fn set_env(&mut self, name: &str, value: impl Into<OsString>) {
         self.remove_env(name);
@@ -370,6 +405,12 @@ impl Broker {
     pub fn move_peer(&mut self) -> Result<()> {
         self.peer = ports::reserve()?;
         self.advertised_peer = self.peer.get();
+        Ok(())
+    }
+
+    /// Gives the broker a new port for clients, for its next starts.
+    pub fn move_client(&mut self) -> Result<()> {
+        self.client = ports::reserve()?;
         Ok(())
     }
 

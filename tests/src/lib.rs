@@ -2,6 +2,7 @@
 //!
 //! - [`checkout`]: the files of the checkout under test
 //! - [`cluster`]: brokers as real processes, to be killed, paused and restarted
+//! - [`bucket`]: object stores, and their faults
 //! - [`compose`]: brokers as the containers of the shipped compose file
 //! - [`disks`]: hanging or slow disks; [`clocks`]: wrong wall clocks; both use libraries that
 //!   `preload` compiles
@@ -30,6 +31,7 @@
 //! - [`wait`]: conditions with a deadline; [`retry`]: calls that outlast faults
 
 pub mod amqp;
+pub mod bucket;
 pub mod checkout;
 pub mod clocks;
 pub mod cluster;

@@ -1,6 +1,7 @@
 //! Steps that the tests of one feature share, in `smoke`, `cluster` and `interop`.
 
 pub mod backup;
+pub mod bucket;
 pub mod compaction;
 pub mod health;
 pub mod kafka;
