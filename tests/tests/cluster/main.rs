@@ -5,6 +5,7 @@ mod administration;
 mod amqp;
 mod backup;
 mod bad_input;
+mod bucket;
 mod command_line;
 mod compaction;
 mod console;

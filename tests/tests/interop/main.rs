@@ -1,6 +1,7 @@
 //! Tests against real brokers that need more than Rust: other languages' clients, a browser, the
 //! programs that the pages use, root or Docker.
 
+mod bucket;
 mod console;
 mod curl;
 mod docker;

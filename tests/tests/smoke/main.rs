@@ -3,6 +3,7 @@
 
 mod amqp;
 mod backup;
+mod bucket;
 mod command_line;
 mod compaction;
 mod dead_letters;

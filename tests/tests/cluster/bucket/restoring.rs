@@ -1,0 +1,150 @@
+//! Restores, drills, and two clusters on one bucket (R38).
+
+use std::process::Command;
+
+use tidelog_tests::secure;
+use tidelog_tests::steps::backup::{dir, start_recovered, take_both};
+use tidelog_tests::steps::schemas::register;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_brokers_restore_a_secure_cluster_by_one_flag() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let keyless = Store::directory(&folder.path().join("bucket"));
+    let store = keyless.clone().encrypted(folder.path())?;
+    let mut old = store.prepare(3, &[])?;
+    secure::configure(&mut old)?;
+    let client = start(&mut old).await?;
+    create_evicting(&client, ORDERS).await?;
+    client
+        .admin()
+        .create_queue(NewQueue::new(ORDERS, [ORDERS]))
+        .await?;
+    send(&client, ORDERS, 0..10).await?;
+    take_both(&client, ORDERS, 0..10).await?;
+    send(&client, ORDERS, 10..20).await?;
+    let password = secure::create_user(&old, "shop", &[("write", "topic:orders")])?;
+    run(&old, "exchange create sales --type topic")?;
+    run(&old, "exchange bind sales orders --key paid.*")?;
+    register(&secure::admin(&old), "sales-value", "order.avsc")?;
+    let schemas = run(&old, "schema list")?;
+    let lost = wait_point(&old)?;
+    drop(old);
+
+    let mut new = store.prepare(3, &["--recover", &lost])?;
+    secure::configure(&mut new)?;
+    refused(&keyless.try_recover(&new, &[])?, 1, &["key"])?;
+    let client = start_recovered(&mut new).await?;
+    assert_eq!(run(&new, "schema list")?, schemas);
+    assert!(run(&new, "exchange route sales paid.eu")?.contains(ORDERS));
+    let shop = Client::builder(new.bootstrap())
+        .password("shop", password)
+        .connect()
+        .await?;
+    send(&shop, ORDERS, 20..25).await?;
+    take_both(&client, ORDERS, 10..25).await?;
+
+    // The flag may stay: an emptied broker now joins the others.
+    let restored = wait_point(&new)?;
+    assert_ne!(restored, lost);
+    new.broker(1).stop().await?;
+    new.broker(1).empty_directory()?;
+    let client = start_recovered(&mut new).await?;
+    assert_eq!(wait_point(&new)?, restored);
+    read_back(&client, ORDERS, 0..25).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn drill_changes_nothing_of_production() -> Result<()> {
+    let site = Site::start(1).await?;
+    let (production, segments) = (wait_point(&site.cluster)?, site.segments());
+    let mut drill = site.store.prepare(1, &[])?;
+    refused(
+        &site.store.try_recover(&drill, &[])?,
+        1,
+        &["may still work", "--trial"],
+    )?;
+    site.store.recover(&drill, &["--trial"])?;
+    let client = start(&mut drill).await?;
+    send(&client, ORDERS, 30..40).await?;
+    wait_evicted(&drill, ORDERS).await?;
+    read_back(&client, ORDERS, 0..40).await?;
+    client.admin().delete_topic_at_once(ORDERS).await?;
+    wait::until("the drill to delete its own segments", TIMEOUT, async || {
+        ensure!(site.segments() == segments, "{:?}", site.segments());
+        Ok(())
+    })
+    .await?;
+    wait_point(&drill)?;
+
+    send(&site.client, ORDERS, 30..35).await?;
+    wait_evicted(&site.cluster, ORDERS).await?;
+    read_back(&site.client, ORDERS, 0..35).await?;
+    assert_eq!(
+        site.store.recover(&drill, &["--dry-run"])?["old_cluster_id"],
+        production
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> {
+    let site = Site::start(1).await?;
+    wait_point(&site.cluster)?;
+    assert!(!site.client.admin().claim_bucket().await?);
+    let mut successor = site.store.prepare(1, &[])?;
+    site.store.recover(&successor, &["--force"])?;
+    assert_eq!(wait_finding(&site.cluster, "claim the bucket").await?, UNHEALTHY);
+    let segments = site.segments();
+    send(&site.client, ORDERS, 30..50).await?;
+    run(&site.cluster, "topic trim orders --to 15")?;
+
+    let client = start(&mut successor).await?;
+    wait_point(&successor)?;
+    read_back(&client, ORDERS, 0..30).await?;
+    assert_eq!(site.segments(), segments);
+    successor.kill_all()?;
+
+    run(&site.cluster, "bucket claim")?;
+    wait_evicted(&site.cluster, ORDERS).await?;
+    let claimant = wait_point(&site.cluster)?;
+    read_back(&site.client, ORDERS, 15..50).await?;
+    let preview = site
+        .store
+        .recover(&successor, &["--dry-run", "--cluster-id", &claimant])?;
+    assert_eq!(preview["losses"], serde_json::json!({}));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_with_evicted_records_is_recovered_with_its_bucket() -> Result<()> {
+    let mut site = Site::start(1).await?;
+    let (cluster, data) = (&site.cluster, dir(&site.cluster, 1));
+    run(cluster, "topic alter orders --config segment.ms=3600000")?;
+    send(&site.client, ORDERS, 30..33).await?;
+    let place = cluster.folder().join("backup");
+    run(cluster, &format!("backup {data} {}", place.display()))?;
+    send(&site.client, ORDERS, 100..120).await?;
+    wait_point(cluster)?;
+    let cluster = &mut site.cluster;
+    cluster.destroy()?;
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .arg(place.join("latest/."))
+            .arg(&data)
+            .status()?
+            .success()
+    );
+
+    refused(&attempt(cluster, &format!("recover {data}"))?, 2, &["--bucket"])?;
+    let recover = format!("recover {data} --bucket {}", site.store.url);
+    refused(&attempt(cluster, &recover)?, 1, &["--accept-loss"])?;
+    run(cluster, &format!("{recover} --accept-loss"))?;
+    let client = start(cluster).await?;
+    send(&client, ORDERS, 33..50).await?;
+    run(cluster, "topic alter orders --config segment.ms=500")?;
+    wait_evicted(cluster, ORDERS).await?;
+    read_back(&client, ORDERS, 0..50).await
+}
