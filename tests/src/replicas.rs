@@ -122,3 +122,25 @@ pub fn compare_except(data_dirs: &[&Path], compacted: Option<TopicId>) -> Result
     }
     Ok(compared)
 }
+
+/// Like [`compare_except`], for replicas that have evicted different amounts.
+pub fn compare_tails(data_dirs: &[&Path], compacted: TopicId) -> Result<usize> {
+    let (mut longest, mut compared) = (BTreeMap::<_, Replica>::new(), 0);
+    for dir in data_dirs {
+        let mut replicas = dump(dir)?;
+        replicas.retain(|(topic, _), _| *topic != compacted.to_string());
+        for (partition, mut shorter) in replicas {
+            let longer = longest.entry(partition.clone()).or_default();
+            if longer.len() < shorter.len() {
+                std::mem::swap(longer, &mut shorter);
+            }
+            ensure!(
+                longer.ends_with(&shorter),
+                "{} differs in partition {partition:?}",
+                dir.display()
+            );
+            compared += shorter.len();
+        }
+    }
+    Ok(compared)
+}

@@ -32,14 +32,14 @@ pub(crate) struct TortureArgs {
     /// Duration in minutes
     #[arg(long, default_value = "3", value_name = "N")]
     minutes: String,
-    /// Passed on, e.g. --seed N, --keep
+    /// Passed on, e.g. --seed N, --keep, --bucket
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
 }
 
 #[derive(Args)]
 pub(crate) struct NightlyArgs {
-    /// Duration of the torture test in minutes
+    /// Duration of each torture test in minutes: one without a bucket, and one with
     #[arg(long, default_value = "10", value_name = "N")]
     minutes: String,
 }
@@ -107,10 +107,10 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     simulate(true, &["--known-mutants"])?;
     simulate(true, &["--all-mutants"])?;
     upgrade(&UpgradeArgs::default())?;
-    torture(&TortureArgs {
-        minutes: args.minutes.clone(),
-        rest: Vec::new(),
-    })?;
+    for rest in [Vec::new(), vec!["--bucket".to_owned()]] {
+        let minutes = args.minutes.clone();
+        torture(&TortureArgs { minutes, rest })?;
+    }
     long_test("queues::orders", ("TIDELOG_QUEUE_ORDERS", "100000"))?;
     long_test("transactions::expected_offset", ("TIDELOG_LONG_RACE", "1"))?;
     demo(&DemoArgs::default())?;

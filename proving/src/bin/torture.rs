@@ -27,6 +27,9 @@ struct Args {
     /// The brokers' security
     #[arg(long, value_enum, default_value = "open")]
     security: Security,
+    /// Evict all topics to a failing S3 server; at the end, delete all disks and restore from it
+    #[arg(long)]
+    bucket: bool,
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
@@ -60,6 +63,7 @@ async fn run() -> Result<()> {
         keep: args.keep,
         only: args.only,
         security: args.security,
+        has_bucket: args.bucket,
     })
     .await?;
     print(&report, began.elapsed());
@@ -114,6 +118,16 @@ fn print(report: &Report, took: Duration) {
         report.slowest_recovery.as_secs_f64()
     );
     println!("  batches compared     {}", report.batches_compared);
+    if let Some(restore) = &report.restore {
+        println!(
+            "  faults of the store  {}",
+            by_kind(&Vec::from_iter(restore.store_faults.clone()))
+        );
+        println!(
+            "  restored             all {} earlier records, and {} of the last load's {}, from a point {:.1?} old",
+            restore.compared, restore.restored, restore.acknowledged, restore.point_age
+        );
+    }
 }
 
 fn by_client(counts: &ByKind) -> String {

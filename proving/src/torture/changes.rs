@@ -12,6 +12,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tidelog_client::{Client, Consumer, NewTopic, OffsetAt, Record, TopicId};
 use tidelog_tests::scenario::in_sync;
+use tidelog_tests::steps::bucket::EVICTING;
 use tidelog_tests::{replicas, wait};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::BROKERS;
 use super::expected::ExpectedRecords;
 
-const TOPIC: &str = "torture-changes";
+pub(super) const TOPIC: &str = "torture-changes";
 const FIRST_PARTITIONS: u32 = 2;
 /// Maximum number of partitions of the topic.
 const MAX_PARTITIONS: u32 = 8;
@@ -124,8 +125,13 @@ impl Changes {
     }
 }
 
+/// Its configs take effect only with a bucket.
 fn new_topic() -> NewTopic {
-    NewTopic::new(TOPIC)
+    EVICTING
+        .into_iter()
+        .fold(NewTopic::new(TOPIC), |topic, (name, value)| {
+            topic.config(name, value)
+        })
         .partitions(FIRST_PARTITIONS)
         .replication_factor(BROKERS)
 }

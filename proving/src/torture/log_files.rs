@@ -202,17 +202,9 @@ pub(super) async fn mend_unreadable(broker: &mut Broker, client: &Client) -> Res
     Ok(())
 }
 
-/// Starts a stopped broker on an empty directory. The directory may be a mount point, so it is
-/// emptied and not moved.
+/// Starts a stopped broker on an empty directory.
 pub(super) async fn replace_directory(broker: &mut Broker) -> Result<()> {
-    for entry in std::fs::read_dir(broker.data_dir())? {
-        let path = entry?.path();
-        if path.is_dir() {
-            std::fs::remove_dir_all(path)?;
-        } else {
-            std::fs::remove_file(path)?;
-        }
-    }
+    broker.empty_directory()?;
     eprintln!("broker {} starts on an empty directory", broker.id);
     broker.start()?;
     broker.wait_ready(READY).await

@@ -23,11 +23,16 @@
 //! With [`security`], brokers change their mode as they restart, or users, rights and certificates
 //! change all the while.
 //!
+//! With a bucket, all topics are evicted early, the store has faults of its own, and the run ends
+//! with a [`disaster`].
+//!
 //! State that clients cannot see (ISR, high watermarks, epochs) is checked by the simulation
 //! instead.
 
 pub mod amqp;
+mod bucket;
 pub mod changes;
+pub mod disaster;
 pub mod expected;
 mod guests;
 pub mod keys;
@@ -61,7 +66,7 @@ use futures::future::select_all;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidelog_client::{Client, NewTopic, TopicPartition};
-use tidelog_tests::cluster::Cluster;
+use tidelog_tests::cluster::{Broker, Cluster};
 use tidelog_tests::copiers::{Copiers, CopyCounts, Library};
 use tidelog_tests::disks::SlowDisks;
 use tidelog_tests::links::start_prepared;
@@ -71,6 +76,7 @@ use tidelog_types::{PartitionIndex, TopicIdPartition};
 use tokio_util::sync::CancellationToken;
 
 use amqp::{AmqpCounts, AmqpLoad};
+use bucket::FaultyBucket;
 use changes::Changes;
 use keys::Keys;
 use librdkafka::Librdkafka;
@@ -104,6 +110,7 @@ pub struct Plan {
     /// The only kind of fault to inject; `None` for all kinds.
     pub only: Option<Fault>,
     pub security: Security,
+    pub has_bucket: bool,
 }
 
 /// The clients that generate the load.
@@ -193,30 +200,25 @@ pub struct Report {
     pub slowest_recovery: Duration,
     /// Number of batches that were compared across replicas.
     pub batches_compared: usize,
+    /// `None` without a bucket.
+    pub restore: Option<disaster::RestoreCounts>,
 }
 
 /// Runs the torture test. If an invariant is violated, the error shows the surrounding events.
 pub async fn run(plan: Plan) -> Result<Report> {
+    let mut bucket = if plan.has_bucket {
+        Some(FaultyBucket::start().await?)
+    } else {
+        None
+    };
     let prepare = |cluster: &mut Cluster| {
-        (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
-        for id in 1..=BROKERS {
-            cluster
-                .broker(id)
-                .set_env("TIDELOG__STORAGE__SCRUB_INTERVAL_MS", "10000");
-            let replace_after = format!("{}s", spares::REPLACE_AFTER.as_secs());
-            cluster
-                .broker(id)
-                .set_env("TIDELOG__CLUSTER__REPLACE_AFTER", replace_after);
-        }
+        (1..=BROKERS).try_for_each(|id| configure(cluster.broker(id), bucket.as_ref()))?;
         plan.security.prepare(cluster)?;
         let syncs = SlowDisks::under(cluster)?;
         let ports = [listen(cluster, "SQS")?, listen(cluster, "AMQP")?];
         Ok((nemesis::give_a_small_disk(cluster)?, syncs, ports))
     };
-    let (cluster, links, (mut disk, syncs, _ports)) = start_prepared(BROKERS, plan.keep, prepare).await?;
-    if plan.keep {
-        disk.keep();
-    }
+    let (cluster, links, (disk, syncs, _ports)) = start_prepared(BROKERS, plan.keep, prepare).await?;
     let (client, clients) = plan.security.connect(&cluster).await?;
     let topic = create_topic(&client).await?;
     let recorder = Recorder::new();
@@ -239,6 +241,14 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let recovery = Arc::clone(senders.recovery());
     let pause = Arc::clone(&changes.pause);
     let mut nemesis = Nemesis::new(cluster, links, (disk, syncs), recovery, plan.security, pause);
+    if let Some(bucket) = &mut bucket {
+        bucket::evict_early(&client).await?;
+        bucket.begin_faults(plan.seed);
+    }
+    nemesis.bucket = bucket;
+    if plan.keep {
+        nemesis.keep();
+    }
     let end = Instant::now() + plan.faults_for;
     while Instant::now() < end {
         tokio::select! {
@@ -284,6 +294,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         copiers,
         registrar,
         stop,
+        plan,
     })
     .await?;
     Ok(Report {
@@ -291,6 +302,18 @@ pub async fn run(plan: Plan) -> Result<Report> {
         events: recorder.count(),
         ..settled
     })
+}
+
+fn configure(broker: &mut Broker, bucket: Option<&FaultyBucket>) -> Result<()> {
+    broker.set_env("TIDELOG__STORAGE__SCRUB_INTERVAL_MS", "10000");
+    broker.set_env(
+        "TIDELOG__CLUSTER__REPLACE_AFTER",
+        format!("{}s", spares::REPLACE_AFTER.as_secs()),
+    );
+    if let Some(bucket) = bucket {
+        bucket.attach(broker);
+    }
+    broker.serve_kafka()
 }
 
 /// Gives each broker a listener that keeps its port across restarts.

@@ -19,6 +19,7 @@ use tidelog_tests::stalls::Stalls;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::BROKERS;
+use super::bucket::FaultyBucket;
 use super::changes::Pause;
 use super::log_files::{self, Harm};
 use super::reshape;
@@ -37,6 +38,10 @@ const CALM_MS: std::ops::Range<u64> = 500..5_000;
 const VOTER_CHANGE_MS: std::ops::Range<u64> = 0..300;
 /// Time from a first fault to a second, in milliseconds. The mark falls into it.
 const SECOND_FAULT_MS: std::ops::Range<u64> = 0..3_000;
+/// Time from the response to an upload until a kill, in milliseconds. The commit falls into it.
+const COMMIT_MS: std::ops::Range<u64> = 0..150;
+/// In a run with a bucket, one fault in this many kills an uploader.
+const UPLOADER_EVERY: usize = 5;
 
 /// The id of the broker whose disk can be filled.
 const SMALL: u32 = 1;
@@ -122,6 +127,9 @@ pub enum Fault {
     /// Two brokers join, and one of the five is lost with its data. The cluster must replace its
     /// replicas.
     LoseBroker,
+    /// SIGKILL of a leader between the upload of a segment and its commit.
+    #[value(skip)]
+    KillUploader,
 }
 
 impl Fault {
@@ -186,13 +194,14 @@ impl Fault {
             Self::StutterAndKill => "stutter and kill",
             Self::SlowLink => "slow a link down",
             Self::LoseBroker => "lose one broker of five",
+            Self::KillUploader => "kill between upload and commit",
         }
     }
 
     /// Picks a fault by weight, but repeats none until each has been used once.
     fn draw(injected: &BTreeMap<Self, usize>, random: &mut StdRng) -> Self {
         let mut choices = Self::ALL.to_vec();
-        if injected.len() < choices.len() {
+        if choices.iter().any(|(fault, _)| !injected.contains_key(fault)) {
             choices.retain(|(fault, _)| !injected.contains_key(fault));
         }
         let total: u32 = choices.iter().map(|(_, weight)| weight).sum();
@@ -219,6 +228,7 @@ pub struct Nemesis {
     syncs: SlowDisks,
     security: Security,
     topic_changes: Pause,
+    pub(super) bucket: Option<FaultyBucket>,
 }
 
 impl Nemesis {
@@ -242,12 +252,13 @@ impl Nemesis {
             syncs,
             security,
             topic_changes,
+            bucket: None,
         }
     }
 
     /// Injects one fault, heals it, and waits briefly. The fault is random unless `only` names it.
     pub async fn inject(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
-        let fault = only.unwrap_or_else(|| Fault::draw(&self.counts, random));
+        let fault = only.unwrap_or_else(|| self.next_fault(random));
         *self.counts.entry(fault).or_default() += 1;
         eprintln!("{:.0}: {}", jiff::Timestamp::now(), fault.name());
         self.recovery.cancel();
@@ -276,6 +287,7 @@ impl Nemesis {
         match fault {
             Fault::Retire => reshape::retire(client, retired).await?,
             Fault::LoseBroker => self.lose_broker(client, random).await?,
+            Fault::KillUploader => self.kill_uploader(client, random).await?,
             Fault::FlipBits => log_files::flip_bits(&self.cluster, client, random).await?,
             Fault::Move => reshape::move_away_and_back(client, random.random_range(1..=BROKERS)).await?,
             Fault::ChangeVoters => {
@@ -376,7 +388,11 @@ impl Nemesis {
             Fault::DeleteFile => self.harm_file(Harm::Delete, one, random).await,
             Fault::CutFile => self.harm_file(Harm::Cut, one, random).await,
             // These faults began before this call.
-            Fault::FillDisk | Fault::UnreadableFile | Fault::FlipBits | Fault::LoseBroker => Ok(()),
+            Fault::FillDisk
+            | Fault::UnreadableFile
+            | Fault::FlipBits
+            | Fault::LoseBroker
+            | Fault::KillUploader => Ok(()),
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
             Fault::SlowDisk => self.syncs.slow_down(self.cluster.broker(one), SLOW_SYNC),
             Fault::Stutter => self.stutter(one),
@@ -393,6 +409,36 @@ impl Nemesis {
         }
     }
 
+    fn next_fault(&self, random: &mut StdRng) -> Fault {
+        if self.bucket.is_some() && self.counts.values().sum::<usize>().is_multiple_of(UPLOADER_EVERY) {
+            return Fault::KillUploader;
+        }
+        Fault::draw(&self.counts, random)
+    }
+
+    /// Half of the kills come before the store's response, and half race the commit.
+    async fn kill_uploader(&mut self, client: &Client, random: &mut StdRng) -> Result<()> {
+        let (leader, proxy) = self
+            .bucket
+            .as_ref()
+            .context("a bucket")?
+            .catch_uploader(client)
+            .await?;
+        if random.random() {
+            proxy.heal();
+            tokio::time::sleep(Duration::from_millis(random.random_range(COMMIT_MS))).await;
+        }
+        self.kill(&[leader])?;
+        proxy.heal();
+        Ok(())
+    }
+
+    /// Kills all brokers at once, and deletes their data.
+    pub(super) fn destroy(&mut self) -> Result<()> {
+        self.kill(&(1..=BROKERS).collect::<Vec<_>>())?;
+        self.cluster.destroy()
+    }
+
     fn stutter(&mut self, broker: u32) -> Result<()> {
         let pid = self.cluster.broker(broker).pid().context("a running broker")?;
         self.stalls = Some(Stalls::stutter(pid)?);
@@ -401,7 +447,7 @@ impl Nemesis {
 
     /// Once the lost broker's replicas are replaced, an empty broker takes its id.
     async fn lose_broker(&mut self, client: &Client, random: &mut StdRng) -> Result<()> {
-        spares::add(&mut self.cluster, client, self.security).await?;
+        spares::add(&mut self.cluster, client, self.security, self.bucket.as_ref()).await?;
         let lost = random.random_range(1..=spares::ALL_BROKERS);
         self.kill(&[lost])?;
         spares::wait_replaced(client, lost).await?;
@@ -501,6 +547,9 @@ impl Nemesis {
     /// Keeps the data and logs, and returns their folder.
     pub fn keep(&mut self) -> PathBuf {
         self.disk.keep();
+        if let Some(bucket) = &mut self.bucket {
+            eprintln!("the bucket's data are in {}", bucket.garage.keep().display());
+        }
         self.cluster.keep()
     }
 }

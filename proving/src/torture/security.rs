@@ -81,6 +81,16 @@ impl Security {
         }
     }
 
+    /// Returns a new client with all rights.
+    pub(super) async fn operator(self, cluster: &Cluster) -> Result<Client> {
+        let builder = if self.has_logins() {
+            secure::client(cluster, ADMIN)
+        } else {
+            Client::builder(cluster.bootstrap())
+        };
+        Ok(builder.connect().await?)
+    }
+
     /// Returns the operator's client, and the clients of the load.
     pub(super) async fn connect(self, cluster: &Cluster) -> Result<(Client, Clients)> {
         let builder = || Client::builder(cluster.bootstrap()).client_id("torture");

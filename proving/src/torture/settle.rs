@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
 use tidelog_client::{Client, OffsetAt};
 use tidelog_history::EventKind;
 use tidelog_history::event::{Obligation, ReadRecord};
@@ -27,7 +29,7 @@ use super::recorder::Recorder;
 use super::security::Churn;
 use super::senders::{Recovery, Senders, number_of};
 use super::workers::Workers;
-use super::{BROKERS, PARTITIONS, Report, TOPIC, Topic};
+use super::{BROKERS, PARTITIONS, Plan, Report, TOPIC, Topic, disaster};
 
 /// Timeout for each step. A member that died without leaving holds its partitions for its session
 /// of 45 s.
@@ -63,6 +65,7 @@ pub struct ActiveRun {
     pub registrar: super::registrar::Registrar,
     /// Stops the producers and readers.
     pub stop: CancellationToken,
+    pub plan: Plan,
 }
 
 /// Runs the final checks. On failure the error names the folder with the brokers' logs.
@@ -84,6 +87,9 @@ pub async fn settle(mut running: ActiveRun) -> Result<Report> {
 
 impl ActiveRun {
     async fn settle(&mut self) -> Result<Report> {
+        if let Some(bucket) = &mut self.nemesis.bucket {
+            bucket.heal().await;
+        }
         self.nemesis.heal().await?;
         let recovery = Arc::clone(self.senders.recovery());
         recovery.start();
@@ -150,7 +156,19 @@ impl ActiveRun {
             security_changes,
             slowest_recovery: recovery.slowest(),
             batches_compared,
+            restore: self.lose_and_restore().await?,
         })
+    }
+
+    async fn lose_and_restore(&mut self) -> Result<Option<disaster::RestoreCounts>> {
+        // The disks are the evidence of an earlier violation.
+        if !self.plan.has_bucket || self.recorder.violation().is_some() {
+            return Ok(None);
+        }
+        let mut random = StdRng::seed_from_u64(self.plan.seed);
+        Box::pin(disaster::run(&mut self.nemesis, self.plan.security, &mut random))
+            .await
+            .map(Some)
     }
 
     /// Waits until every partition acknowledges again (L31). The history checker verifies the reads
@@ -209,6 +227,9 @@ impl ActiveRun {
         let dirs: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();
         for dir in &dirs {
             replicas::verify(dir)?;
+        }
+        if self.plan.has_bucket {
+            return replicas::compare_tails(&dirs, self.keys.topic);
         }
         replicas::compare_except(&dirs, Some(self.keys.topic))
     }

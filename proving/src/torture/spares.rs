@@ -9,6 +9,7 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::retry::insist;
 use tidelog_tests::wait;
 
+use super::bucket::FaultyBucket;
 use super::log_files::{REPLICATED, wait_replicated};
 use super::security::Security;
 use super::{BROKERS, reshape};
@@ -19,9 +20,17 @@ const SPARES: RangeInclusive<u32> = BROKERS + 1..=ALL_BROKERS;
 pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the spare brokers, and spreads the load's partitions over all five.
-pub(super) async fn add(cluster: &mut Cluster, client: &Client, security: Security) -> Result<()> {
+pub(super) async fn add(
+    cluster: &mut Cluster,
+    client: &Client,
+    security: Security,
+    bucket: Option<&FaultyBucket>,
+) -> Result<()> {
     for id in SPARES {
         cluster.add_broker()?.serve_kafka()?;
+        if let Some(bucket) = bucket {
+            bucket.attach(cluster.broker(id));
+        }
         security.prepare_spare(cluster, id)?;
     }
     cluster.start_all()?;

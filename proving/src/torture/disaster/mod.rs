@@ -1,0 +1,137 @@
+//! The end of a run with a bucket: all disks are lost under load, and the bucket restores the
+//! cluster (B4).
+//!
+//! The checker has judged the earlier loads by then, so their [`contents`] must come back exactly.
+//! A last [`load`] runs into the loss. Its [`history`] says what the restore point must have.
+
+mod contents;
+mod history;
+mod load;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use tidelog_client::Client;
+use tidelog_tests::bucket::StoreFault;
+use tidelog_tests::cluster::Cluster;
+use tidelog_tests::retry::TIMEOUT;
+use tidelog_tests::wait;
+
+use self::history::{History, now_ms};
+use super::bucket::INTERVAL;
+use super::log_files::wait_replicated;
+use super::nemesis::{Fault, Nemesis};
+use super::security::Security;
+
+/// With this delay of each request, the loss often falls into a round or an upload.
+const STORE_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone)]
+pub struct RestoreCounts {
+    pub store_faults: BTreeMap<&'static str, usize>,
+    /// Records of the earlier loads.
+    pub compared: usize,
+    /// Records of the last load's input.
+    pub acknowledged: usize,
+    pub restored: usize,
+    /// Age of the restore point when the disks were lost.
+    pub point_age: Duration,
+}
+
+pub(super) async fn run(
+    nemesis: &mut Nemesis,
+    security: Security,
+    random: &mut StdRng,
+) -> Result<RestoreCounts> {
+    nemesis.heal().await?;
+    let client = security.operator(nemesis.cluster()).await?;
+    wait_replicated(&client).await?;
+    let before = contents::read(&client).await?;
+    load::prepare(&client).await?;
+    let history = Mutex::new(History::default());
+    let lost_ms = tokio::select! {
+        ended = Box::pin(load::run(&client, &history)) => bail!("the last load ended: {ended:?}"),
+        lost = Box::pin(lose_disks(nemesis, &client, &history, random)) => lost?,
+    };
+    let bucket = nemesis.bucket.as_mut().context("a bucket")?;
+    bucket.heal().await;
+    let (store, store_faults) = (bucket.store.clone(), bucket.counts());
+    let report = store.recover(nemesis.cluster(), &[])?;
+    let cut_ms = report["point_ms"].as_i64().context("the point's time")?;
+    // The old clients may still repeat requests. They must not reach the new cluster.
+    for id in 1..=super::BROKERS {
+        nemesis.cluster().broker(id).move_client()?;
+    }
+    nemesis.heal().await?;
+
+    let client = security.operator(nemesis.cluster()).await?;
+    wait_replicated(&client).await?;
+    before.compare(&contents::read(&client).await?)?;
+    let (history, restored) = (history.into_inner(), Box::pin(load::finish(&client)).await?);
+    history.check(cut_ms, &restored).context("B4")?;
+    wait_whole_point(nemesis.cluster(), &client).await?;
+    Ok(RestoreCounts {
+        store_faults,
+        compared: before.records,
+        acknowledged: history.sends.len(),
+        restored: restored.input.len(),
+        point_age: Duration::from_millis(lost_ms.abs_diff(cut_ms)),
+    })
+}
+
+/// Returns the time of the loss.
+async fn lose_disks(
+    nemesis: &mut Nemesis,
+    client: &Client,
+    history: &Mutex<History>,
+    random: &mut StdRng,
+) -> Result<i64> {
+    nemesis
+        .bucket
+        .as_mut()
+        .context("a bucket")?
+        .begin_faults(random.random());
+    for fault in [Fault::Kill, Fault::Isolate] {
+        nemesis.inject(client, Some(fault), random).await?;
+    }
+    let proxy = nemesis.bucket.as_mut().context("a bucket")?.heal().await;
+    proxy.inject(StoreFault::Delay(STORE_DELAY));
+    // B4 promises nothing for a point that was cut while a partition had no leader.
+    wait_replicated(client).await?;
+    let healed_ms = now_ms();
+    wait::until("the last load", TIMEOUT, async || {
+        history.lock().check_busy_since(healed_ms)
+    })
+    .await?;
+    wait_whole_point(nemesis.cluster(), client).await?;
+    tokio::time::sleep(INTERVAL.mul_f64(random.random_range(1.0..4.0))).await;
+    eprintln!("{:.0}: all disks are lost", jiff::Timestamp::now());
+    let lost_ms = now_ms();
+    nemesis.destroy()?;
+    Ok(lost_ms)
+}
+
+/// Waits for a new restore point, and until no broker reports a problem with the bucket.
+async fn wait_whole_point(cluster: &Cluster, client: &Client) -> Result<()> {
+    let since_ms = Some(now_ms());
+    wait::until("a whole restore point", TIMEOUT, async || {
+        for address in cluster.bootstrap() {
+            let report = client
+                .admin()
+                .broker_report(&address)
+                .await?
+                .bucket
+                .context("no bucket")?;
+            ensure!(
+                report.point_ms > since_ms && report.problems.is_empty(),
+                "{report:?}"
+            );
+        }
+        Ok(())
+    })
+    .await
+}
