@@ -108,7 +108,16 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
         // These measurements run Kafka's clients.
         prerequisites::for_tests()?;
     }
-    if ["kafka", "librdkafka", "librdkafka-latency", "kills", "peers"].contains(&args.what.as_str()) {
+    if [
+        "kafka",
+        "librdkafka",
+        "librdkafka-latency",
+        "kills",
+        "peers",
+        "tiered",
+    ]
+    .contains(&args.what.as_str())
+    {
         prerequisites::for_judges()?;
     }
     if args.what == "transactions" || args.what == "amqp" {

@@ -56,6 +56,18 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- With the profile kafka: LocalTieredStorage. -->
+    <profile>
+      <id>tiered</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-storage</artifactId>
+          <version>${kafka.version}</version>
+          <classifier>test-fixtures</classifier>
+        </dependency>
+      </dependencies>
+    </profile>
     <!-- MirrorMaker has a version of its own, so it gets a class path of its own. -->
     <profile>
       <id>mirror-maker</id>

@@ -23,6 +23,11 @@ impl ClassPath {
         Self::fetch(scratch, "kafka")
     }
 
+    /// Like [`Self::kafka`], with its tiered storage in a directory.
+    pub fn tiered_kafka(scratch: &Path) -> Result<Self> {
+        Self::fetch(scratch, "kafka,tiered")
+    }
+
     /// Returns the class path of Kafka's clients only, which are a much smaller download. The jars
     /// are kept in `scratch`.
     pub fn clients(scratch: &Path) -> Result<Self> {

@@ -26,6 +26,7 @@ mod space;
 mod steady;
 mod table;
 mod throughput;
+mod tiered;
 mod versions;
 
 use std::path::PathBuf;
@@ -213,6 +214,8 @@ enum Measurement {
         #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..))]
         rate_mib: u64,
     },
+    /// The cost of a bucket to producers, and the speed of old reads, moves and restores
+    Tiered(tiered::Options),
     /// The speed of a flood while deleted records are erased, and without that
     Erasure(space::erasure::Options),
     /// Disk usage when some records are short-lived and others are kept
@@ -303,6 +306,7 @@ async fn run() -> Result<()> {
         Measurement::Retention => space::cut::measure().await,
         Measurement::Purge { gib } => space::purge::measure(gib).await,
         Measurement::Moves { gib, rate_mib } => space::moves::measure(gib, rate_mib).await,
+        Measurement::Tiered(options) => tiered::measure(&options).await,
         Measurement::Erasure(options) => space::erasure::measure(&options).await,
         Measurement::Turnover(load) => space::turnover::measure(&load).await,
         Measurement::Week { minutes } => space::week::measure(minutes).await,

@@ -16,7 +16,7 @@ use crate::process;
 
 pub(super) const REPLICAS: u32 = 3;
 /// Heap and collector as `kafka-server-start.sh` sets them.
-const JVM: &[&str] = &[
+pub(crate) const JVM: &[&str] = &[
     "-Xmx1G",
     "-Xms1G",
     "-XX:+UseG1GC",

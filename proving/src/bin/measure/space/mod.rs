@@ -67,7 +67,7 @@ impl<'a> Flood<'a> {
 }
 
 /// Writes `total_bytes` to the topics, round-robin.
-async fn load(client: &Client, topics: &[impl AsRef<str>], total_bytes: u64) -> Result<()> {
+pub(crate) async fn load(client: &Client, topics: &[impl AsRef<str>], total_bytes: u64) -> Result<()> {
     const VALUE_BYTES: usize = 16 * 1024;
     let producer = client.producer().build().await?;
     let value = payload(VALUE_BYTES);

@@ -11,8 +11,8 @@ use tidelog_tests::wait;
 use super::{MIB, at_rest, load, topic_bytes_on};
 use crate::{machine, pace};
 
-const TOPIC: &str = "large";
-const PARTITIONS: u32 = 6;
+pub(crate) const TOPIC: &str = "large";
+pub(crate) const PARTITIONS: u32 = 6;
 /// Time for which producer latency is measured before the move.
 const LATENCY_WINDOW: Duration = Duration::from_mins(1);
 
@@ -49,7 +49,12 @@ pub(crate) async fn measure(gib: u64, rate_mib: u64) -> Result<()> {
     Ok(())
 }
 
-async fn move_to(client: &Client, cluster: &Cluster, broker: u32, timeout: Duration) -> Result<()> {
+pub(crate) async fn move_to(
+    client: &Client,
+    cluster: &Cluster,
+    broker: u32,
+    timeout: Duration,
+) -> Result<()> {
     let moves: Vec<_> = (0..PARTITIONS)
         .map(|index| PartitionMove::to(TOPIC, index, [broker]))
         .collect();
