@@ -128,7 +128,9 @@ impl Follower {
                         .first()
                         .is_some_and(|first| first.end_offset() <= log.local_start)
                 {
-                    return Ok(AcceptedFetch::default());
+                    return Err(InvalidFetch::Stale {
+                        answered: fetched.leader_epoch,
+                    });
                 }
                 self.validate(log, batches)?;
                 self.has_skipped &= batches.is_empty();
@@ -202,6 +204,17 @@ impl Follower {
                 log.reset(tail.end, tail.producers.take(), now, effects);
                 // The leader's log continues the archive (R35), so a late response cuts nothing.
                 (self.is_prefix, self.is_new, self.has_skipped) = (true, false, true);
+            }
+            // After an unclean election, `to` may lie inside a merged batch, and the lost records
+            // may have superseded older ones. Only a new copy is right then.
+            Some(PendingCut::Truncate { to, .. }) if *to < log.high_watermark && log.may_be_compacted => {
+                let (new_end, high_watermark) = (*to, log.high_watermark);
+                let kept = log.archive().map_or(Offset::MAX, |archive| archive.start);
+                log.reset(log.local_start.min(kept), None, now, effects);
+                effects.push(Effect::TruncatedCommitted {
+                    new_end,
+                    high_watermark,
+                });
             }
             Some(PendingCut::Truncate { to, producers }) => {
                 let to = *to;

@@ -51,6 +51,8 @@ pub struct ReplicaLog {
     pub(crate) tier: Option<Box<TierState>>,
     pub(crate) hold: Option<CutHold>,
     pub(crate) compaction: CompactionMark,
+    /// True if the topic has been compacted since this replica was loaded.
+    pub(crate) may_be_compacted: bool,
     appended_bytes: u64,
 }
 
@@ -85,6 +87,7 @@ impl ReplicaLog {
             tier: None,
             hold: None,
             compaction: CompactionMark::default(),
+            may_be_compacted: false,
             appended_bytes: 0,
         };
         log.stabilize();

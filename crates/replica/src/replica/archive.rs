@@ -21,6 +21,7 @@ impl Replica {
         is_compacted: bool,
         now: Duration,
     ) -> Vec<Effect> {
+        self.log.may_be_compacted |= is_compacted;
         let before = self
             .log
             .tier

@@ -164,6 +164,43 @@ fn r34_follower_that_has_caught_up_is_not_reset() {
 }
 
 #[test]
+fn r34_response_from_before_the_reset_is_refused() {
+    let mut replica = replica_on(3, PartitionLog::default());
+    set(&mut replica, archive(0, 4));
+    replica.start_from(tail(4), T0);
+    let (leader_epoch, batches) = (LeaderEpoch(5), [batch(0, 2, 3)]);
+    let late = FetchedFromLeader {
+        leader_epoch,
+        response: prefix(&batches, 5, 0),
+        now: T0,
+    };
+    assert!(matches!(replica.fetched(late), Err(InvalidFetch::Stale { .. })));
+}
+
+#[test]
+fn r5_compacted_log_that_loses_committed_records_is_copied_again() {
+    for (is_compacted, end) in [(false, 6), (true, 0)] {
+        let mut replica = holding(2, 10, 3);
+        let assignment = Assignment {
+            registration: &registration(1, 5, 1, &[1]),
+            broker_epoch: alive()[&replica.local],
+            metadata_index: 100,
+            alive: &alive(),
+            slow: None,
+        };
+        replica.apply_with_archive(&assignment, None, is_compacted, T0);
+        fetched(
+            &mut replica,
+            FetchResult::Diverging(DivergingEpoch {
+                epoch: LeaderEpoch(3),
+                end_offset: Offset(6),
+            }),
+        );
+        assert_eq!(replica.log().log_end(), Offset(end));
+    }
+}
+
+#[test]
 fn r35_short_or_diverged_log_resets_before_it_leads() {
     for mut replica in [holding(1, 4, 3), holding(1, 10, 2)] {
         set(&mut replica, archive(0, 6));
