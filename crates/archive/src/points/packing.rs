@@ -19,6 +19,7 @@ pub(super) struct Mark {
     pub(super) epoch: LeaderEpoch,
     start: Offset,
     local_start: Offset,
+    stable_offset: Offset,
     high_watermark: Offset,
     archive: Archive,
 }
@@ -38,6 +39,7 @@ impl Mark {
             epoch,
             start: log.log_start().max(first),
             local_start: log.local_start(),
+            stable_offset: log.stable_offset(),
             high_watermark,
             archive,
         })
@@ -50,6 +52,9 @@ struct Job {
     row: Row,
     /// True if later segments have the same records as the log had at the cut.
     may_follow: bool,
+    /// The stable offset at the cut. A restore may abort the transactions above it, and a segment
+    /// has no notes of that, so their records must go to the disk.
+    stable_offset: Offset,
     is_internal: bool,
     is_busy: bool,
     was_behind: bool,
@@ -138,6 +143,7 @@ impl Job {
             id,
             row,
             may_follow,
+            stable_offset: mark.stable_offset,
             is_internal,
             is_busy: may_follow && grown_bytes >= settings.busy_bytes,
             was_behind: previous.lag.is_some(),
@@ -151,7 +157,8 @@ impl Job {
             .pieces
             .last()
             .map_or_else(|| row.tail_start(), |last| last.end);
-        (next < row.end && row.cover.is_none()).then_some(next)
+        let next = row.cover.map_or(next, |cover| next.max(cover.end));
+        (next < row.end).then_some(next)
     }
 
     /// Estimates the size of the records that the row still lacks.
@@ -182,7 +189,7 @@ impl Job {
         if has_uploaded || now.local_start > next {
             row.start = row.start.max(now.start.min(row.end));
         }
-        if has_uploaded && now.archive.end <= row.end {
+        if has_uploaded && now.archive.end <= self.stable_offset {
             row.archive = now.archive;
         } else if has_uploaded {
             row.cover = Some(now.archive);

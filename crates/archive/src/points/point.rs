@@ -42,7 +42,8 @@ pub struct Row {
     pub archive: Archive,
     /// Adjacent pieces from [`Self::tail_start`] or earlier, up to `end`.
     pub pieces: Vec<Piece>,
-    /// A later state of `archive` that has passed `end`. Its segments stand in for the pieces.
+    /// A later state of `archive` that has passed the cut's stable offset. Its segments stand in
+    /// for the pieces below its end.
     pub cover: Option<Archive>,
     pub lag: Option<Lag>,
     pub revision: Revision,

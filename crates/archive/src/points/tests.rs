@@ -7,8 +7,12 @@ use tidelog_cluster::bucket::{Lag, PointName, RoundStep, Stop};
 use tidelog_cluster::command::DeleteTopic;
 use tidelog_cluster::recovery::{Survivors, recover};
 use tidelog_cluster::{Change, Command};
+use tidelog_replica::ProducerTable;
 use tidelog_types::archive::Archive;
-use tidelog_types::{BatchInfo, Offset, ProducerState, TopicIdPartition, TopicName};
+use tidelog_types::{
+    BatchInfo, BatchKind, Offset, ProducerEpoch, ProducerId, ProducerStamp, ProducerState, Sequence,
+    TopicIdPartition, TopicName,
+};
 
 use self::world::{Object, World, batches, done};
 use super::find::{Query, Source, find, inherit, take_over};
@@ -191,6 +195,36 @@ fn topic_created_after_the_notes_is_empty_and_not_behind() {
         .map(|row| (row.end.0, row.lag))
         .collect();
     assert_eq!(rows, [(5, None), (0, None)]);
+}
+
+#[test]
+fn b4_transaction_open_at_the_cut_is_restored_to_the_disk() {
+    let (mut world, id) = World::begun();
+    let stamp = ProducerStamp {
+        id: ProducerId(7),
+        epoch: ProducerEpoch(0),
+        base_sequence: Sequence::ZERO,
+    };
+    let mut producers = ProducerTable::default();
+    producers.replay(
+        &BatchInfo {
+            producer: Some(stamp),
+            kind: BatchKind::Transactional,
+            ..batches(5..6, 0)[0]
+        },
+        Duration::ZERO,
+    );
+    world.producers = producers.states();
+    world.set_log(id, 0..8, 0);
+    world.hook = Box::new(move |world, call| {
+        if *call == Call::Release {
+            world.commit(id, world.upload(id, 7));
+            world.set_log(id, 0..9, 0);
+        }
+        Ok(())
+    });
+    assert_eq!(world.round().rows[&id].pieces[0].start, Offset(7));
+    assert_eq!(world.restored(id), batches(0..8, 0));
 }
 
 #[test]

@@ -43,6 +43,8 @@ pub(super) struct World {
     pub(super) now: Cell<Duration>,
     pub(super) hold: RefCell<Hold>,
     pub(super) is_full: Cell<bool>,
+    /// The producers of the logs that are set from now on.
+    pub(super) producers: Vec<ProducerState>,
     /// Runs before each call.
     pub(super) hook: Hook,
     replicas: RefCell<BTreeMap<TopicIdPartition, Replica>>,
@@ -74,6 +76,7 @@ impl World {
             now: Cell::default(),
             hold: RefCell::default(),
             is_full: Cell::default(),
+            producers: Vec::new(),
             hook: Box::new(|_, _| Ok(())),
             replicas: RefCell::default(),
             random: Cell::default(),
@@ -154,6 +157,7 @@ impl World {
                 epoch,
                 start_offset: Offset(offsets.start),
             }],
+            producers: self.producers.clone(),
             ..PartitionLog::default()
         };
         let mut replica = Replica::new(me, log, tidelog_replica::Settings::default(), self.now());
