@@ -44,8 +44,8 @@ impl std::error::Error for Violation {}
 pub struct Checker {
     world: World,
     checks: Vec<(Invariant, Box<dyn Check>)>,
-    /// The checks of queues, message ids, transactions and AMQP. They join `checks` with the first
-    /// event of any, and cost nothing before.
+    /// The checks of queues, message ids, transactions, AMQP and the bucket. They join `checks`
+    /// with the first event of any, and cost nothing before.
     dormant: Vec<(Invariant, Box<dyn Check>)>,
     taken: usize,
     last_at: Duration,
@@ -99,6 +99,7 @@ impl Checker {
                 | EventKind::IdsSent { .. }
                 | EventKind::Transaction(_)
                 | EventKind::Amqp(_)
+                | EventKind::Bucket(_)
         ) {
             self.checks.append(&mut self.dormant);
         }

@@ -6,14 +6,14 @@ macro_rules! invariants {
     ($($name:ident: $statement:literal,)*) => {
         /// An invariant. The letter gives its scope: `C` for clients, `G` for groups, `P` for
         /// partition replicas, `M` for metadata, `L` for liveness, `Q` for queues, `T` for
-        /// transactions, `A` for AMQP.
+        /// transactions, `A` for AMQP, `B` for the bucket.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Invariant {
             $(#[doc = $statement] $name,)*
         }
 
         impl Invariant {
-            /// All invariants, ordered by number. Each of `Q`, `T` and `A` counts apart.
+            /// All invariants, ordered by number. Each of `Q`, `T`, `A` and `B` counts apart.
             pub const ALL: [Self; [$(Self::$name,)*].len()] = [$(Self::$name,)*];
 
             /// Returns a one-line statement of the invariant.
@@ -104,6 +104,11 @@ invariants! {
     A5: "no delivery exceeds the prefetch",
     A6: "no binding or consumer outlives its queue or its broker's incarnation",
     A7: "no queue is auto-deleted or expires while it has a consumer",
+    B1: "each committed offset from the log start on is in a listed segment, or on every ISR member",
+    B2: "a segment equals the committed log, its notes equal a replay, and leaders continue it",
+    B3: "the objects of the newest restore point exist",
+    B4: "a restore has all that was committed before its cut, and keeps T1, T4, G15, Q1 and P36",
+    B5: "a reported erasure has reached the bucket, and after healing it has no dead object",
 }
 
 impl fmt::Display for Invariant {

@@ -12,6 +12,11 @@ mod a04_closed_is_flushed;
 mod a05_within_prefetch;
 mod a06_no_orphans;
 mod a07_used_queues_stay;
+mod b01_stored_somewhere;
+mod b02_segments_agree;
+mod b03_point_is_whole;
+mod b04_restores_a_cut;
+mod b05_nothing_dead;
 mod c01_none_lost;
 mod c02_one_value;
 mod c03_no_phantom;
@@ -177,4 +182,9 @@ checks! {
     A5: a05_within_prefetch::WithinPrefetch,
     A6: a06_no_orphans::NoOrphans,
     A7: a07_used_queues_stay::UsedQueuesStay,
+    B1: b01_stored_somewhere::StoredSomewhere,
+    B2: b02_segments_agree::SegmentsAgree,
+    B3: b03_point_is_whole::PointIsWhole,
+    B4: b04_restores_a_cut::RestoresACut,
+    B5: b05_nothing_dead::NothingDead,
 }

@@ -42,7 +42,7 @@
 //!
 //! # Modules
 //!
-//! - [`event`], [`amqp_event`]: the event types
+//! - [`event`], [`amqp_event`], [`bucket_event`]: the event types
 //! - [`invariant`]: the invariants, by number
 //! - [`checker`]: applies events to the state and runs every check
 //! - `world`: the state built from the events: sends, replica logs, committed records,
@@ -58,8 +58,10 @@
 //! ambiguous.
 
 pub mod amqp_event;
+pub mod bucket_event;
 pub mod checker;
 pub mod digest;
+mod entry;
 pub mod event;
 mod hash;
 pub mod invariant;

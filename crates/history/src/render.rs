@@ -1,6 +1,7 @@
 //! Formats an event as one readable line. The line includes all of the event's data, so a digest
 //! can hash lines instead of events.
 
+mod bucket;
 mod queue;
 
 use std::fmt::{self, Display, Formatter};
@@ -250,6 +251,7 @@ impl EventKind {
                 )
             }
             Self::Amqp(event) => write!(f, "AMQP: {event:?}"),
+            Self::Bucket(event) => write!(f, "bucket: {event}"),
             Self::Transaction(event) => write!(f, "transactions: {event:?}"),
             Self::Queue { queue, event } => write!(f, "queue {queue:?}: {event}"),
             _ => return None,

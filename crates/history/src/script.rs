@@ -1,6 +1,7 @@
 //! Helpers for writing test histories with three brokers, one topic and small numbers.
 
 pub(crate) mod amqp;
+pub(crate) mod bucket;
 pub(crate) mod queue;
 pub(crate) mod transaction;
 

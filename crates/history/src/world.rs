@@ -14,6 +14,7 @@ use std::time::Duration;
 use tidelog_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 use crate::amqp_event::AmqpEvent;
+use crate::bucket_event::{BucketEvent, ObjectId};
 use crate::event::{
     EventKind, Name, Place, QueueEvent, QueueMessage, SendId, Sender, TransactionEvent, Value,
 };
@@ -53,6 +54,8 @@ pub(crate) struct World {
     queues: Map<Name, Queue>,
     pub(crate) transactions: Transactions,
     pub(crate) amqp: Amqp,
+    /// The objects in the bucket, each with the topics of its records.
+    pub(crate) objects: Map<ObjectId, Vec<TopicId>>,
 }
 
 /// A send and its outcome, as seen by the sender.
@@ -130,6 +133,10 @@ impl World {
     /// records.
     pub(crate) fn is_unclean(&self, partition: TopicIdPartition) -> bool {
         self.partition(partition).is_some_and(|known| known.is_unclean)
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&TopicIdPartition, &Partition)> {
+        self.partitions.iter()
     }
 
     pub(crate) fn queues(&self) -> impl Iterator<Item = &Queue> {
@@ -267,6 +274,7 @@ impl World {
             } => self.at(*partition).begins(*log_start),
             EventKind::Transaction(event) => self.transactions.apply(event),
             EventKind::Amqp(event) => self.amqp.apply(event),
+            EventKind::Bucket(event) => self.apply_to_bucket(event),
             EventKind::Queue { queue, event } => {
                 if let QueueEvent::Declared(rules) = **event {
                     let new = Queue::new(Name::clone(queue), rules);
@@ -294,7 +302,7 @@ impl World {
                 log,
             } => {
                 let partition = self.at(*partition);
-                partition.begins(*log_start);
+                partition.replica_begins(*log_start);
                 partition.replica(*broker).recover(*log_start, log);
             }
             EventKind::Leads {
@@ -318,14 +326,14 @@ impl World {
                 broker,
                 partition,
                 to,
-            } => self.at(*partition).replica(*broker).truncate(*to),
+            } => self.at(*partition).truncate(*broker, *to),
             EventKind::LogReset {
                 broker,
                 partition,
                 start,
             } => {
                 let partition = self.at(*partition);
-                partition.begins(*start);
+                partition.replica_begins(*start);
                 partition.replica(*broker).reset_log(*start);
             }
             EventKind::Trimmed {
@@ -334,7 +342,7 @@ impl World {
                 log_start,
             } => {
                 let partition = self.at(*partition);
-                partition.begins(*log_start);
+                partition.replica_begins(*log_start);
                 partition.replica(*broker).trim(*log_start);
             }
             EventKind::Compacted {
@@ -387,6 +395,24 @@ impl World {
         }
     }
 
+    fn apply_to_bucket(&mut self, event: &BucketEvent) {
+        match event {
+            BucketEvent::Tiered(partition) => self.at(*partition).is_tiered = true,
+            BucketEvent::StartRaised(partition, start) => self.at(*partition).begins(*start),
+            BucketEvent::Archived {
+                partition, archive, ..
+            } => self.at(*partition).archive = *archive,
+            BucketEvent::Dropped(partition) => self.at(*partition).drop_archive(),
+            BucketEvent::Stored(object, topics) => self.objects.extend([(*object, topics.clone())]),
+            BucketEvent::Deleted { objects, .. } => {
+                for object in objects {
+                    self.objects.remove(object);
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn at(&mut self, partition: TopicIdPartition) -> &mut Partition {
         self.partitions.entry(partition).or_default()
     }
@@ -398,6 +424,14 @@ fn in_a_row(base_offset: Offset, values: &[Value]) -> impl Iterator<Item = (Offs
 }
 
 impl<'a> Moment<'a> {
+    /// Returns the event, if it is one of the bucket.
+    pub(crate) fn bucket(&self) -> Option<&'a BucketEvent> {
+        match self.kind {
+            EventKind::Bucket(event) => Some(event),
+            _ => None,
+        }
+    }
+
     /// Returns the event, if it is one of AMQP.
     pub(crate) fn amqp(&self) -> Option<&'a AmqpEvent> {
         match self.kind {

@@ -17,9 +17,17 @@ impl Check for WithinLog {
         else {
             return Ok(());
         };
+        let evicting = world
+            .partition(*partition)
+            .filter(|known| known.archive.is_evictable);
         let (log_start, end) = world
             .replica(*partition, *broker)
-            .map(|replica| (replica.log_start, replica.end))
+            .map(|replica| {
+                (
+                    evicting.map_or(replica.log_start, |known| known.archive_start(replica)),
+                    replica.end,
+                )
+            })
             .unwrap_or_default();
         if (log_start..=end).contains(offset) {
             return Ok(());

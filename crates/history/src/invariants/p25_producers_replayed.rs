@@ -3,6 +3,8 @@
 //! For each producer, only the last few batches of its newest producer epoch are compared. A
 //! replica may still remember batches that were trimmed, so batches below the log start are
 //! ignored. Timestamps are not compared, because a history does not record them.
+//!
+//! Evicted batches count, except those that a truncation's scan of the disk could not find.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +12,7 @@ use tidelog_types::{BatchKind, Offset, ProducerEpoch, ProducerId, ProducerState,
 
 use super::{Check, Moment, Verdict};
 use crate::event::EventKind;
-use crate::world::{Replica, World};
+use crate::world::{Partition, Replica, World};
 
 #[derive(Default)]
 pub(super) struct ProducersReplayed;
@@ -29,11 +31,18 @@ impl Check for ProducersReplayed {
         else {
             return Ok(());
         };
-        let Some(replica) = world.replica(*partition, *broker) else {
+        let Some((known, replica)) = world
+            .partition(*partition)
+            .zip(world.replica(*partition, *broker))
+        else {
             return Ok(());
         };
-        let remembered = in_log(producers, replica);
-        let replayed = replay(replica);
+        let start = known
+            .start_of(replica)
+            .max(known.scanned_from)
+            .min(replica.log_start);
+        let remembered = in_log(producers, start);
+        let replayed = replay(known, replica, start);
         let mut ids = remembered.keys().chain(replayed.keys());
         match ids.find(|id| remembered.get(id) != replayed.get(id)) {
             Some(id) => Err(format!(
@@ -47,14 +56,14 @@ impl Check for ProducersReplayed {
 }
 
 /// Returns the replica's producer state, without batches that are no longer in the log.
-fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId, ProducerSummary> {
+fn in_log(producers: &[ProducerState], start: Offset) -> BTreeMap<ProducerId, ProducerSummary> {
     producers
         .iter()
         .filter_map(|state| {
             let batches: VecDeque<_> = state
                 .batches
                 .iter()
-                .filter(|batch| batch.base_offset >= replica.log_start)
+                .filter(|batch| batch.base_offset >= start)
                 .map(|batch| (batch.base_sequence, batch.base_offset, batch.last_offset))
                 .collect();
             (!batches.is_empty()).then_some((state.id, (state.epoch, batches)))
@@ -62,9 +71,9 @@ fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId
         .collect()
 }
 
-fn replay(replica: &Replica) -> BTreeMap<ProducerId, ProducerSummary> {
+fn replay(known: &Partition, replica: &Replica, start: Offset) -> BTreeMap<ProducerId, ProducerSummary> {
     let mut producers = BTreeMap::<ProducerId, ProducerSummary>::new();
-    for entry in &replica.entries {
+    for entry in known.log_of(replica) {
         if let BatchKind::Marker(marker) = entry.kind {
             producers.retain(|id, (epoch, _)| *id != marker.producer.id || *epoch >= marker.producer.epoch);
         }
@@ -82,7 +91,7 @@ fn replay(replica: &Replica) -> BTreeMap<ProducerId, ProducerSummary> {
         }
     }
     for (_, batches) in producers.values_mut() {
-        batches.retain(|(_, base_offset, _)| *base_offset >= replica.log_start);
+        batches.retain(|(_, base_offset, _)| *base_offset >= start);
     }
     producers.retain(|_, (_, batches)| !batches.is_empty());
     producers

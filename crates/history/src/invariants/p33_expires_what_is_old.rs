@@ -54,10 +54,17 @@ impl Check for ExpiresWhatIsOld {
                     ));
                 }
                 let gone = replica.and_then(|replica| {
-                    let count = replica
-                        .entries
-                        .partition_point(|entry| entry.end_offset() <= *log_start);
-                    replica.entries.get(count.checked_sub(1)?)
+                    let log = world.partition(*partition)?.log_of(replica);
+                    // The committed log still has evicted records that compaction had removed.
+                    let is_kept = |entry: &Entry| {
+                        entry.end_offset() > replica.log_start
+                            || entry
+                                .records()
+                                .any(|record| !world.is_compacted(*partition, record.offset))
+                    };
+                    log.take_while(|entry| entry.end_offset() <= *log_start)
+                        .filter(|entry| is_kept(entry))
+                        .last()
                 });
                 match (gone, kept) {
                     (Some(youngest), Some(kept)) => self.is_old(moment.at, *partition, youngest, *kept),

@@ -37,8 +37,10 @@ impl Check for DeletedStaysDeleted {
             } => {
                 let replica = world
                     .judged(*partition)
-                    .and_then(|known| known.replicas.get(broker));
-                let log_start = replica.map_or(Offset::MAX, |replica| replica.log_start);
+                    .and_then(|known| Some((known, known.replicas.get(broker)?)));
+                let log_start = replica.map_or(Offset::MAX, |(known, replica)| {
+                    replica.log_start.max(known.archive_start(replica))
+                });
                 // Check only leaders of epochs after the deletion. A broker that learns late that
                 // it led an earlier epoch serves no clients.
                 match self.deleted.get(partition) {

@@ -36,9 +36,10 @@ impl Check for OneMarker {
             _ => return Ok(()),
         };
         let entries = world
-            .replica(*partition, *broker)
+            .partition(*partition)
+            .zip(world.replica(*partition, *broker))
             .into_iter()
-            .flat_map(|replica| &replica.entries);
+            .flat_map(|(known, replica)| known.log_of(replica));
         let last = entries.rev().find_map(|entry| match entry.kind {
             BatchKind::Marker(marker) if marker.producer.id == producer => Some(marker.number),
             _ => None,

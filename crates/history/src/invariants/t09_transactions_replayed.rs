@@ -7,7 +7,7 @@ use tidelog_types::{Abort, BatchKind, BrokerId, Offset, ProducerId, TopicIdParti
 
 use super::{Check, Moment, Verdict};
 use crate::event::{EventKind, TransactionEvent};
-use crate::world::{Replica, World};
+use crate::world::{Partition, Replica, World};
 
 #[derive(Default)]
 pub(super) struct TransactionsReplayed;
@@ -66,22 +66,23 @@ struct Replay {
     aborts: BTreeMap<Offset, (ProducerId, Option<Offset>)>,
 }
 
-fn whole(world: &World, partition: TopicIdPartition, broker: BrokerId) -> Option<&Replica> {
+fn whole(world: &World, partition: TopicIdPartition, broker: BrokerId) -> Option<(&Partition, &Replica)> {
     world
-        .replica(partition, broker)
-        .filter(|replica| replica.log_start == Offset::ZERO)
+        .partition(partition)
+        .zip(world.replica(partition, broker))
+        .filter(|(known, replica)| known.start_of(replica) == Offset::ZERO)
 }
 
-fn replay(replica: &Replica) -> Replay {
+fn replay((known, replica): (&Partition, &Replica)) -> Replay {
     let mut replay = Replay::default();
-    for entry in &replica.entries {
+    for entry in known.log_of(replica) {
         match (entry.kind, entry.producer) {
             (BatchKind::Transactional, Some(stamp)) => {
                 replay.open.entry(stamp.id).or_insert(entry.base_offset);
             }
             (BatchKind::Marker(marker), _) => {
                 let from = replay.open.remove(&marker.producer.id);
-                if !marker.outcome.is_commit() {
+                if !marker.outcome.is_commit() && entry.base_offset >= replica.log_start {
                     replay
                         .aborts
                         .insert(entry.base_offset, (marker.producer.id, from));
@@ -95,7 +96,7 @@ fn replay(replica: &Replica) -> Replay {
 
 /// Returns the offset of a note without its marker, or of a marker without its note. A note may
 /// begin earlier than the replay finds, because compaction empties aborted batches.
-fn wrong_note(replica: &Replica, notes: &[Abort]) -> Option<Offset> {
+fn wrong_note(replica: (&Partition, &Replica), notes: &[Abort]) -> Option<Offset> {
     let aborts = replay(replica).aborts;
     let fits = |note: &Abort| {
         let found = aborts.get(&note.marker);

@@ -8,6 +8,11 @@ mod a04_closed_is_flushed;
 mod a05_within_prefetch;
 mod a06_no_orphans;
 mod a07_used_queues_stay;
+mod b01_stored_somewhere;
+mod b02_segments_agree;
+mod b03_point_is_whole;
+mod b04_restores_a_cut;
+mod b05_nothing_dead;
 mod c01_none_lost;
 mod c02_one_value;
 mod c03_no_phantom;
@@ -189,6 +194,11 @@ each! {
     a05_within_prefetch: A5,
     a06_no_orphans: A6,
     a07_used_queues_stay: A7,
+    b01_stored_somewhere: B1,
+    b02_segments_agree: B2,
+    b03_point_is_whole: B3,
+    b04_restores_a_cut: B4,
+    b05_nothing_dead: B5,
 }
 
 #[test]

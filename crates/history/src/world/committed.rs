@@ -36,14 +36,22 @@ impl CommittedLog {
     /// Returns the outcome of the batch at an offset, or `None` while its transaction is open. A
     /// plain batch counts as committed.
     pub(crate) fn outcome_at(&self, offset: Offset) -> Option<TransactionOutcome> {
+        self.outcome_below(offset, Offset::MAX)
+    }
+
+    /// Like [`Self::outcome_at`], for the log up to `end`.
+    pub(crate) fn outcome_below(&self, offset: Offset, end: Offset) -> Option<TransactionOutcome> {
         let (entry, later) = self.entries_from(offset).split_first()?;
         let Some(stamp) = entry.producer.filter(|_| entry.kind == BatchKind::Transactional) else {
             return Some(TransactionOutcome::Commit);
         };
-        later.iter().find_map(|later| match later.kind {
-            BatchKind::Marker(marker) if marker.producer.id == stamp.id => Some(marker.outcome),
-            _ => None,
-        })
+        later
+            .iter()
+            .take_while(|later| later.base_offset < end)
+            .find_map(|later| match later.kind {
+                BatchKind::Marker(marker) if marker.producer.id == stamp.id => Some(marker.outcome),
+                _ => None,
+            })
     }
 
     pub(super) fn push(&mut self, entry: &Arc<Entry>) {

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidelog_types::archive::Archive;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionRegistration};
 
 use super::committed::CommittedLog;
 use super::comparison::Comparison;
 use super::replica::Replica;
-use crate::event::{Entry, SendId};
+use crate::bucket_event::LogCopy;
+use crate::event::{Entry, SendId, Value};
 use crate::paged::PagedMap;
 
 /// The known state of one partition.
@@ -32,6 +34,13 @@ pub(crate) struct Partition {
     /// True if the partition has had an unclean election that its topic allowed. The new leader may
     /// lack committed records.
     pub(super) is_unclean: bool,
+    /// True if a replica's log start is only its local start.
+    pub(crate) is_tiered: bool,
+    pub(crate) archive: Archive,
+    /// The archive's start at the beginning of each leader epoch.
+    archive_starts: BTreeMap<LeaderEpoch, Offset>,
+    /// The highest local start of a replica that truncated. Its scan for producers began there.
+    pub(crate) scanned_from: Offset,
 }
 
 impl Partition {
@@ -41,6 +50,89 @@ impl Partition {
 
     pub(super) fn begins(&mut self, log_start: Offset) {
         self.log_start = self.log_start.max(log_start);
+    }
+
+    pub(super) fn replica_begins(&mut self, local_start: Offset) {
+        if !self.is_tiered {
+            self.begins(local_start);
+        }
+    }
+
+    pub(super) fn drop_archive(&mut self) {
+        let archive = std::mem::take(&mut self.archive);
+        if archive.is_evictable {
+            self.begins(archive.end);
+        }
+    }
+
+    pub(super) fn truncate(&mut self, broker: BrokerId, to: Offset) {
+        self.replica(broker).truncate(to);
+        self.scanned_from = self.scanned_from.max(self.replicas[&broker].log_start);
+    }
+
+    /// Returns the archive's start that a leader knows at least.
+    pub(crate) fn archive_start(&self, leader: &Replica) -> Offset {
+        let known = leader.leads.and_then(|epoch| self.archive_starts.get(&epoch));
+        known.copied().unwrap_or_default()
+    }
+
+    /// Returns the first offset of a replica's log, with the evicted records that are not deleted.
+    pub(crate) fn start_of(&self, replica: &Replica) -> Offset {
+        if self.is_unclean {
+            replica.log_start
+        } else {
+            replica.log_start.min(self.log_start)
+        }
+    }
+
+    /// Returns a replica's batches from [`Self::start_of`] on.
+    pub(crate) fn log_of<'a>(
+        &'a self,
+        replica: &'a Replica,
+    ) -> impl DoubleEndedIterator<Item = &'a Arc<Entry>> {
+        let committed = self.committed.entries_from(self.start_of(replica));
+        let evicted = committed.partition_point(|entry| entry.end_offset() <= replica.log_start);
+        committed[..evicted].iter().chain(&replica.entries)
+    }
+
+    /// Checks that a copy has no gap and equals the committed log, except for compaction.
+    pub(crate) fn check_copy(&self, copy: &LogCopy) -> Result<(), String> {
+        let (mut next, mut epoch) = (copy.offsets.start, LeaderEpoch(0));
+        for entry in &copy.entries {
+            if entry.base_offset > next || entry.leader_epoch < epoch {
+                return Err(format!("{entry} follows offset {next} of epoch {epoch}"));
+            }
+            if !self.is_unclean {
+                self.check_entry(entry, next)?;
+            }
+            (next, epoch) = (entry.end_offset(), entry.leader_epoch);
+        }
+        if next != copy.offsets.end {
+            return Err(format!("its batches end at {next}"));
+        }
+        Ok(())
+    }
+
+    fn check_entry(&self, entry: &Arc<Entry>, from: Offset) -> Result<(), String> {
+        if entry.end_offset() > self.committed.end() {
+            return Err(format!("{entry} is not committed"));
+        }
+        if entry.values.contains(&Value::GONE) {
+            let records = self
+                .committed
+                .entries_from(from)
+                .iter()
+                .flat_map(|whole| whole.records());
+            for record in records.take_while(|record| record.offset < entry.end_offset()) {
+                if record.offset >= from
+                    && self.compacted.get(record.offset.0).is_none()
+                    && entry.records().all(|kept| kept != record)
+                {
+                    return Err(format!("{record} is missing"));
+                }
+            }
+        }
+        self.committed.difference(entry, from).map_or(Ok(()), Err)
     }
 
     pub(super) fn compact(&mut self, broker: BrokerId, left: &Arc<Entry>) {
@@ -151,6 +243,9 @@ impl Partition {
             .entry(registration.leader_epoch)
             .and_modify(|lowest| *lowest = minimum.min(*lowest))
             .or_insert(minimum);
+        self.archive_starts
+            .entry(registration.leader_epoch)
+            .or_insert(self.archive.start);
         self.registration = Some(registration.clone());
     }
 }

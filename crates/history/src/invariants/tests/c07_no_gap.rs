@@ -2,13 +2,17 @@
 
 use super::Cases;
 use crate::event::EventKind;
-use crate::script::*;
+use crate::script::bucket::*;
 
 pub(super) fn cases() -> Cases {
     let sent = || vec![send(1, 1, &[10, 11, 12, 13])];
     let with = |events: Vec<EventKind>| history(then(sent(), events));
     Cases {
         bad: vec![
+            (
+                "an eviction is reported as a deletion",
+                after_upload([archived(0, 2), trimmed(1, 2), read_to_end(2, 2, &[])]),
+            ),
             (
                 "an offset is skipped",
                 with(vec![read(1, 0, 3, &[(0, 10), (2, 12)])]),
