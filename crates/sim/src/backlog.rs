@@ -57,12 +57,9 @@ impl World {
         };
         let dead_letters = queues.dead_letters.iter().map(|queue| {
             let partition = dead_letter_partition();
-            let log = self
+            let end = self
                 .leading_process(partition)
-                .map(|leader| leader.log(partition));
-            let end = log.map_or(Offset::MAX, |log| {
-                log.last().map_or(Offset::ZERO, |last| last.end_offset())
-            });
+                .map_or(Offset::MAX, |leader| leader.log_end(partition));
             self.backlog(queue, &BTreeMap::from([(partition, end)]))
         });
         [self.backlog(&queues.work, ends)]
@@ -107,7 +104,7 @@ impl World {
         }
     }
 
-    fn leading_process(&self, partition: TopicIdPartition) -> Option<&Process> {
+    pub(crate) fn leading_process(&self, partition: TopicIdPartition) -> Option<&Process> {
         let leader = self.newest_image()?.partition(partition)?.leader?;
         self.hosts[Self::index_of(leader)].process.as_ref()
     }

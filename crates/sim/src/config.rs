@@ -1,6 +1,7 @@
 //! The configuration of a run, drawn from its seed.
 
 pub(crate) mod amqp;
+pub(crate) mod bucket;
 pub(crate) mod queues;
 mod topics;
 pub(crate) mod transactions;
@@ -13,6 +14,7 @@ use tidelog_replica::{Settings, copying};
 use tidelog_types::{BrokerId, TopicId, TopicIdPartition};
 
 use self::amqp::AmqpConfig;
+use self::bucket::BucketConfig;
 use self::queues::{DEAD_LETTER_TOPIC, QueuesConfig, dead_letter_partition};
 pub(crate) use self::topics::TopicSpec;
 use self::topics::{topic, topic_id};
@@ -21,6 +23,9 @@ use crate::random::Random;
 
 /// Number of metadata voters.
 pub(crate) const VOTERS: usize = 3;
+
+/// The group whose members read all topics.
+pub(crate) const MEMBERS_GROUP: &str = "group";
 
 /// The seeds from this one on have AMQP, and none of the other workloads.
 pub(crate) const FIRST_AMQP_SEED: u64 = 1_000_000_000;
@@ -34,11 +39,26 @@ pub const fn amqp_seed(number: u64) -> u64 {
     }
 }
 
-/// Returns these seeds, and after every fourth the AMQP run with its number.
-pub fn with_amqp(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
+/// The seeds from this one on have a bucket, and the workloads of the seeds from 0 on.
+pub(crate) const FIRST_BUCKET_SEED: u64 = 2_000_000_000;
+
+/// Returns the seed of the bucket's run with this number. Such a seed is its own number too.
+pub const fn bucket_seed(number: u64) -> u64 {
+    if number < FIRST_BUCKET_SEED {
+        FIRST_BUCKET_SEED + number
+    } else {
+        number
+    }
+}
+
+/// Returns these seeds, with an AMQP run after every fourth, and a bucket's after every second.
+pub fn with_twins(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
     seeds.flat_map(|seed| {
         let has_twin = seed < FIRST_AMQP_SEED && seed.is_multiple_of(4);
-        std::iter::once(seed).chain(has_twin.then(|| amqp_seed(seed)))
+        let has_bucket = seed < FIRST_AMQP_SEED && seed % 2 == 1;
+        std::iter::once(seed)
+            .chain(has_twin.then(|| amqp_seed(seed)))
+            .chain(has_bucket.then(|| bucket_seed(seed / 2)))
     })
 }
 
@@ -150,6 +170,7 @@ pub(crate) struct Config {
     pub(crate) queues: Option<QueuesConfig>,
     pub(crate) transactions: Option<TransactionsConfig>,
     pub(crate) amqp: Option<AmqpConfig>,
+    pub(crate) bucket: Option<BucketConfig>,
     /// True if the operator moves partitions.
     pub(crate) has_moves: bool,
     /// Time after which a fenced broker's replicas move to others.
@@ -235,6 +256,7 @@ impl Config {
             queues: None,
             transactions: None,
             amqp: None,
+            bucket: None,
             has_moves: false,
             replace_after: None,
             copying: copying::Limits::DEFAULT,
@@ -306,6 +328,7 @@ impl Config {
             queues: None,
             transactions: None,
             amqp: None,
+            bucket: None,
             has_moves: false,
             replace_after: None,
             copying: copying::Limits::DEFAULT,
@@ -330,6 +353,11 @@ impl Config {
         self.feature_level = FeatureLevel::NEWEST;
         self.brokers = 5;
         self.replace_after = Some(random.millis(1000, 6000));
+    }
+
+    pub(crate) fn add_bucket(&mut self, random: &mut Random) {
+        self.feature_level = FeatureLevel::NEWEST;
+        self.bucket = Some(BucketConfig::draw(self.faulty, random));
     }
 
     /// Lets brokers fall sick, and watch each other.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidelog_history::EventKind;
 use tidelog_history::amqp_event::AmqpEvent;
+use tidelog_history::bucket_event::BucketEvent;
 use tidelog_history::event::{Incarnation, QueueEvent, SendId, TransactionEvent, Value};
 use tidelog_types::{BrokerId, LeaderEpoch, QueueId, TopicIdPartition};
 
@@ -17,6 +18,8 @@ use crate::network::{Item, Network};
 use crate::random::Random;
 use crate::recorder::Recorder;
 use crate::schedule::Schedule;
+use crate::store::observer::Observer;
+use crate::store::{Edit, Store};
 
 /// The true wall clock time at the start of a run, in milliseconds since 1970.
 pub(crate) const START_MS: i64 = 1_700_000_000_000;
@@ -66,6 +69,11 @@ pub(crate) enum SimEvent {
     /// A process that was paused has resumed, and handles some of the events that queued up during
     /// the pause.
     CatchUp(BrokerId),
+    /// An edit reaches the store, even if its broker has died. See [`Observer::land`].
+    Store {
+        edit: Box<Edit>,
+        found_full: bool,
+    },
     Fault,
     /// A fault is repaired, or takes its next step.
     FaultStep(FaultStep),
@@ -77,6 +85,7 @@ pub(crate) struct Context {
     pub(crate) random: Random,
     pub(crate) schedule: Schedule<SimEvent>,
     pub(crate) network: Network,
+    pub(crate) store: Store,
     pub(crate) ailments: BTreeMap<BrokerId, Ailment>,
     pub(crate) history: Recorder,
     pub(crate) config: Config,
@@ -100,6 +109,7 @@ impl Context {
             random,
             schedule: Schedule::new(),
             network: Network::default(),
+            store: Store::default(),
             ailments: BTreeMap::new(),
             history,
             config,
@@ -167,6 +177,26 @@ impl Context {
     /// Adds an event to the history of the run.
     pub(crate) fn record(&mut self, what: EventKind) {
         self.history.record(self.now, what);
+    }
+
+    /// Does nothing in a run without a bucket.
+    pub(crate) fn record_of_bucket(&mut self, event: BucketEvent) {
+        if self.config.bucket.is_some() {
+            self.record(EventKind::Bucket(Box::new(event)));
+        }
+    }
+
+    pub(crate) fn observe(&mut self, act: impl FnOnce(&mut Observer<'_>)) {
+        let mut observer = Observer {
+            store: &mut self.store,
+            stats: &mut self.history.stats,
+            config: &self.config,
+            events: Vec::new(),
+        };
+        act(&mut observer);
+        for event in observer.events {
+            self.record_of_bucket(event);
+        }
     }
 
     pub(crate) fn record_of_amqp(&mut self, event: AmqpEvent) {

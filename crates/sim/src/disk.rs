@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tidelog_history::event::{Entry, Value};
 use tidelog_log::Progress;
 use tidelog_log::disk;
-use tidelog_types::{BatchInfo, DirectoryId, Offset, TopicIdPartition};
+use tidelog_types::{BatchInfo, DirectoryId, Offset, TopicId, TopicIdPartition};
 
 use crate::random::Random;
 
@@ -26,6 +26,8 @@ pub(crate) struct Batch {
     /// Wall clock time at which the leader appended the batch.
     pub(crate) append_ms: i64,
     pub(crate) ids: Option<Arc<BatchIds>>,
+    /// Shows whose records a pack has. `None` for a batch without records.
+    pub(crate) topic: Option<TopicId>,
 }
 
 /// The message ids of a batch.
@@ -67,6 +69,7 @@ impl Batch {
             records: None,
             append_ms: self.append_ms,
             ids: None,
+            topic: None,
         }
     }
 }

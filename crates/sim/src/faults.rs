@@ -22,6 +22,7 @@ use tidelog_types::{BrokerId, TopicIdPartition};
 use crate::broker::Process;
 use crate::config::Config;
 use crate::config::amqp::DECLARED;
+use crate::config::bucket::is_side_topic;
 use crate::config::queues::state_topic;
 use crate::context::SimEvent;
 use crate::message::Site;
@@ -72,10 +73,15 @@ enum Kind {
     ChangeVoters,
     Sicken,
     Misjudge,
+    FailStore,
+    TakeFolder,
+    AlterScratch,
+    PurgeScratch,
+    ElectUncleanly,
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 40] = [
+const KINDS: [(Kind, u64); 45] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -116,6 +122,11 @@ const KINDS: [(Kind, u64); 40] = [
     (Kind::ChangeVoters, 15),
     (Kind::Sicken, 90),
     (Kind::Misjudge, 15),
+    (Kind::FailStore, 45),
+    (Kind::TakeFolder, 5),
+    (Kind::AlterScratch, 20),
+    (Kind::PurgeScratch, 8),
+    (Kind::ElectUncleanly, 10),
 ];
 
 /// Time allowed for operations in progress to finish once all faults are repaired. It is much
@@ -150,6 +161,8 @@ pub(crate) enum FaultStep {
     Balance,
     /// Works towards the removal of the retiring broker. This step reschedules itself.
     Decommission,
+    /// Creates the side topics, and claims the bucket. This step reschedules itself.
+    TendBucket,
 }
 
 impl FaultStep {
@@ -197,6 +210,11 @@ impl Nemesis {
             }
             Kind::Move | Kind::Retire | Kind::ChangeVoters => config.has_moves,
             Kind::Sicken | Kind::Misjudge => config.has_watch,
+            Kind::FailStore
+            | Kind::TakeFolder
+            | Kind::AlterScratch
+            | Kind::PurgeScratch
+            | Kind::ElectUncleanly => config.bucket.is_some(),
             Kind::CutClient | Kind::StallMember | Kind::DeleteTopic | Kind::AddPartition => {
                 config.amqp.is_none()
             }
@@ -254,6 +272,7 @@ impl Nemesis {
 impl World {
     /// Schedules the first fault. Each fault schedules the next.
     pub(crate) fn begin_faults(&mut self) {
+        self.tend_bucket();
         self.next_fault();
     }
 
@@ -327,6 +346,7 @@ impl World {
             FaultStep::Stutter(broker) => self.stutter(broker),
             FaultStep::Unmark(broker) => self.unmark(broker),
             FaultStep::Decommission => self.decommission(),
+            FaultStep::TendBucket => self.tend_bucket(),
             FaultStep::Heal(cuts) => {
                 for cut in cuts {
                     self.context.heal(Some(cut));
@@ -350,6 +370,7 @@ impl World {
         self.nemesis.left = 0;
         self.context.heal(None);
         self.cure_all();
+        self.context.store.outage = None;
         for index in 0..self.hosts.len() {
             let broker = self.hosts[index].broker;
             if self.hosts[index]
@@ -457,6 +478,11 @@ impl World {
             Kind::ChangeVoters => self.change_voters(),
             Kind::Sicken => self.sicken_some(),
             Kind::Misjudge => self.misjudge(),
+            Kind::FailStore => self.fail_store(),
+            Kind::TakeFolder => self.take_folder(),
+            Kind::AlterScratch => self.alter_scratch(),
+            Kind::PurgeScratch => self.purge_scratch(),
+            Kind::ElectUncleanly => self.elect_uncleanly(),
         }
     }
 
@@ -564,7 +590,7 @@ impl World {
         self.newest_image().is_some_and(|image| {
             let lasting = image
                 .topics()
-                .filter(|topic| !topic.name.as_str().starts_with(DECLARED));
+                .filter(|topic| !topic.name.as_str().starts_with(DECLARED) && !is_side_topic(topic));
             lasting.filter(|topic| topic.id != state_topic()).count() == count
         })
     }
@@ -737,6 +763,7 @@ impl World {
     }
 }
 
+mod bucket;
 mod disk_marks;
 mod forgery;
 mod forgetting;

@@ -236,6 +236,18 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
         Mutant::CreditTwice => Some(Invariant::A5),
         Mutant::KeepFencedBindings => Some(Invariant::A6),
         Mutant::ExpireWithoutCheck => Some(Invariant::A7),
+        Mutant::EvictBeforeCommit | Mutant::SweepUncommitted => Some(Invariant::B1),
+        Mutant::UploadUnstable | Mutant::SkipContinuityCheck => Some(Invariant::B2),
+        Mutant::SweepByLiveMetadata | Mutant::SkipClaimCheck => Some(Invariant::B3),
+        Mutant::CutWithoutHold
+        | Mutant::CutInOneStep
+        | Mutant::CompactPastCut
+        | Mutant::HorizonWithoutBucket => Some(Invariant::B4),
+        Mutant::KeepErasedPacks => Some(Invariant::B5),
+        Mutant::ResetWithoutProducers => Some(Invariant::P25),
+        Mutant::SkipLocalStartCheck => Some(Invariant::C7),
+        Mutant::TrustAbortsEnd => Some(Invariant::T2),
+        Mutant::UploadWithinIdWindow => Some(Invariant::Q10),
         _ => None,
     }
 }
@@ -270,10 +282,36 @@ pub const OF_TRANSACTIONS: [Mutant; 14] = [
     Mutant::ForgetPendingOffsets,
 ];
 
+/// The mutants that only a run with a bucket can catch.
+pub const OF_BUCKET: [Mutant; 15] = [
+    Mutant::EvictBeforeCommit,
+    Mutant::SweepUncommitted,
+    Mutant::UploadUnstable,
+    Mutant::SkipContinuityCheck,
+    Mutant::SweepByLiveMetadata,
+    Mutant::SkipClaimCheck,
+    Mutant::CutWithoutHold,
+    Mutant::CutInOneStep,
+    Mutant::CompactPastCut,
+    Mutant::HorizonWithoutBucket,
+    Mutant::KeepErasedPacks,
+    Mutant::ResetWithoutProducers,
+    Mutant::SkipLocalStartCheck,
+    Mutant::TrustAbortsEnd,
+    Mutant::UploadWithinIdWindow,
+];
+
 /// True if the run of this seed has what it takes to catch the mutant.
 pub fn can_catch(seed: u64, mutant: Mutant) -> bool {
     match own(mutant) {
         _ if OF_TRANSACTIONS.contains(&mutant) => has_transactions(seed),
+        _ if matches!(
+            mutant,
+            Mutant::UploadUnstable | Mutant::CutWithoutHold | Mutant::TrustAbortsEnd
+        ) =>
+        {
+            has_transactions(seed)
+        }
         Some(Invariant::Q10) => has_ids(seed),
         Some(Invariant::P40 | Invariant::P41) => has_moves(seed),
         _ => has_queues(seed) || !needs_queues(mutant),

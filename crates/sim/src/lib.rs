@@ -8,12 +8,13 @@
 //!
 //! - `schedule`, `random`, `context`: virtual time, randomness and shared state
 //! - `disk`, `network`, `ailment`: data loss, delays and broken connections
+//! - `store`: the object store, and restores from it
 //! - `raft`: the metadata log
 //! - `broker`: a broker process, which connects the production state machines to the simulated I/O
 //! - `clients`: producers, readers, group members, and the workers and operator of queues
 //! - `amqp`: a broker's front end for AMQP, with its clients
 //! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
-//! - [`mod@run`], `backlog`, `settlement`, `recorder`, `panics`: one run, from seed to verdict
+//! - [`mod@run`], `backlog`, `settlement`, `leftovers`, `recorder`, `panics`: one run to its verdict
 //! - [`report`]: many runs and their summary
 //! - [`scenario`]: scripted tests on a simulated cluster, without random faults
 //! - `known` (only in builds with mutants): the seeds that catch each mutant
@@ -42,8 +43,8 @@
 //!   for only seconds. Expiry of offsets and producers is not simulated.
 //! - **Administration**: random runs delete and restore topics, add partitions and upgrade brokers.
 //!   Only scenarios ([`scenario`]) purge a topic, recreate it under the same name, or downgrade a
-//!   broker. Members without a committed offset start at the log start. There are no unclean
-//!   elections, and no produces with `acks=1` or `acks=0`.
+//!   broker. Members without a committed offset start at the log start. Topics with clients have
+//!   no unclean elections, and there are no produces with `acks=1` or `acks=0`.
 //! - **Queues**: every fourth seed has some ([`has_queues`]), and scenarios have none. A dispatcher
 //!   runs on its worker's machine. Records have no headers. No queue is purged, deleted or given a
 //!   new start, and no dead record is discarded by an operator.
@@ -58,6 +59,9 @@
 //!   delivers, to consumers that take turns and renew no lock. Declared queues store messages, and
 //!   their consumers only attach. Memory queues exist only in the routing. There are no `tx`,
 //!   `no-ack`, single active consumers, lengths or dead-letter exchanges.
+//! - **The bucket** has runs of its own ([`bucket_seed`]), which poll the procedures of `archive`.
+//!   Objects are plain values, and the store loses none. There are no limits on memory, no seeks by
+//!   time, and no cluster starts from a restore. Two side topics have unclean elections and purges.
 //! - **Moves**: fifteen seeds in 64 move partitions ([`has_moves`]), also the cluster's own.
 //! - **Sickness**: in half of the seeds ([`has_sickness`]) brokers probe each other, and followers
 //!   confirm offset fetches. Producers leave a silent leader early, and other clients only after
@@ -77,6 +81,7 @@ mod disk;
 mod faults;
 #[cfg(feature = "mutants")]
 pub mod known;
+mod leftovers;
 mod message;
 mod network;
 mod panics;
@@ -88,10 +93,13 @@ pub mod run;
 pub mod scenario;
 mod schedule;
 mod settlement;
+mod store;
 mod world;
 
 pub use ailment::Ailment;
-pub use config::{amqp_seed, has_ids, has_moves, has_queues, has_sickness, has_transactions, with_amqp};
+pub use config::{
+    amqp_seed, bucket_seed, has_ids, has_moves, has_queues, has_sickness, has_transactions, with_twins,
+};
 pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
 pub use scenario::{Cluster, Dialect, Scenario, TransactionalProducer};

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use tidelog_sim::report::{Report, describe, run_seeds};
-use tidelog_sim::{Options, amqp_seed, has_queues, has_sickness, has_transactions, run, with_amqp};
+use tidelog_sim::{
+    Options, amqp_seed, bucket_seed, has_queues, has_sickness, has_transactions, run, with_twins,
+};
 
 /// Interval between progress reports.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -41,6 +43,9 @@ struct Arguments {
     /// Run only AMQP's runs with these numbers. Otherwise one follows every fourth seed
     #[arg(long, conflicts_with_all = ["seed", "queues", "transactions"])]
     amqp: bool,
+    /// Run only the bucket's runs with these numbers. Otherwise one follows every second seed
+    #[arg(long, conflicts_with_all = ["seed", "amqp"])]
+    bucket: bool,
     /// Print every event of the run.
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -121,12 +126,13 @@ fn choose(arguments: &Arguments, seeds: Range<u64>) -> Box<dyn Iterator<Item = u
     let seeds = seeds.filter(|seed| !arguments.sickness || has_sickness(*seed));
     if arguments.amqp {
         Box::new(seeds.map(amqp_seed))
-    } else if arguments.queues || arguments.transactions {
+    } else if arguments.queues || arguments.transactions || arguments.bucket {
+        let seeds = seeds.map(|seed| if arguments.bucket { bucket_seed(seed) } else { seed });
         Box::new(seeds.filter(|seed| {
             (!arguments.queues || has_queues(*seed)) && (!arguments.transactions || has_transactions(*seed))
         }))
     } else {
-        Box::new(with_amqp(seeds))
+        Box::new(with_twins(seeds))
     }
 }
 
@@ -214,10 +220,10 @@ mod mutants {
     use std::ops::Range;
 
     use tidelog_sim::known::{
-        KNOWN, OF_TRANSACTIONS, can_catch, line, needs_amqp, needs_queues, own, simulated, table,
+        KNOWN, OF_BUCKET, OF_TRANSACTIONS, can_catch, line, needs_amqp, needs_queues, own, simulated, table,
     };
     use tidelog_sim::report::run_seeds;
-    use tidelog_sim::{FailureKind, Options, amqp_seed, run};
+    use tidelog_sim::{FailureKind, Options, amqp_seed, bucket_seed, run};
     use tidelog_types::mutant::{Mutant, switch_here};
 
     use super::Arguments;
@@ -274,6 +280,7 @@ mod mutants {
             (!arguments.queues || needs_queues(*mutant))
                 && (!arguments.transactions || OF_TRANSACTIONS.contains(mutant))
                 && (!arguments.amqp || needs_amqp(*mutant))
+                && (!arguments.bucket || OF_BUCKET.contains(mutant))
         };
         for mutant in simulated().filter(is_chosen) {
             let seeds = arguments.seeds.clone().unwrap_or(SEEDS);
@@ -298,6 +305,8 @@ mod mutants {
     fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, FailureKind)> {
         if needs_amqp(mutant) {
             seeds = amqp_seed(seeds.start)..amqp_seed(seeds.end);
+        } else if OF_BUCKET.contains(&mutant) {
+            seeds = bucket_seed(seeds.start)..bucket_seed(seeds.end);
         }
         while !seeds.is_empty() {
             let chosen = seeds.clone().filter(|seed| can_catch(*seed, mutant));

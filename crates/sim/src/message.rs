@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_archive::points;
 use tidelog_cluster::clocks::ClusterTime;
 use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_cluster::sick::Pulse;
@@ -88,6 +89,9 @@ pub(crate) enum Message {
     /// Asks a follower for the newest leader epoch that it knows.
     EpochRequest(u64, TopicIdPartition),
     EpochResponse(u64, Option<LeaderEpoch>),
+    /// A call of the metadata leader for a restore point.
+    CutCall(u64, points::CutId, points::Call),
+    CutReply(u64, Result<points::Reply, String>),
     /// A follower's request. An empty one is a keepalive.
     ReplicaFetch(Request),
     ReplicaResponse {
@@ -124,7 +128,10 @@ impl Message {
     pub(crate) fn is_response(&self) -> bool {
         match self {
             Self::Raft(message) => message.is_response(),
-            Self::ProposalResult { .. } | Self::EpochResponse(..) | Self::ClientResponse { .. } => true,
+            Self::ProposalResult { .. }
+            | Self::EpochResponse(..)
+            | Self::CutReply(..)
+            | Self::ClientResponse { .. } => true,
             _ => false,
         }
     }

@@ -172,6 +172,44 @@ pub struct RunStats {
     pub expired_queues: u64,
     /// Queues that a client deleted, or that went with their last consumer.
     pub deleted_queues: u64,
+    pub unclean_elections: u64,
+    /// Segments that an archive listed.
+    pub segments: u64,
+    pub generations: u64,
+    pub packs: u64,
+    /// Number of times that a replica evicted records.
+    pub evicted_logs: u64,
+    /// Logs that were reset to a segment's end.
+    pub tail_starts: u64,
+    /// Those of them that were elected (R35).
+    pub reset_leaders: u64,
+    /// Reads of evicted records.
+    pub cold_reads: u64,
+    pub cold_queue_reads: u64,
+    /// Local reads that were repeated (R33).
+    pub overtaken_reads: u64,
+    /// Number of times that retention deleted only evicted records.
+    pub cold_expiries: u64,
+    /// Points that were restored and checked.
+    pub restores: u64,
+    pub restores_of_transactions: u64,
+    pub rows_behind: u64,
+    /// Rows whose tails lie in later segments.
+    pub covered_rows: u64,
+    /// Markers and permits that a cut delayed.
+    pub held_markers: u64,
+    pub swept_objects: u64,
+    /// Archives of topics that were purged or opted out.
+    pub dropped_archives: u64,
+    /// Purges that were reported as erased from the bucket.
+    pub erasures: u64,
+    /// Requests that the store failed.
+    pub failed_requests: u64,
+    /// Writes and deletions that took effect after their failure.
+    pub late_edits: u64,
+    pub foreign_clusters: u64,
+    /// Number of times that R38 stopped a cluster.
+    pub bucket_stops: u64,
     /// The longest time from healing until every partition had acknowledged a produce, in
     /// milliseconds.
     pub recovery_ms: u64,
@@ -282,6 +320,35 @@ impl RunStats {
             ("AMQP: entries evicted", &mut self.evictions),
             ("AMQP: queues expired", &mut self.expired_queues),
             ("AMQP: queues deleted", &mut self.deleted_queues),
+            ("bucket: unclean elections", &mut self.unclean_elections),
+            ("bucket: segments", &mut self.segments),
+            ("bucket: generations", &mut self.generations),
+            ("bucket: packs", &mut self.packs),
+            ("bucket: evictions", &mut self.evicted_logs),
+            ("bucket: replicas started at the tail", &mut self.tail_starts),
+            ("bucket: and before they led", &mut self.reset_leaders),
+            ("bucket: reads of evicted records", &mut self.cold_reads),
+            ("bucket: and by queues", &mut self.cold_queue_reads),
+            (
+                "bucket: reads overtaken by an eviction",
+                &mut self.overtaken_reads,
+            ),
+            ("bucket: expiries of evicted records", &mut self.cold_expiries),
+            ("bucket: points restored", &mut self.restores),
+            (
+                "bucket: and with transactions",
+                &mut self.restores_of_transactions,
+            ),
+            ("bucket: rows that were behind", &mut self.rows_behind),
+            ("bucket: rows covered by later segments", &mut self.covered_rows),
+            ("bucket: markers and permits held", &mut self.held_markers),
+            ("bucket: objects deleted", &mut self.swept_objects),
+            ("bucket: archives given up", &mut self.dropped_archives),
+            ("bucket: purges erased", &mut self.erasures),
+            ("bucket: failed requests", &mut self.failed_requests),
+            ("bucket: edits after their failure", &mut self.late_edits),
+            ("bucket: other clusters in the folder", &mut self.foreign_clusters),
+            ("bucket: stops", &mut self.bucket_stops),
         ]
     }
 }

@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tidelog_history::bucket_event::BucketEvent;
 use tidelog_history::event::{Obligation, QueueEvent};
 use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{BrokerId, Offset, TopicIdPartition};
 
 use crate::backlog::{Backlog, earn_more_time};
+use crate::broker::Process;
 use crate::config::TopicSpec;
 use crate::faults::UNMARKED_WITHIN;
 use crate::panics;
 use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
+use crate::store::id_of;
 use crate::world::World;
 
 /// Time within which every partition must accept writes and reads again after the cluster has
@@ -260,6 +263,9 @@ impl World {
             self.wait(ALIVE_WITHIN, |world| world.is_in_sync())
                 .ok_or_else(|| late("a replica stays out of its ISR without a mark"))?;
         }
+        if self.context.config.bucket.is_some() {
+            self.settle_bucket()?;
+        }
         self.wait(SETTLED_WITHIN, |world| world.have_applied_the_same())
             .ok_or_else(|| {
                 let why = "the brokers do not come to know the same metadata";
@@ -274,6 +280,31 @@ impl World {
         // failed.
         let up = self.hosts.iter().map(|host| host.broker).collect();
         self.context.record(EventKind::Ended { up });
+        Ok(())
+    }
+
+    /// Waits until all records are in segments, and then until the dead objects are gone.
+    fn settle_bucket(&mut self) -> Result<(), MissedDeadline> {
+        self.wait(SETTLED_WITHIN, |world| world.bucket_problem().is_none())
+            .ok_or_else(|| {
+                late(format!(
+                    "the bucket does not catch up: {}",
+                    self.bucket_problem().unwrap_or_default()
+                ))
+            })?;
+        let objects: Vec<_> = self.context.store.listing.keys().copied().collect();
+        let (until, point) = (self.context.now + SETTLED_WITHIN, self.context.store.newest);
+        let mut dead = objects.clone();
+        while !dead.is_empty()
+            && self.context.now < until
+            && self.run_until(self.context.now + Duration::from_secs(1))
+        {
+            if self.context.store.newest != point {
+                dead = self.dead_objects(&objects);
+            }
+        }
+        self.context
+            .record_of_bucket(BucketEvent::Settled(dead.into_iter().map(id_of).collect()));
         Ok(())
     }
 
@@ -326,7 +357,15 @@ impl World {
         let expiring = topics.filter(|topic| topic.retention_ms.is_some());
         let mut partitions = expiring.flat_map(TopicSpec::iter);
         let processes = || self.hosts.iter().filter_map(|host| host.process.as_ref());
-        partitions.all(|id| processes().all(|process| process.log(id).is_empty()))
+        let is_archived = |process: &Process, id| {
+            process
+                .applied()
+                .image
+                .archive(id)
+                .is_some_and(|archive| archive.start < archive.end)
+        };
+        partitions
+            .all(|id| processes().all(|process| process.log(id).is_empty() && !is_archived(process, id)))
     }
 
     /// True if all running brokers have applied the same metadata index.

@@ -34,12 +34,17 @@ impl World {
             .filter_map(|host| host.process.as_mut())
             .collect();
         for partition in config.partitions() {
-            let read = processes.iter().find_map(|process| {
-                process
-                    .read_committed(partition, Offset::ZERO, usize::MAX, context)
-                    .ok()
-            });
-            values.extend(read?.0);
+            let mut from = Offset::ZERO;
+            // A read stays within one tier.
+            loop {
+                let (read, next) = processes
+                    .iter_mut()
+                    .find_map(|process| process.read_committed(partition, from, usize::MAX, context).ok())?;
+                values.extend(read);
+                if std::mem::replace(&mut from, next) == next {
+                    break;
+                }
+            }
             for process in &processes {
                 process.note_aborts(partition, context);
             }

@@ -9,11 +9,11 @@ use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{BrokerId, DirectoryId};
 
 use crate::amqp::FrontEnd;
-use crate::broker::{Disks, ExitReason, Process, Timer};
+use crate::broker::{Disks, ExitReason, Process, Tasks, Timer};
 use crate::clients::Clients;
 use crate::config::{
-    Config, FIRST_AMQP_SEED, VOTERS, has_ids, has_moves, has_queues, has_replacement, has_sickness,
-    has_transactions,
+    Config, FIRST_AMQP_SEED, FIRST_BUCKET_SEED, VOTERS, has_ids, has_moves, has_queues, has_replacement,
+    has_sickness, has_transactions,
 };
 use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
@@ -30,6 +30,8 @@ pub(crate) struct Host {
     pub(crate) process: Option<Process>,
     /// Each process of a run with AMQP has one.
     pub(crate) front_end: Option<FrontEnd>,
+    /// Each process of a run with a bucket has some.
+    tasks: Option<Tasks>,
     /// Holds the disks while no process is running.
     pub(crate) disks: Option<Disks>,
     pub(crate) is_paused: bool,
@@ -80,11 +82,14 @@ impl World {
     /// done anything yet.
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
-        let mut config = if seed >= FIRST_AMQP_SEED {
+        let mut config = if (FIRST_AMQP_SEED..FIRST_BUCKET_SEED).contains(&seed) {
             Config::draw_for_amqp(&mut random)
         } else {
             draw_workloads(seed, &mut random)
         };
+        if seed >= FIRST_BUCKET_SEED {
+            config.add_bucket(&mut random);
+        }
         if has_sickness(seed) {
             config.add_sickness(&mut random);
         }
@@ -185,6 +190,7 @@ impl World {
         process.is_slow = host.is_slow;
         process.ahead_ms = host.ahead_ms;
         host.process = Some(process);
+        host.tasks = Tasks::start(&self.context);
         host.front_end = self.context.config.amqp.is_some().then(FrontEnd::default);
     }
 
@@ -280,6 +286,7 @@ impl World {
         let broker = self.hosts[index].broker;
         self.hosts[index].is_paused = false;
         self.hosts[index].is_catching_up = false;
+        self.hosts[index].tasks = None;
         self.hosts[index].backlog.clear();
         self.context.die(process.address);
         self.context.record(EventKind::Crashed { broker });
@@ -367,6 +374,11 @@ impl World {
             }
             SimEvent::Client(id) => self.clients.tick(id, &mut self.context),
             SimEvent::CatchUp(broker) => self.catch_up(Self::index_of(broker)),
+            SimEvent::Store { edit, found_full } => {
+                let now_ms = self.context.wall_ms();
+                self.context
+                    .observe(|observer| observer.land(*edit, found_full, now_ms));
+            }
             SimEvent::Fault => self.fault(),
             SimEvent::FaultStep(step) => self.run_fault_step(step),
         }
@@ -452,7 +464,11 @@ impl World {
             return;
         };
         act(process, &mut self.context);
-        match process.ended {
+        let host = &mut self.hosts[index];
+        if let Some(tasks) = &mut host.tasks {
+            tasks.run(&mut host.process, &mut self.context);
+        }
+        match host.process.as_ref().and_then(|process| process.ended) {
             None => return,
             Some(ExitReason::DiskFailed) => self.crash(index),
             Some(ExitReason::Stopped) => {
@@ -511,6 +527,7 @@ fn hosts(context: &mut Context) -> Vec<Host> {
         broker,
         process: None,
         front_end: None,
+        tasks: None,
         disks: Some(Disks {
             records: Disk::new(directory),
             metadata: if number < VOTERS {

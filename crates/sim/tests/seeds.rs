@@ -2,18 +2,18 @@
 //! simulation exists to test.
 
 use tidelog_sim::report::{describe, run_seeds};
-use tidelog_sim::{Options, RunStats, amqp_seed, run, with_amqp};
+use tidelog_sim::{Options, RunStats, amqp_seed, bucket_seed, run, with_twins};
 
 /// Number of seeds in a test run. `cargo xtask sim` can run any number.
 const SEEDS: u64 = 200;
 
 #[test]
 fn invariants_hold_and_coverage_is_reached() {
-    let report = run_seeds(with_amqp(0..SEEDS), 2, || (), |_| ());
+    let report = run_seeds(with_twins(0..SEEDS), 2, || (), |_| ());
     if let Some(failed) = &report.failed {
         panic!("{}", describe(failed, None));
     }
-    assert_eq!(report.runs, SEEDS + SEEDS / 4);
+    assert_eq!(report.runs, SEEDS + SEEDS / 4 + SEEDS / 2);
     let least = RunStats {
         events: 2_000_000,
         faults: 20 * SEEDS,
@@ -93,6 +93,29 @@ fn invariants_hold_and_coverage_is_reached() {
         evictions: 200,
         expired_queues: 60,
         deleted_queues: 150,
+        unclean_elections: 1,
+        segments: 1,
+        generations: 1,
+        packs: 1,
+        evicted_logs: 1,
+        tail_starts: 1,
+        reset_leaders: 1,
+        cold_reads: 1,
+        cold_queue_reads: 1,
+        overtaken_reads: 1,
+        cold_expiries: 1,
+        restores: 1,
+        restores_of_transactions: 1,
+        rows_behind: 1,
+        covered_rows: 1,
+        held_markers: 1,
+        swept_objects: 1,
+        dropped_archives: 1,
+        erasures: 1,
+        failed_requests: 1,
+        late_edits: 1,
+        foreign_clusters: 1,
+        bucket_stops: 1,
         recovery_ms: 1,
     };
     let seen = report.stats;
@@ -113,7 +136,11 @@ fn same_seed_gives_identical_history() {
         ..Options::default()
     };
     let mut digests = Vec::new();
-    for seed in (0..5).chain([128]).chain([0, 1].map(amqp_seed)) {
+    for seed in (0..5)
+        .chain([128])
+        .chain([0, 1].map(amqp_seed))
+        .chain([3, 13].map(bucket_seed))
+    {
         let (first, second) = (run(seed, options), run(seed, options));
         assert_eq!(first.digest, second.digest, "seed {seed}");
         assert_eq!(first.stats, second.stats, "seed {seed}");
@@ -121,7 +148,7 @@ fn same_seed_gives_identical_history() {
     }
     digests.sort_unstable();
     digests.dedup();
-    assert_eq!(digests.len(), 8, "different seeds give different histories");
+    assert_eq!(digests.len(), 10, "different seeds give different histories");
 }
 
 /// This seed leaves its slow workers more records than they finish in one period of Q11.

@@ -10,6 +10,7 @@ use tidelog_cluster::queue::QueueImage;
 use tidelog_cluster::{ClusterImage, MetadataIndex};
 use tidelog_types::{BrokerId, QueueId, TopicId};
 
+use crate::config::bucket::cluster_id;
 use crate::context::Context;
 use crate::raft::{DurableState, Snapshot};
 use crate::recorder::{digest_of, digest_onto};
@@ -40,6 +41,7 @@ impl AppliedMetadata {
     pub(super) fn restored(saved: &DurableState, context: &mut Context) -> Self {
         let mut image = ClusterImage::default();
         image.feature_level = context.config.feature_level;
+        image.cluster_id = context.config.bucket.is_some().then(cluster_id);
         image.replay(MetadataIndex(saved.snapshot.index), &saved.snapshot.changes);
         Self {
             image: Arc::new(image),
@@ -72,6 +74,20 @@ impl AppliedMetadata {
         ));
         if !image.purged().is_empty() {
             digest = digest_onto(digest, image.purged());
+        }
+        if image.bucket.round > 0 {
+            let archives = image.archives().flat_map(|(_, own)| {
+                [
+                    own.generation,
+                    own.start.0,
+                    own.end.0,
+                    own.clean_end.0,
+                    own.is_evictable.into(),
+                ]
+            });
+            digest = archives
+                .chain([image.bucket.round])
+                .fold(digest, |digest, part| digest.rotate_left(7).wrapping_add(part));
         }
         if let Some(rate) = image.move_rate {
             digest = digest_onto(digest, &rate);

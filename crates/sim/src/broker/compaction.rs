@@ -50,6 +50,7 @@ pub(crate) struct Pass {
     left: RetainedStats,
     /// Replacements for the batches that lose records.
     batches: Vec<Batch>,
+    has_removed: bool,
 }
 
 impl Compaction {
@@ -72,6 +73,7 @@ impl Process {
             }
             let cleaned = self.compaction.logs.entry(pass.partition).or_default();
             cleaned.done(&pass.settled, &pass.newest, pass.left);
+            self.report_pass(pass.partition, pass.has_removed, context);
         }
         // A pass reads from the disk, so it may start only after the previous pass's compacted
         // batches have been written.
@@ -80,7 +82,12 @@ impl Process {
             return;
         }
         self.compaction.check_at = context.now + CHECK_INTERVAL;
-        let ids: Vec<_> = self.replicas.keys().copied().collect();
+        let mut ids: Vec<_> = self.replicas.keys().copied().collect();
+        if context.config.bucket.is_some() && !ids.is_empty() {
+            // A side topic that is always due must not keep the others from their turns.
+            let first = context.random.below(ids.len() as u64);
+            ids.rotate_left(first as usize);
+        }
         for id in &ids {
             self.age_compacted(*id, context);
         }
@@ -106,6 +113,17 @@ impl Process {
         let end = cleaned.clean_end(&partition.replica.cleanable_range(), now_ms, policy);
         let effects = partition.replica.cleaned_to(end);
         self.perform(id, effects, context);
+    }
+
+    fn report_pass(&mut self, id: TopicIdPartition, has_removed: bool, context: &mut Context) {
+        let erases = self
+            .compaction_of(id)
+            .is_some_and(|policy| policy.max_lag_ms.is_some());
+        if let (Some(partition), Some(cleaned)) = (self.replicas.get_mut(&id), self.compaction.logs.get(&id))
+        {
+            let effects = partition.replica.compacted(cleaned, erases, has_removed);
+            self.perform(id, effects, context);
+        }
     }
 
     fn compaction_of(&self, id: TopicIdPartition) -> Option<Policy> {
@@ -163,6 +181,7 @@ impl Process {
             settled,
             newest,
             left,
+            has_removed: false,
             batches,
         })
     }
@@ -198,8 +217,16 @@ impl Process {
             let high_watermark = partition.replica.log().high_watermark();
             self.disk.enqueue(id, Write::Checkpoint(high_watermark));
             self.disk.enqueue(id, Write::Replace(batches));
+            self.tiering
+                .rewrites
+                .entry(id)
+                .or_default()
+                .push(self.disk.enqueued());
+            pass.has_removed = true;
         }
-        if !is_wasted {
+        if is_wasted {
+            self.report_pass(id, pass.has_removed, context);
+        } else {
             self.compaction.written = Some((self.disk.enqueued(), pass));
         }
     }

@@ -278,7 +278,15 @@ impl Process {
             } else {
                 context.random.below(8)
             };
-            Command::CreateTopic(create(&topic, placement_start))
+            let mut creation = create(&topic, placement_start);
+            creation.configs.extend(
+                context
+                    .config
+                    .bucket
+                    .iter()
+                    .flat_map(|bucket| bucket.topic_configs.clone()),
+            );
+            Command::CreateTopic(creation)
         } else if let Some(creation) = missing_transaction_topic(image, &context.config) {
             creation
         } else if let Some(topic_id) = topic_to_restore(image, context) {

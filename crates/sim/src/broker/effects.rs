@@ -16,6 +16,7 @@ use super::coordinators::CoordinatorEvent;
 use super::metadata::{MaybeOutcome, Purpose};
 use super::partition::Deletion;
 use super::{Process, Timer};
+use crate::config::bucket::UNCLEAN_TOPIC;
 use crate::context::Context;
 use crate::disk::Write;
 use crate::message::{ClientResponse, Message};
@@ -40,6 +41,9 @@ impl Process {
             .iter()
             .any(|effect| matches!(effect, Effect::Truncate { .. } | Effect::ResetLog { .. }));
         for effect in effects {
+            if context.config.bucket.is_some() {
+                self.note_effect(id, &effect, context);
+            }
             self.perform_one(id, effect, context);
         }
         self.tick_later(id);
@@ -139,6 +143,12 @@ impl Process {
             }
             Effect::ArchiveWork => {}
             Effect::FetchAgain => self.notify_leader(id, LinkWork::Fetch, context),
+            Effect::TruncatedCommitted { .. }
+                if self
+                    .applied
+                    .image
+                    .topic(id.topic_id)
+                    .is_some_and(|topic| topic.name.as_str() == UNCLEAN_TOPIC) => {}
             Effect::TruncatedCommitted {
                 new_end,
                 high_watermark,

@@ -40,6 +40,8 @@ pub(super) enum Purpose {
     Fencing(u64, BrokerIncarnation, FenceReason),
     /// The metadata leader sets or ends the mark of a sick broker.
     Mark,
+    /// A task of the bucket waits under this id.
+    Task(u64),
     /// A command of the simulated operator. Its outcome is ignored, because the operator looks at
     /// the metadata again later.
     Operator,
@@ -266,6 +268,12 @@ impl Process {
             Purpose::Upkeep(term) => self.upkeep_ended(term, is_accepted, context),
             Purpose::Mark => self.probes.proposal_ended(is_accepted, context),
             Purpose::Fencing(term, broker, ground) => self.fencing_ended(term, broker, ground, context),
+            Purpose::Task(id) => {
+                self.tiering
+                    .proposals
+                    .remove(&id)
+                    .map(|task| task.send(maybe_outcome));
+            }
             Purpose::Operator => {}
         }
     }
@@ -348,7 +356,11 @@ impl Process {
             self.record_marks(&changes, context);
             self.record_changes(index, command, &changes, context);
         }
+        let before = (is_first && context.config.bucket.is_some()).then(|| Arc::clone(&self.applied.image));
         Arc::make_mut(&mut self.applied.image).replay(MetadataIndex(index), &changes);
+        if let Some(before) = before {
+            context.observe(|observer| observer.note_images(&before, &self.applied.image));
+        }
         if is_first && context.config.amqp.is_some() {
             self.record_routing(command, &changes, context);
         }
@@ -424,8 +436,9 @@ impl Process {
                 Change::Partition {
                     partition,
                     registration,
-                    ..
+                    unclean,
                 } => {
+                    context.history.stats.unclean_elections += u64::from(*unclean);
                     let before = self.applied.image.partition(*partition);
                     if let Some(before) = before {
                         let seen = &mut context.history.stats;

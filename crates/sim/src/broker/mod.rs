@@ -15,6 +15,7 @@
 //! - `effects`: performing replica effects
 //! - `storage`: disk writes and syncs
 //! - `retention`: deletion by age or size
+//! - `bucket`: tiered storage and restore points
 //! - `produce`, `serve`: client requests
 //! - `routing`: the broker's part in AMQP
 //! - `ids`: records with message ids
@@ -25,6 +26,7 @@
 //! - `transactions`: the coordinator of transactions, and the parts of leaders and groups in them
 
 mod applied;
+mod bucket;
 mod compaction;
 mod controller;
 mod coordinators;
@@ -55,6 +57,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use tidelog_cluster::clocks::ClusterClock;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::level::{FeatureLevel, SupportedLevels};
@@ -62,7 +65,7 @@ use tidelog_history::event::{Entry, Incarnation};
 use tidelog_replica::ConsumerRead;
 use tidelog_replica::copying::Copier;
 use tidelog_replica::retention::RetentionSchedule;
-use tidelog_types::{BrokerId, DirectoryId, TopicId, TopicIdPartition};
+use tidelog_types::{BrokerId, DirectoryId, Offset, TopicId, TopicIdPartition};
 
 use crate::context::{Context, SimEvent};
 use crate::disk::{Batch, Disk};
@@ -71,6 +74,8 @@ use crate::network::{Handle, NetworkEvent};
 use crate::raft::{MetadataDisk, NodeId, Raft, node_id};
 
 use applied::AppliedMetadata;
+pub(crate) use bucket::Tasks;
+use bucket::{Job, Tiering};
 use compaction::{Compaction, Pass};
 use controller::Controller;
 use coordinators::CoordinatorEvent;
@@ -118,6 +123,8 @@ pub(crate) enum Timer {
     /// A compaction pass has finished reading, and now writes its result.
     Compact(Box<Pass>),
     Shard(TopicIdPartition),
+    /// Ends the sleep of a task.
+    Wake(oneshot::Sender<()>),
 }
 
 /// A disk read in progress for a consumer.
@@ -130,6 +137,8 @@ pub(crate) struct PendingRead {
     pub(crate) max_batches: usize,
     /// The batches, once they have been read.
     pub(crate) batches: Option<Vec<Batch>>,
+    /// Set for a read of evicted records: the end of its wait for their download.
+    pub(crate) cold_until: Option<Duration>,
 }
 
 /// The purpose of a connection, from this broker's side.
@@ -184,6 +193,7 @@ pub(crate) struct Process {
     /// Schedule of retention checks for the logs that this broker leads.
     retention_schedule: RetentionSchedule,
     compaction: Compaction,
+    tiering: Tiering,
     replicas: BTreeMap<TopicIdPartition, Partition>,
     links: BTreeMap<BrokerId, LeaderStream>,
     copier: Copier,
@@ -259,6 +269,7 @@ impl Process {
             manager: Manager::default(),
             retention_schedule: RetentionSchedule::default(),
             compaction: Compaction::default(),
+            tiering: Tiering::default(),
             replicas: BTreeMap::new(),
             links: BTreeMap::new(),
             copier: Copier::new(context.config.copying),
@@ -315,6 +326,7 @@ impl Process {
     pub(crate) fn fire(&mut self, timer: Timer, context: &mut Context) {
         match timer {
             Timer::Tick => self.tick(context),
+            Timer::Wake(task) => task.send(()).unwrap_or_default(),
             Timer::Campaign => self.raft.tick(context),
             Timer::Watch => self.tick_watch(context),
             Timer::MetadataSynced => self.raft.synced(context),
@@ -379,6 +391,11 @@ impl Process {
     /// Returns a partition's entries on disk, synced or not.
     pub(crate) fn log(&self, partition: TopicIdPartition) -> Vec<Arc<Entry>> {
         self.disk.entries(partition)
+    }
+
+    /// Returns the end of a partition's written log.
+    pub(crate) fn log_end(&self, partition: TopicIdPartition) -> Offset {
+        self.disk.load(partition).map_or(Offset::ZERO, |log| log.log_end)
     }
 
     /// True if this broker's disk has any data of the topic.
@@ -460,6 +477,9 @@ impl Process {
         self.tick_queues(context);
         self.tick_transactions(context);
         self.tick_ids(context);
+        if context.config.bucket.is_some() {
+            self.tick_bucket(context);
+        }
         self.tick_stop(context);
         let after = context.random.millis(20, 60);
         self.schedule(after, Timer::Tick, context);
@@ -587,6 +607,10 @@ impl Process {
             Message::ProposalResult { id, result } => self.proposed(id, result, context),
             Message::EpochRequest(id, partition) => self.on_epoch_request(from, id, partition, context),
             Message::EpochResponse(id, newest) => self.on_epoch_response(id, newest, context),
+            Message::CutCall(id, cut, call) => self.tiering.jobs.push(Job::Serve(from, id, cut, call)),
+            Message::CutReply(id, reply) => {
+                self.tiering.calls.remove(&id).map(|task| task.send(reply));
+            }
             Message::ClientRequest { id, request } => self.request(from, id, request, context),
             Message::ClientResponse { id, response } if self.transactions.has(id) => {
                 self.transaction_call_ended(id, response, context);

@@ -150,6 +150,7 @@ impl Process {
             records,
             append_ms,
             ids,
+            topic: Some(id.topic_id),
         };
         let write = Write::Append {
             batches: vec![batch],

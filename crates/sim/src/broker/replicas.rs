@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_archive::tier::Change;
 use tidelog_cluster::plan::{AppliedImage, NotifyScope, Plan, ServingState};
-use tidelog_cluster::{ClusterImage, MetadataIndex, moves};
+use tidelog_cluster::{ClusterImage, MetadataIndex, archives, moves};
 use tidelog_history::EventKind;
 use tidelog_replica::{Assignment, Replica, SilenceDetector};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal, TopicIdPartition};
@@ -18,6 +19,7 @@ use crate::config::Outliers;
 use crate::context::Context;
 use crate::disk::Write;
 use crate::message::Message;
+use crate::store::observer::kept_topic;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -188,6 +190,7 @@ impl Process {
             context.history.stats.moved_replicas += 1;
         }
         self.resume_copies(context);
+        self.note_tier_configs(image);
         self.note_retention(image);
         self.manager.applied.done(Arc::clone(image), &plan);
         self.manager.serving.applied(plan.broker_epoch);
@@ -213,7 +216,11 @@ impl Process {
             alive: &plan.alive,
             slow: plan.slow,
         };
-        let effects = partition.replica.apply(&assignment, now);
+        let is_compacted = kept_topic(image, id.topic_id).is_some_and(|topic| topic.is_compacted());
+        let effects =
+            partition
+                .replica
+                .apply_with_archive(&assignment, archives::of(image, id), is_compacted, now);
         self.perform(id, effects, context);
     }
 
@@ -238,6 +245,7 @@ impl Process {
             self.notify_coordinators(CoordinatorEvent::Resigned(id), context);
             self.retention_schedule.forget(id);
             self.compaction.forget(id);
+            self.note_change(id, Change::State);
             self.disk.delete(id);
         }
     }

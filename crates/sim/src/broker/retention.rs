@@ -4,8 +4,12 @@ use std::time::Duration;
 
 use tidelog_cluster::ClusterImage;
 use tidelog_history::EventKind;
-use tidelog_replica::retention::{INTERVALS_PER_CHECK, Moment, NextCheck, Policy, Reason, plan_with_hold};
-use tidelog_types::TopicIdPartition;
+use tidelog_history::bucket_event::BucketEvent;
+use tidelog_replica::Progress;
+use tidelog_replica::retention::{
+    INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, Reason, plan_with_hold,
+};
+use tidelog_types::{LogIntervals, TopicIdPartition};
 
 use super::Process;
 use crate::context::Context;
@@ -50,26 +54,41 @@ impl Process {
         if policy == Policy::default() {
             return Some(NextCheck::NEVER);
         }
-        let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
-        let hold = |until| self.held_from(id, bounds.leader_epoch, until, context);
-        let plan = plan_with_hold(&log, bounds.offsets, policy, moment, hold);
-        let Some(expired) = plan.expired else {
-            return plan.next;
-        };
-        if !self.may_delete(id, bounds.leader_epoch, context) {
+        if self.replicas.get(&id)?.replica.raised_start() > Some(bounds.offsets.log_start) {
+            // The disk keeps the last check's records until the metadata has that start.
             return Some(NextCheck::after(moment));
         }
+        let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
         let retry = NextCheck {
             at_ms: moment.now_ms + RETRY_MS,
             ..NextCheck::NEVER
         };
-        if self.check_serving(context).is_err() {
-            return Some(retry);
-        }
-        let replica = &mut self.replicas.get_mut(&id)?.replica;
-        let Ok(effects) = replica.trim(Some(bounds.leader_epoch), expired.log_start) else {
-            return Some(retry);
+        self.expire(id, (bounds, &log), (policy, moment), context)
+            .map_or(Some(retry), |plan| plan.next)
+    }
+
+    /// Deletes the expired part of `log`. Returns `None` if the trim is refused.
+    pub(super) fn expire(
+        &mut self,
+        id: TopicIdPartition,
+        (bounds, log): (Progress, &LogIntervals),
+        (policy, moment): (Policy, Moment),
+        context: &mut Context,
+    ) -> Option<Plan> {
+        let hold = |until| self.held_from(id, bounds.leader_epoch, until, context);
+        let plan = plan_with_hold(log, bounds.offsets, policy, moment, hold);
+        let Some(expired) = plan.expired else {
+            return Some(plan);
         };
+        if !self.may_delete(id, bounds.leader_epoch, context) {
+            return Some(Plan {
+                expired: None,
+                next: Some(NextCheck::after(moment)),
+            });
+        }
+        self.check_serving(context).ok()?;
+        let replica = &mut self.replicas.get_mut(&id)?.replica;
+        let effects = replica.trim(Some(bounds.leader_epoch), expired.log_start).ok()?;
         let kept_ms = policy.ms.filter(|_| expired.reason == Reason::Time);
         context.record(EventKind::Expired {
             broker: self.broker,
@@ -79,8 +98,9 @@ impl Process {
             leading: replica.is_leader(),
         });
         context.history.stats.expiries += 1;
+        context.record_of_bucket(BucketEvent::StartRaised(id, expired.log_start));
         self.perform(id, effects, context);
-        plan.next
+        Some(plan)
     }
 
     fn retention_of(&self, id: TopicIdPartition) -> Policy {

@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
+use tidelog_archive::read::Source;
 use tidelog_cluster::level;
 use tidelog_history::EventKind;
+use tidelog_history::bucket_event::BucketEvent;
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use super::partition::{Deletion, ParkedFetch};
 use super::{PendingRead, Process, Timer};
 use crate::context::Context;
 use crate::message::{Address, ClientRequest, ClientResponse, Message};
+
+/// Time for which a fetch waits for a download, and between two looks at the cache.
+const DOWNLOAD_WAIT: Duration = Duration::from_millis(500);
+const DOWNLOAD_POLL: Duration = Duration::from_millis(10);
 
 impl Process {
     /// Dispatches a client's request.
@@ -124,6 +130,9 @@ impl Process {
             }
             return;
         }
+        let is_cold = self
+            .tiers(id)
+            .is_some_and(|tiers| tiers.source(read.from) != Source::Local);
         let pending = PendingRead {
             caller: fetch.caller,
             id: fetch.id,
@@ -131,6 +140,7 @@ impl Process {
             read,
             max_batches: fetch.max_batches,
             batches: None,
+            cold_until: is_cold.then_some(context.now + DOWNLOAD_WAIT),
         };
         self.read_later(pending, context);
     }
@@ -149,7 +159,20 @@ impl Process {
 
     pub(super) fn finish_read(&mut self, mut read: PendingRead, context: &mut Context) {
         let bounds = read.read;
-        if read.batches.is_none() {
+        if let Some(deadline) = read.cold_until {
+            match self.read_any(
+                read.partition,
+                bounds.from..bounds.until,
+                read.max_batches,
+                context,
+            ) {
+                Some((batches, _)) => read.batches = Some(batches),
+                None if context.now < deadline => {
+                    return self.schedule(DOWNLOAD_POLL, Timer::Read(Box::new(read)), context);
+                }
+                None => return self.reply_or_refuse(read.caller, read.id, Err(not_downloaded()), context),
+            }
+        } else if read.batches.is_none() {
             let batches = self
                 .disk
                 .read(read.partition, bounds.from, bounds.until, read.max_batches);
@@ -159,6 +182,15 @@ impl Process {
                 self.schedule(after, Timer::Read(Box::new(read)), context);
                 return;
             }
+        }
+        if read.cold_until.is_none()
+            && self
+                .tiers(read.partition)
+                .is_some_and(|tiers| !tiers.confirms_local_read(bounds.from))
+        {
+            context.history.stats.overtaken_reads += 1;
+            read.cold_until = Some(context.now + DOWNLOAD_WAIT);
+            return self.finish_read(read, context);
         }
         let batches = read.batches.unwrap_or_default();
         // A leader that was deposed or fenced during the read must not serve the stale result.
@@ -236,6 +268,7 @@ impl Process {
             .filter(|_| !level::deletes_inside_batches(&self.applied.image))
             .map_or(wanted, |batch| batch.info.base_offset.max(log.log_start()));
         let (is_committed, effects) = partition.replica.delete_records(None, log_start)?;
+        context.record_of_bucket(BucketEvent::StartRaised(id, log_start));
         let deletion = Deletion {
             caller,
             id: request_id,
@@ -285,4 +318,11 @@ impl Process {
             self.fetch(id, fetch, context);
         }
     }
+}
+
+pub(super) fn not_downloaded() -> Refusal {
+    Refusal::new(
+        ErrorCode::StorageError,
+        "the bucket has not delivered the records yet",
+    )
 }

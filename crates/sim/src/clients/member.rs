@@ -16,6 +16,7 @@ use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal, TopicIdPar
 use super::leaders::{Leaders, PendingRequest};
 use super::reader::records_of;
 use crate::broker::partition_of;
+use crate::config::MEMBERS_GROUP;
 use crate::context::Context;
 use crate::message::{Address, ClientRequest, ClientResponse, Lane, MemberMessage, Message};
 use crate::network::{Handle, NetworkEvent};
@@ -84,7 +85,7 @@ impl Member {
         let base = format!("member-{number}");
         Self {
             address,
-            group: "group".parse().expect("a group's id"),
+            group: MEMBERS_GROUP.parse().expect("a group's id"),
             leaders: Leaders::default(),
             id: format!("{base}-1").parse().expect("a member's id"),
             base,
@@ -102,7 +103,7 @@ impl Member {
 
     /// Returns the group's name.
     pub(super) fn group() -> Name {
-        name("group")
+        name(MEMBERS_GROUP)
     }
 
     /// Returns each owned partition with the offset of the next record to consume, if known.

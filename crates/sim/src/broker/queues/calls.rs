@@ -38,8 +38,8 @@ pub(super) enum Purpose {
         Vec<(Offset, CopyResult)>,
         Vec<Offset>,
     ),
-    /// Holds the number of the question.
-    Hold(TopicIdPartition, u64),
+    /// Holds the number of the question, and the offset that it asks about.
+    Hold(TopicIdPartition, (u64, Offset)),
 }
 
 pub(super) struct ParkedCall {

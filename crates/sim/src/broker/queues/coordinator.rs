@@ -257,7 +257,7 @@ impl Process {
             return;
         }
         match (purpose, answer) {
-            (Purpose::Hold(partition, number), answer) => self.hold_answered(partition, number, answer),
+            (Purpose::Hold(partition, question), answer) => self.hold_answered(partition, question, answer),
             (Purpose::Scan(shard, place, job, scan), answer) => {
                 let is_newest = self
                     .jobs(shard)

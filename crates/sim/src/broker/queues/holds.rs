@@ -1,5 +1,6 @@
 //! Retention that waits: a leader's questions to the queue that holds its topic.
 
+use tidelog_archive::tier::Change;
 use tidelog_share::holds::holders;
 use tidelog_share::{Reply, Request};
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal, TopicIdPartition};
@@ -33,7 +34,7 @@ impl Process {
         if let Some((coordinator, _)) = self.leader_of(state) {
             let number = self.queues.holds.ask(partition, leader_epoch, queues);
             let call = QueueCall::Decide(queue, Request::Hold(partition, until));
-            let purpose = Purpose::Hold(partition, number);
+            let purpose = Purpose::Hold(partition, (number, until));
             self.queues
                 .call((self.address, coordinator), call, purpose, context);
         }
@@ -43,7 +44,7 @@ impl Process {
     pub(super) fn hold_answered(
         &mut self,
         partition: TopicIdPartition,
-        number: u64,
+        (number, until): (u64, Offset),
         answer: Result<QueueAnswer, Refusal>,
     ) {
         let lowest = answer.ok().map(|answer| match answer {
@@ -51,6 +52,13 @@ impl Process {
             other => unreachable!("a hold is answered with {other:?}"),
         });
         self.queues.holds.answer(partition, number, lowest);
+        if lowest.is_some()
+            && self
+                .tiers(partition)
+                .is_some_and(|tiers| until <= tiers.local_start)
+        {
+            self.note_change(partition, Change::State);
+        }
     }
 
     /// Returns a partition's leader according to this broker's metadata.

@@ -90,7 +90,9 @@ impl Process {
                 until,
             } => self.leader_log(partition, epochs, context).map(|log| {
                 let is_due = context.now >= until || !log.is_replicating(spans);
-                is_due.then(|| QueueAnswer::Read(self.read_spans(partition, log, spans, context)))
+                is_due
+                    .then(|| self.read_spans(partition, log, spans, context))?
+                    .map(QueueAnswer::Read)
             }),
             Wait::Copies {
                 leader_epoch,
@@ -143,7 +145,7 @@ impl Process {
     }
 
     /// Returns `None` if the scan must wait.
-    fn scan_for_queue(&self, scan: &Scan, context: &mut Context) -> Result<Option<ScanResult>, Refusal> {
+    fn scan_for_queue(&mut self, scan: &Scan, context: &mut Context) -> Result<Option<ScanResult>, Refusal> {
         let image = self.manager.applied.image();
         if image.is_none_or(|image| image.index < scan.metadata_index) {
             return Ok(None);
@@ -170,12 +172,13 @@ impl Process {
                 let now_ms = self.reached_ms(context) + context.config.queues().skew_ms(self.broker);
                 let (mut runs, mut until) = (Runs::new(scan.clone(), from, log, now_ms), from);
                 let (labels, mut digest) = (context.config.queues().work.labels, Digest::new(from));
-                for batch in self.disk.read(
-                    scan.partition,
-                    from,
-                    log.scan_end(scan.is_eager),
-                    draw_batches(context),
-                ) {
+                let offsets = from..log.scan_end(scan.is_eager);
+                let Some((batches, _)) =
+                    self.read_any(scan.partition, offsets, draw_batches(context), context)
+                else {
+                    return Ok(None);
+                };
+                for batch in batches {
                     for record in batch.entry.records().filter(|record| record.offset >= from) {
                         let at = (record.offset, START_MS + batch.info.max_timestamp_ms);
                         let (key, headers) = envelope(labels, record.offset);
@@ -195,14 +198,14 @@ impl Process {
         })
     }
 
-    /// Reads the records at these offsets, which are in order.
+    /// Reads the records at these offsets, which are in order. Returns `None` if it must wait.
     fn read_spans(
-        &self,
+        &mut self,
         partition: TopicIdPartition,
         log: LeaderLog,
         spans: &[Span],
         context: &mut Context,
-    ) -> QueueRead {
+    ) -> Option<QueueRead> {
         let (mut records, mut left) = (Vec::new(), draw_batches(context));
         let mut coverage = Coverage {
             log_start: log.log_start,
@@ -217,7 +220,8 @@ impl Process {
             if from >= end {
                 continue;
             }
-            let batches = self.disk.read(partition, from, end, left);
+            let (batches, _) = self.read_any(partition, from..end, left, context)?;
+            context.history.stats.cold_queue_reads += u64::from(from < self.disk.readable_start(partition));
             for batch in &batches {
                 let originals: &[Place] = batch.coordinator_records();
                 let wanted = batch
@@ -241,7 +245,7 @@ impl Process {
                 break;
             }
         }
-        QueueRead { records, coverage }
+        Some(QueueRead { records, coverage })
     }
 
     /// Confirms for a redrive that the log still has a record.

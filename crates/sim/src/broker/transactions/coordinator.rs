@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidelog_cluster::ClusterImage;
 use tidelog_coordinator::Machine;
 use tidelog_history::Invariant;
-use tidelog_transaction::{Coordinator, Effect, EndCause, Record, Settings, View};
+use tidelog_transaction::{Coordinator, Effect, EndCause, Record, Reply, Settings, View};
 use tidelog_types::{LeaderEpoch, PartitionIndex, TopicId};
 
 use super::calls::Purpose;
@@ -43,6 +43,12 @@ impl Kind for Transactions {
 
     fn send(process: &mut Process, shard: PartitionIndex, effect: Effect, context: &mut Context) {
         match effect {
+            Effect::Send { .. } | Effect::Reply(_, Ok(Reply::Number(_)))
+                if process.tiering.hold.delay(context.now).is_some() =>
+            {
+                context.history.stats.held_markers += 1;
+                process.tiering.held.push((shard, effect));
+            }
             Effect::Reply(request, reply) => {
                 let response = reply.map_or_else(ClientResponse::Refused, ClientResponse::Transaction);
                 process.respond::<Self>(shard, request.0, response, context);
@@ -83,6 +89,15 @@ impl Kind for Transactions {
 }
 
 impl Process {
+    /// Lets the markers and permits leave that a cut has delayed, if its hold has ended.
+    pub(in crate::broker) fn send_held(&mut self, context: &mut Context) {
+        if !self.tiering.held.is_empty() && self.tiering.hold.delay(context.now).is_none() {
+            for (shard, effect) in std::mem::take(&mut self.tiering.held) {
+                Transactions::send(self, shard, effect, context);
+            }
+        }
+    }
+
     /// True if this broker serves a partition of the state topic, and has nothing open or owed.
     pub(crate) fn has_finished_transactions(&self, shard: PartitionIndex, context: &Context) -> bool {
         let machine = self.machine::<Transactions>(shard, context);

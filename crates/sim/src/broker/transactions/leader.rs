@@ -17,6 +17,7 @@ use super::coordinator::Transactions;
 use crate::broker::Process;
 use crate::broker::groups::{Groups, partition_of};
 use crate::broker::partition::IdWaiter;
+use crate::broker::serve::not_downloaded;
 use crate::config::transactions::{group, transactional_id};
 use crate::context::Context;
 use crate::message::{Address, ClientResponse, TransactionCall};
@@ -212,7 +213,7 @@ impl Process {
 
     /// Returns the committed records of up to `max` batches, and the offset to go on from.
     pub(crate) fn read_committed(
-        &self,
+        &mut self,
         partition: TopicIdPartition,
         from: Offset,
         max: usize,
@@ -227,9 +228,11 @@ impl Process {
             stable: read.stable_offset,
             high_watermark: read.high_watermark,
         });
-        let batches = self.disk.read(partition, read.from, read.until, max);
+        let (batches, notes) = self
+            .read_any(partition, read.from..read.until, max, context)
+            .ok_or_else(not_downloaded)?;
         let next = batches.last().map_or(from, |last| last.info.end_offset());
-        let notes = read.has_aborts.then(|| self.disk.aborts(partition, from, next));
+        let notes = read.has_aborts.then_some(notes);
         let aborted = AbortedBatches::new(notes.into_iter().flatten());
         let committed = batches.iter().filter(|batch| !aborted.covers(&batch.info));
         let records = committed.flat_map(|batch| batch.entry.records());

@@ -92,6 +92,12 @@ impl Copier {
             && let Some(partition) = context.random.pick(&partitions)
             && let Some((leader, _)) = self.leaders.of(partition)
         {
+            if context.config.bucket.is_some() && context.random.per_mille(30) {
+                // Goes back to records that may be evicted.
+                self.positions
+                    .entry(partition)
+                    .and_modify(|from| from.0 = context.random.between(0, from.0));
+            }
             let from = self.positions.get(&partition).copied().unwrap_or_default();
             let request = ClientRequest::Transaction(Box::new(TransactionCall::Read(partition, from)));
             self.read = Some(PendingRequest::request(
