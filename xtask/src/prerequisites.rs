@@ -164,6 +164,15 @@ pub(crate) fn for_judges() -> Result<()> {
     ensure(JUDGES)
 }
 
+/// Ensures that links in a network namespace can be delayed.
+pub(crate) fn for_slow_links() -> Result<()> {
+    ensure(&[Need {
+        what: "iptables and ip",
+        packages: &["iptables", "iproute2"],
+        present: || runs("iptables") && runs("ip"),
+    }])
+}
+
 /// Ensures that a base image can be built.
 pub(crate) fn for_image() -> Result<()> {
     ensure(IMAGE)

@@ -120,6 +120,10 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     {
         prerequisites::for_judges()?;
     }
+    if args.what == "sick" {
+        prerequisites::for_judges()?;
+        prerequisites::for_slow_links()?;
+    }
     if args.what == "transactions" || args.what == "amqp" {
         prerequisites::for_java()?;
     }
