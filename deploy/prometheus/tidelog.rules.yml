@@ -158,6 +158,46 @@ groups:
           summary: Partitions are moving, but nothing is copied. See `tidelog cluster moves`.
           docs: docs/moving-partitions.md#when-a-move-does-not-end
 
+      - alert: TidelogBucketLacksRecords
+        expr: max by (job) (tidelog_bucket_problems{kind="loss"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Records in the bucket are missing or damaged. See `tidelog bucket status`.
+          docs: docs/bucket.md#when-the-store-fails
+
+      - alert: TidelogBucketStopped
+        expr: max by (job) (tidelog_bucket_problems{kind="stop"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Nothing is uploaded to the bucket. See `tidelog bucket status`.
+          docs: docs/bucket.md#when-the-store-fails
+
+      - alert: TidelogBucketFails
+        expr: max by (job) (tidelog_bucket_problems{kind="failure"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The store is slow, down or full, or forbids requests. See `tidelog bucket status`.
+          docs: docs/bucket.md#when-the-store-fails
+
+      - alert: TidelogRestorePointLate
+        expr: max by (job) (tidelog_bucket_problems{kind="delay"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The newest restore point is old, incomplete or missing. See `tidelog bucket status`.
+          docs: docs/bucket.md#when-the-store-fails
+
+      - alert: TidelogBucketNotice
+        expr: max by (job) (tidelog_bucket_problems{kind="notice"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The bucket needs attention. See `tidelog bucket status`.
+          docs: docs/bucket.md#when-the-store-fails
+
       - alert: TidelogShareReached
         expr: >-
           rate(tidelog_shared_shortages_total{limit=~"request_bytes|response_bytes|polls|share_members|groups|group_bytes|topics|partitions|queues|queue_partitions|schemas|schema_(bytes|subjects|versions)"}[5m]) > 0

@@ -259,6 +259,66 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidelogCertificateExpires", job="tidelog", instance="a"}', value: 1}
 
+  - name: BucketLacksRecords
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="loss"}', values: 0x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="b", kind="loss"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogBucketLacksRecords", job="tidelog"}', value: 1}
+
+  - name: BucketStopped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="stop"}', values: 0x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="b", kind="stop"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogBucketStopped", job="tidelog"}', value: 1}
+
+  - name: BucketFails
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="failure"}', values: 0x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="b", kind="failure"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogBucketFails", job="tidelog"}', value: 1}
+
+  - name: RestorePointLate
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="delay"}', values: 0x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="b", kind="delay"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogRestorePointLate", job="tidelog"}', value: 1}
+
+  - name: BucketNotice
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidelog", instance="a"}', values: 1x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="notice"}', values: 0x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="b", kind="notice"}', values: 1x60}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TidelogBucketNotice", job="tidelog"}', value: 1}
+
   - name: no broker responds
     interval: 1m
     input_series:
@@ -293,6 +353,8 @@ tests:
       - {series: 'tidelog_reassigning_partitions{job="tidelog", instance="a"}', values: 1x60}
       - {series: 'tidelog_reassignment_bytes_total{job="tidelog", instance="a"}', values: 0+999x60}
       - {series: 'tidelog_tls_certificate_expiry_timestamp_seconds{job="tidelog", instance="a"}', values: 0x60}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="delay"}', values: 1x2 0x18 1x3 0x35}
+      - {series: 'tidelog_bucket_problems{job="tidelog", instance="a", kind="failure"}', values: 0x30 1 0x30}
     promql_expr_test:
       - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
         eval_time: 1h

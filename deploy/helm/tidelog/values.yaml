@@ -32,6 +32,27 @@ tls:
   # tls.crt and tls.key. The default is the name of the StatefulSet.
   secretPrefix: ""
 
+# An object store for old records and restore points; see docs/bucket.md.
+bucket:
+  # Such as s3://logs/prod, gs://… or az://…
+  url: ""
+  # The store's settings, such as `region: eu-west-1`.
+  options: {}
+  # A secret with the entries `credentials` and `key`. It is mounted at /bucket, and brokers follow
+  # its changes without a restart.
+  secret: ""
+  # `secret`; `instance` for the role of serviceAccountName or of the node; `env` for extraEnv.
+  credentials: secret
+  # Encrypts restore points with the secret's `key`. Keep a copy of it outside Kubernetes.
+  encrypt: true
+  # This comes on top of memoryBudget, so raise `resources` with it.
+  memory: 128MiB
+  # The id of a lost cluster. Empty volumes are filled from its newest restore point.
+  recover: ""
+
+# An existing service account for the brokers.
+serviceAccountName: ""
+
 networkPolicy:
   enabled: true
   # The pods that may use the client ports and HTTP, as in a NetworkPolicy's `from`. The default
@@ -59,4 +80,5 @@ onePerNode: true
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
 clusterDomain: cluster.local

@@ -95,7 +95,9 @@ fn each_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() -> Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_panel_and_rule_finds_its_metrics_at_a_secure_broker() -> Result<()> {
-    let cluster = secure::start(1, &[]).await?;
+    let bucket = tempfile::tempdir()?;
+    let url = bucket.path().display().to_string();
+    let cluster = secure::start(1, &["--bucket", &url, "--bucket-key-file", "none"]).await?;
     let client = secure::client(&cluster, ADMIN).connect().await?;
     client
         .admin()

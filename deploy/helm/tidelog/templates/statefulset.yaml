@@ -29,6 +29,28 @@
 {{- if .Values.tls.enabled }}
 {{- $_ := set $config "security.certs" "/certs" }}
 {{- end }}
+{{- /* After --reuse-values, a release of an older chart lacks the bucket's defaults. */}}
+{{- $bucket := .Values.bucket | default dict }}
+{{- $bucketSecret := and $bucket.url $bucket.secret }}
+{{- if $bucket.url }}
+{{- $source := $bucket.credentials | default "secret" }}
+{{- $encrypts := dig "encrypt" true $bucket }}
+{{- if and (not $bucketSecret) (or $encrypts (eq $source "secret")) }}
+{{- fail "bucket.secret is empty; name a secret with the entries `credentials` and `key`, or set bucket.credentials and bucket.encrypt=false" }}
+{{- end }}
+{{- $_ := set $config "bucket.url" $bucket.url }}
+{{- $_ := set $config "bucket.credentials" (ternary "/bucket/credentials" $source (eq $source "secret")) }}
+{{- $_ := set $config "bucket.key_file" (ternary "/bucket/key" "none" $encrypts) }}
+{{- $_ := set $config "bucket.memory" ($bucket.memory | default "128MiB") }}
+{{- with $bucket.recover }}
+{{- $_ := set $config "bucket.recover" . }}
+{{- end }}
+{{- range $key, $value := $bucket.options }}
+{{- $_ := set $config (print "bucket.options." $key) $value }}
+{{- end }}
+{{- else if $bucket.recover }}
+{{- fail "bucket.recover is set, but bucket.url is empty; name the bucket of the lost cluster" }}
+{{- end }}
 {{- range $key, $value := .Values.config }}
 {{- $_ := set $config $key $value }}
 {{- end -}}
@@ -51,9 +73,15 @@ spec:
   template:
     metadata:
       labels: {{- include "tidelog.brokerLabels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "tidelog.pod" . | nindent 6 }}
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       enableServiceLinks: false
       # A broker needs up to 25 s to hand its leaderships over.
       terminationGracePeriodSeconds: 30
@@ -109,6 +137,9 @@ spec:
             timeoutSeconds: 5
           volumeMounts:
             - {name: data, mountPath: /var/lib/tidelog}
+      {{- if $bucketSecret }}
+            - {name: bucket, mountPath: /bucket, readOnly: true}
+      {{- end }}
       {{- if .Values.tls.enabled }}
             - {name: certs, mountPath: /certs, readOnly: true}
       # All pods share this template, so each mounts every broker's secret. Only this sidecar sees
@@ -138,7 +169,15 @@ spec:
           volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}
             - {name: certs, mountPath: /certs}
+      {{- end }}
+      {{- if or .Values.tls.enabled $bucketSecret }}
       volumes:
+      {{- end }}
+      {{- if $bucketSecret }}
+        - name: bucket
+          secret: {secretName: {{ quote $bucketSecret }}, defaultMode: 0440}
+      {{- end }}
+      {{- if .Values.tls.enabled }}
         - name: certs
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
         # The list grows in steps of eight, because a change of it restarts every broker.

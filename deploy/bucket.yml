@@ -1,0 +1,31 @@
+# Gives the three brokers a bucket; see docs/bucket.md. It also fits deploy/secure/compose.yml.
+#
+#   export TIDELOG__BUCKET__URL=s3://logs/prod TIDELOG__BUCKET__OPTIONS__REGION=eu-west-1
+#   export TIDELOG_BUCKET_KEYS=/etc/tidelog/bucket
+#   docker-compose -f docker-compose.yml -f deploy/bucket.yml up -d
+#
+# That folder has the files `credentials` and `key`, which user 10001 must be able to read. You may replace them at any time.
+# To restore a lost cluster onto empty volumes, also set TIDELOG__BUCKET__RECOVER to its id.
+version: "3.8"
+
+x-bucket: &bucket
+  # The usual limit, plus bucket.memory.
+  mem_limit: 1280m
+  volumes: ["${TIDELOG_BUCKET_KEYS:?name the folder with the files credentials and key}:/bucket:ro"]
+  environment:
+    TIDELOG__BUCKET__URL: ${TIDELOG__BUCKET__URL:?name the bucket}
+    TIDELOG__BUCKET__CREDENTIALS: /bucket/credentials
+    TIDELOG__BUCKET__KEY_FILE: /bucket/key
+    # These are passed on if they are set.
+    TIDELOG__BUCKET__OPTIONS__REGION:
+    TIDELOG__BUCKET__OPTIONS__ENDPOINT:
+    TIDELOG__BUCKET__OPTIONS__ALLOW_HTTP:
+    TIDELOG__BUCKET__OPTIONS__CA_FILE:
+    TIDELOG__BUCKET__OPTIONS__ACCOUNT_NAME:
+    TIDELOG__BUCKET__RECOVER:
+    TIDELOG__BUCKET__ACCEPT_LOSS:
+
+services:
+  tidelog-1: *bucket
+  tidelog-2: *bucket
+  tidelog-3: *bucket
