@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use tidelog_tests::bucket::Garage;
 use tidelog_tests::cluster::binary;
 use tidelog_tests::documented::Document;
 use tidelog_tests::program::examples;
@@ -38,6 +39,9 @@ const DOCUMENTS: &[&str] = &[
     "docs/security.md",
     "docs/users.md",
 ];
+
+/// The page whose commands need an S3 server.
+const BUCKET_PAGE: &str = "docs/bucket.md";
 
 /// Commands that are not run here, each with the place that tests it.
 const ELSEWHERE: &[(&str, &str)] = &[
@@ -92,6 +96,23 @@ fn documented_commands_work_in_order() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bucket_page_leads_from_nothing_to_a_restore() -> Result<()> {
+    let root = checkout::root();
+    let _held = ports::documented()?;
+    free_ports()?;
+    let garage = Garage::start(Path::new(env!("CARGO_TARGET_TMPDIR"))).await?;
+    let sandbox = Sandbox::create(&root)?;
+    std::fs::copy(garage.credentials(), sandbox.folder.path().join("s3.keys"))?;
+    let script = format!(
+        "export TIDELOG__BUCKET__OPTIONS__ENDPOINT=http://{}\n\
+         export TIDELOG__BUCKET__OPTIONS__ALLOW_HTTP=true TIDELOG__BUCKET__INTERVAL_MS=2000\n{}",
+        garage.address(),
+        Document::read(&root, BUCKET_PAGE)?.script()
+    );
+    sandbox.run(BUCKET_PAGE, &script)
+}
+
 #[test]
 fn every_page_with_commands_is_run() -> Result<()> {
     let docs = checkout::path("docs");
@@ -100,7 +121,7 @@ fn every_page_with_commands_is_run() -> Result<()> {
         let name = format!("docs/{}", file.file_name().display());
         // `cargo xtask judges mirror-maker` and deploy/helm/test/run.sh run these pages.
         let elsewhere = ["docs/moving-from-kafka.md", "docs/kubernetes.md"];
-        let is_run = DOCUMENTS.contains(&&*name) || elsewhere.contains(&&*name);
+        let is_run = DOCUMENTS.contains(&&*name) || name == BUCKET_PAGE || elsewhere.contains(&&*name);
         let has_commands = std::fs::read_to_string(file.path())?.contains("```sh");
         ensure!(is_run || !has_commands, "no test runs the commands of {name}");
     }
