@@ -6,3 +6,4 @@ mod cursors;
 mod logins;
 mod operator;
 mod queues;
+mod tiers;
