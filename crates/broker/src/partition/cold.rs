@@ -8,12 +8,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tidelog_archive::objects::BucketError;
-use tidelog_archive::read::{self, Source, Tiers};
+use tidelog_archive::read::{self, EpochSearch, Source, Tiers};
 use tidelog_bucket::{Bucket, ColdBatches, ColdRead, Download, Lookup};
 use tidelog_fair::Party;
 use tidelog_log::ReadBatches;
+use tidelog_record::Batch;
 use tidelog_replica::AbortedBatches;
-use tidelog_types::{ErrorCode, Offset, Refusal};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::partition::Partition;
@@ -74,6 +75,25 @@ impl Partition {
                 Lookup::Miss(download) => self.await_download(from, download, &mut deadline).await?,
             }
         }
+    }
+
+    /// Corrects the `reported` end of an epoch, if the real one is evicted and lies below `until`.
+    pub(crate) async fn evicted_end_of_epoch(
+        &self,
+        party: &Party,
+        epoch: LeaderEpoch,
+        reported: Offset,
+        until: Offset,
+    ) -> Result<Offset, Refusal> {
+        let mut search = EpochSearch::new(&self.tiers(), epoch, reported, until);
+        while let Some(at) = search.wanted() {
+            // Cached blocks come without a wait.
+            tokio::task::coop::consume_budget().await;
+            let read = Box::pin(self.read_any(party, at, at.next(), 1)).await?;
+            let first = read.batches.into_iter().next().map(Batch::framed).transpose()?;
+            search.take(first.map(|batch| (batch.info().base_offset, batch.info().leader_epoch)));
+        }
+        Ok(search.end())
     }
 
     /// Waits until a read at `from` needs no download. Call it before taking a shared permit.

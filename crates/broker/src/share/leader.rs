@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 
 use super::batches::{OpenBatch, Opener, STEP_BYTES, Shelf, are_quick, open_each};
 use super::calls::{QueueRecord, Read, ReadResult};
-use super::scans::{Scans, grows, log_of};
+use super::scans::{Scans, grows, log_of, log_until};
 use super::selection::Selection;
 use super::turns::{Turn, Turns};
 use crate::partition::{
@@ -118,13 +118,14 @@ impl Leader {
         if read.discards_holds {
             self.replicas.discard_holds(id);
         }
-        let mut log = log_of(&partition, epoch, read.scan_epoch)?;
+        let until = read.spans.last().map_or(Offset::ZERO, |span| span.last.next());
+        let mut log = log_until(party, &partition, (epoch, read.scan_epoch), until).await?;
         let deadline = Instant::now() + REPLICATION_WAIT;
         while read.scan_epoch.is_some()
             && log.is_replicating(&read.spans)
             && grows(&partition, log, false, deadline).await?
         {
-            log = log_of(&partition, epoch, read.scan_epoch)?;
+            log = log_until(party, &partition, (epoch, read.scan_epoch), until).await?;
         }
         if let Some(span) = read.spans.first().filter(|_| read.seeks_committed) {
             let is_full = self.may_have_committed(party, &partition, epoch, *span).await?;

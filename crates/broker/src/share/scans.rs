@@ -85,7 +85,7 @@ impl Scans {
     ) -> Result<ScanResult, Refusal> {
         let (epoch, deadline) = (scan.leader_epoch, Instant::now() + MAX_SCAN_WAIT);
         let log = loop {
-            let log = log_of(partition, epoch, since)?;
+            let log = log_until(party, partition, (epoch, since), from).await?;
             match scan::plan(from, scan.is_eager, log) {
                 Plan::Respond(result) => return Ok(result),
                 Plan::Read => break log,
@@ -300,6 +300,22 @@ fn describe(mut runs: Runs, batches: Vec<Bytes>, until: Offset) -> Result<Runs, 
     })?;
     runs.skip_to(early_end.unwrap_or(until));
     Ok(runs)
+}
+
+/// Like [`log_of`], for a queue that knows the offsets below `until` from the leader of `since`.
+pub(super) async fn log_until(
+    party: &Party,
+    partition: &Partition,
+    (epoch, since): (LeaderEpoch, Option<LeaderEpoch>),
+    until: Offset,
+) -> Result<LeaderLog, Refusal> {
+    let mut log = log_of(partition, epoch, since)?;
+    if let Some(since) = since.filter(|since| *since < epoch) {
+        log.end_of_epoch = partition
+            .evicted_end_of_epoch(party, since, log.end_of_epoch, until)
+            .await?;
+    }
+    Ok(log)
 }
 
 /// Returns the log's state. `since` is the epoch whose end is asked for. Queues read committed
