@@ -14,7 +14,7 @@ pub enum Idle {
     /// The metadata image predates this broker's current registration, or its leader epoch was
     /// assigned to this broker under an earlier registration (R3).
     NotRegistered,
-    /// This replica is elected, but must first reset its log to the archive's end (R35).
+    /// This replica is elected, but must first store a log that continues the archive (R35).
     BehindArchive,
 }
 

@@ -582,7 +582,10 @@ impl Replica {
 
     fn lead(&mut self, assignment: &Assignment<'_>, now: Duration, effects: &mut Vec<Effect>) {
         let epoch = assignment.registration.leader_epoch;
-        let is_behind = self.is_behind_archive();
+        // After an unclean election, the store may still lack records below the high watermark.
+        // Retention would take them for old, and delete the whole archive with them.
+        let is_unwritten = self.log.tier.is_some() && self.log.durable_end < self.log.high_watermark;
+        let is_behind = is_unwritten || self.is_behind_archive();
         match &mut self.role {
             Role::Leader(leader)
                 if leader.epoch == epoch && leader.broker_epoch == assignment.broker_epoch =>

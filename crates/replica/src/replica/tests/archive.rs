@@ -221,6 +221,17 @@ fn r35_short_or_diverged_log_resets_before_it_leads() {
 }
 
 #[test]
+fn r35_elected_replica_first_stores_its_committed_records() {
+    let mut replica = holding(1, 6, 3);
+    apply(&mut replica, &registration(2, 4, 0, &[2]));
+    fetched(&mut replica, prefix(&[batch(6, 2, 4)], 8, 0));
+    set(&mut replica, archive(0, 6));
+    assert!(!replica.is_leader());
+    replica.durable(Offset(8), T0);
+    assert!(replica.is_leader());
+}
+
+#[test]
 fn r36_delete_horizon_waits_for_bucket() {
     let mut replica = holding(1, 10, 3);
     set(&mut replica, archive(0, 6));
