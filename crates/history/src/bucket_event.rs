@@ -28,6 +28,8 @@ pub enum BucketEvent {
         objects: Vec<ObjectId>,
         makes_room: bool,
     },
+    /// The store has lost a pack.
+    Lost(ObjectId),
     /// A change of an archive was committed.
     Archived {
         partition: TopicIdPartition,

@@ -404,6 +404,7 @@ impl World {
             } => self.at(*partition).archive = *archive,
             BucketEvent::Dropped(partition) => self.at(*partition).drop_archive(),
             BucketEvent::Stored(object, topics) => self.objects.extend([(*object, topics.clone())]),
+            BucketEvent::Lost(object) => drop(self.objects.remove(object)),
             BucketEvent::Deleted { objects, .. } => {
                 for object in objects {
                     self.objects.remove(object);

@@ -75,13 +75,14 @@ enum Kind {
     Misjudge,
     FailStore,
     TakeFolder,
+    LosePack,
     AlterScratch,
     PurgeScratch,
     ElectUncleanly,
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 45] = [
+const KINDS: [(Kind, u64); 46] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -124,6 +125,7 @@ const KINDS: [(Kind, u64); 45] = [
     (Kind::Misjudge, 15),
     (Kind::FailStore, 45),
     (Kind::TakeFolder, 5),
+    (Kind::LosePack, 6),
     (Kind::AlterScratch, 20),
     (Kind::PurgeScratch, 8),
     (Kind::ElectUncleanly, 10),
@@ -212,6 +214,7 @@ impl Nemesis {
             Kind::Sicken | Kind::Misjudge => config.has_watch,
             Kind::FailStore
             | Kind::TakeFolder
+            | Kind::LosePack
             | Kind::AlterScratch
             | Kind::PurgeScratch
             | Kind::ElectUncleanly => config.bucket.is_some(),
@@ -480,6 +483,7 @@ impl World {
             Kind::Misjudge => self.misjudge(),
             Kind::FailStore => self.fail_store(),
             Kind::TakeFolder => self.take_folder(),
+            Kind::LosePack => self.lose_pack(),
             Kind::AlterScratch => self.alter_scratch(),
             Kind::PurgeScratch => self.purge_scratch(),
             Kind::ElectUncleanly => self.elect_uncleanly(),

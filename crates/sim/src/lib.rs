@@ -60,8 +60,8 @@
 //!   their consumers only attach. Memory queues exist only in the routing. There are no `tx`,
 //!   `no-ack`, single active consumers, lengths or dead-letter exchanges.
 //! - **The bucket** has runs of its own ([`bucket_seed`]), which poll the procedures of `archive`.
-//!   Objects are plain values, and the store loses none. There are no limits on memory, no seeks by
-//!   time, and no cluster starts from a restore. Two side topics have unclean elections and purges.
+//!   Objects are plain values, and the store loses only packs. There are no limits on memory and no
+//!   seeks by time. No cluster starts from a restore. Unclean elections hit a topic of their own.
 //! - **Moves**: fifteen seeds in 64 move partitions ([`has_moves`]), also the cluster's own.
 //! - **Sickness**: in half of the seeds ([`has_sickness`]) brokers probe each other, and followers
 //!   confirm offset fetches. Producers leave a silent leader early, and other clients only after

@@ -177,6 +177,7 @@ pub struct RunStats {
     pub segments: u64,
     pub generations: u64,
     pub packs: u64,
+    pub lost_packs: u64,
     /// Number of times that a replica evicted records.
     pub evicted_logs: u64,
     /// Logs that were reset to a segment's end.
@@ -324,6 +325,7 @@ impl RunStats {
             ("bucket: segments", &mut self.segments),
             ("bucket: generations", &mut self.generations),
             ("bucket: packs", &mut self.packs),
+            ("bucket: packs lost", &mut self.lost_packs),
             ("bucket: evictions", &mut self.evicted_logs),
             ("bucket: replicas started at the tail", &mut self.tail_starts),
             ("bucket: and before they led", &mut self.reset_leaders),

@@ -97,6 +97,7 @@ fn invariants_hold_and_coverage_is_reached() {
         segments: 1,
         generations: 1,
         packs: 1,
+        lost_packs: 1,
         evicted_logs: 1,
         tail_starts: 1,
         reset_leaders: 1,

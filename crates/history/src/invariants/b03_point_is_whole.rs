@@ -1,23 +1,33 @@
 //! B3: the newest point's objects exist, and so do those of a cluster that took over the folder
-//! (R38). A full store may lose segments that no archive lists any more (R37).
+//! (R38). A full store may lose segments that no archive lists any more (R37). A lost pack is
+//! excused in the points whose rounds may have listed the packs before the loss.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Check, Moment, Verdict};
 use crate::bucket_event::{BucketEvent, ObjectId};
 use crate::world::World;
+
+/// Number of points that may be under way at once, because their uploads land late.
+const POINTS_UNDER_WAY: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct PointIsWhole {
     own: Vec<ObjectId>,
     foreign: Vec<ObjectId>,
     given_up: BTreeSet<ObjectId>,
+    /// The lost packs, each with the number of points since.
+    lost: BTreeMap<ObjectId, u32>,
 }
 
 impl Check for PointIsWhole {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
         match moment.bucket() {
-            Some(BucketEvent::Point(objects)) => self.own.clone_from(objects),
+            Some(BucketEvent::Point(objects)) => {
+                self.own.clone_from(objects);
+                self.lost.values_mut().for_each(|points| *points += 1);
+            }
+            Some(BucketEvent::Lost(pack)) => self.lost.extend([(*pack, 0)]),
             Some(BucketEvent::Foreign(objects)) => self.foreign.clone_from(objects),
             Some(BucketEvent::Deleted {
                 objects,
@@ -28,11 +38,15 @@ impl Check for PointIsWhole {
         }
         let is_lost =
             |object: &&ObjectId| !world.objects.contains_key(object) && !self.given_up.contains(object);
-        for (owner, objects) in [
-            ("the newest point", &self.own),
-            ("another cluster", &self.foreign),
+        for (owner, objects, patience) in [
+            ("the newest point", &self.own, POINTS_UNDER_WAY),
+            ("another cluster", &self.foreign, u32::MAX),
         ] {
-            if let Some(object) = objects.iter().find(is_lost) {
+            if let Some(object) = objects
+                .iter()
+                .filter(is_lost)
+                .find(|object| self.lost.get(object).is_none_or(|points| *points > patience))
+            {
                 return Err(format!("{owner} needs object {}, which is gone", object.0));
             }
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_archive::objects::ObjectName;
 use tidelog_archive::points::{Store as _, find, point_object};
 use tidelog_cluster::Command;
 use tidelog_cluster::bucket::PointName;
@@ -31,11 +32,34 @@ impl World {
             Outage::Slow,
             Outage::Hanging,
             Outage::Refusing,
+            Outage::RefusingSegments,
             Outage::Full,
             Outage::Lossy,
         ]);
+        let longest_ms = if outage == Some(Outage::RefusingSegments) {
+            30_000
+        } else {
+            9000
+        };
         self.context.store.outage =
-            outage.map(|outage| (outage, only, self.context.now + random.millis(200, 9000)));
+            outage.map(|outage| (outage, only, self.context.now + random.millis(200, longest_ms)));
+        true
+    }
+
+    /// Removes a pack of the newest point. A later round must pack its records again.
+    pub(super) fn lose_pack(&mut self) -> bool {
+        let context = &mut self.context;
+        let Some(newest) = context.store.newest else {
+            return false;
+        };
+        let mut packs = needed_by(&mut context.store, newest);
+        packs.retain(|name| matches!(name, ObjectName::Pack { .. }));
+        let Some(pack) = context.random.pick(&packs) else {
+            return false;
+        };
+        context.store.listing.remove(&pack);
+        context.history.stats.lost_packs += 1;
+        context.record_of_bucket(BucketEvent::Lost(id_of(pack)));
         true
     }
 

@@ -51,6 +51,8 @@ pub(crate) enum Outage {
     /// Requests time out. Half of the edits still land, even seconds later.
     Hanging,
     Refusing,
+    /// Only the uploads of segments are refused, so points go on with old generations.
+    RefusingSegments,
     Full,
     /// A third of the requests lose their responses. They take effect at once or later.
     Lossy,
@@ -91,7 +93,7 @@ impl Store {
     pub(crate) fn draw_course(
         &self,
         broker: BrokerId,
-        is_put: bool,
+        written: Option<ObjectName>,
         now: Duration,
         random: &mut Random,
     ) -> Course {
@@ -113,7 +115,10 @@ impl Store {
                 Some(FailureKind::Timeout),
             ),
             Some(Outage::Refusing) => (None, took, Some(FailureKind::Forbidden)),
-            Some(Outage::Full) if is_put => (None, took, Some(FailureKind::Full)),
+            Some(Outage::RefusingSegments) if matches!(written, Some(ObjectName::Segment(..))) => {
+                (None, took, Some(FailureKind::Forbidden))
+            }
+            Some(Outage::Full) if written.is_some() => (None, took, Some(FailureKind::Full)),
             Some(Outage::Lossy) if random.per_mille(333) => {
                 let late = random.millis(0, 5000);
                 (random.pick(&[effect, late]), took, Some(FailureKind::Unavailable))

@@ -7,6 +7,10 @@ pub(super) fn cases() -> Cases {
     let point = || bucket(BucketEvent::Point(vec![OBJECT]));
     Cases {
         bad: vec![
+            (
+                "a lost pack stays named",
+                after_upload(then(vec![bucket(BucketEvent::Lost(OBJECT))], vec![point(); 5])),
+            ),
             ("deleted after the point", after_upload([point(), swept(false)])),
             ("deleted before the point", after_upload([swept(false), point()])),
             (

@@ -114,7 +114,7 @@ impl Access for Machine {
         let course = self.with(|process, context| {
             context
                 .store
-                .draw_course(process.broker, false, context.now, &mut context.random)
+                .draw_course(process.broker, None, context.now, &mut context.random)
         });
         self.sleep(course.took / 2).await;
         let found = self.with(|_, context| look(&context.store));
@@ -147,12 +147,9 @@ impl Access for Machine {
             Edit::Delete(_) => None,
         };
         let course = self.with(|process, context| {
-            let course = context.store.draw_course(
-                process.broker,
-                written.is_some(),
-                context.now,
-                &mut context.random,
-            );
+            let course = context
+                .store
+                .draw_course(process.broker, written, context.now, &mut context.random);
             if let Some(after) = course.effect {
                 context.history.stats.late_edits += u64::from(after > course.took);
                 context.later(

@@ -122,13 +122,17 @@ impl Process {
             .blocks
             .retain(|_, block| context.now < block.used_at + CACHE_TIME);
         self.send_held(context);
+        // In the pauses, a tombstone stays the last record of its key until it is removed.
+        if context.is_healed() || context.now.as_secs() % 20 >= 13 {
+            return;
+        }
         let image = Arc::clone(&self.applied.image);
         for (id, known) in image
             .topics()
             .filter(|topic| is_side_topic(topic))
             .flat_map(|topic| topic.iter())
         {
-            if known.leader == Some(self.broker) && !context.is_healed() && context.random.per_mille(300) {
+            if known.leader == Some(self.broker) && context.random.per_mille(300) {
                 let records = vec![(); context.random.between(1, 3) as usize];
                 // No client waits for these records, so a refusal changes nothing.
                 let _ = self.append_records(id, known.leader_epoch, records, context);

@@ -1,6 +1,7 @@
 //! The leader's part in queues. It scans and reads, confirms records for a redrive, and stores dead
 //! letters.
 
+use tidelog_archive::read::EpochSearch;
 use tidelog_history::event::Place;
 use tidelog_replica::Replica;
 use tidelog_share::Span;
@@ -9,7 +10,7 @@ use tidelog_share::dispatch::Coverage;
 use tidelog_share::labels::hash;
 use tidelog_share::limits::REPLICATION_WAIT;
 use tidelog_share::scan::{self, LeaderLog, Plan, Runs, Scan, ScanResult, ScanStart};
-use tidelog_types::{ErrorCode, LeaderEpoch, Refusal, TopicIdPartition};
+use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use super::calls::{CALL_TIMEOUT, ParkedCall, Wait};
 use crate::broker::Process;
@@ -89,6 +90,8 @@ impl Process {
                 ref spans,
                 until,
             } => self.leader_log(partition, epochs, context).map(|log| {
+                let known_end = spans.last().map_or(Offset::ZERO, |span| span.last.next());
+                let log = self.with_evicted_epochs(partition, log, (epochs.1, known_end), context)?;
                 let is_due = context.now >= until || !log.is_replicating(spans);
                 is_due
                     .then(|| self.read_spans(partition, log, spans, context))?
@@ -144,6 +147,34 @@ impl Process {
         })
     }
 
+    /// Corrects the end of the epoch `since` below `until`. Returns `None` during a download.
+    fn with_evicted_epochs(
+        &mut self,
+        id: TopicIdPartition,
+        log: LeaderLog,
+        (since, until): (Option<LeaderEpoch>, Offset),
+        context: &mut Context,
+    ) -> Option<LeaderLog> {
+        let mut search = EpochSearch::new(
+            &self.tiers(id)?,
+            since.unwrap_or(log.leader_epoch),
+            log.end_of_epoch,
+            until,
+        );
+        while let Some(at) = search.wanted() {
+            let (batches, _) = self.read_any(id, at..at.next(), 1, context)?;
+            search.take(
+                batches
+                    .first()
+                    .map(|batch| (batch.info.base_offset, batch.info.leader_epoch)),
+            );
+        }
+        Some(LeaderLog {
+            end_of_epoch: search.end(),
+            ..log
+        })
+    }
+
     /// Returns `None` if the scan must wait.
     fn scan_for_queue(&mut self, scan: &Scan, context: &mut Context) -> Result<Option<ScanResult>, Refusal> {
         let image = self.manager.applied.image();
@@ -164,6 +195,9 @@ impl Process {
             ScanStart::Earliest => return Ok(Some(ScanResult::empty(log.log_start, log))),
             ScanStart::Latest => return Ok(Some(ScanResult::empty(replica.latest_offset(epoch)?.0, log))),
             ScanStart::Time(_) => unreachable!("no queue of a run starts at a time"),
+        };
+        let Some(log) = self.with_evicted_epochs(scan.partition, log, (since, from), context) else {
+            return Ok(None);
         };
         Ok(match scan::plan(from, scan.is_eager, log) {
             Plan::Wait | Plan::AwaitFollowers => None,
