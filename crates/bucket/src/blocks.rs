@@ -12,8 +12,8 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::Shared;
 use tidelog_archive::segment::{Block, Footer};
+use tidelog_fair::{Lease, Limit, Party, Pool, Resources};
 use tidelog_types::{Abort, Offset, TopicIdPartition};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Time for which an unread block keeps its reservation.
 pub(crate) const RESERVED_FOR: Duration = Duration::from_secs(10);
@@ -41,13 +41,13 @@ pub(crate) struct Slot {
     /// Size of the adjacent blocks that were read up to this one, or 0 before its first read.
     run_bytes: usize,
     cost_bytes: usize,
-    reservation: Option<OwnedSemaphorePermit>,
+    reservation: Option<Lease>,
     used: Instant,
 }
 
 pub(crate) struct BlockCache {
     capacity_bytes: usize,
-    pub(crate) room: Arc<Semaphore>,
+    pub(crate) room: Pool,
     slots: BTreeMap<Key, Slot>,
     /// The downloaded blocks that have a reservation.
     unread: BTreeSet<(Instant, Key)>,
@@ -56,10 +56,14 @@ pub(crate) struct BlockCache {
 }
 
 impl BlockCache {
-    pub(crate) fn new(capacity_bytes: usize) -> Self {
+    pub(crate) fn new(capacity_bytes: usize, resources: &Resources) -> Self {
         Self {
             capacity_bytes,
-            room: Arc::new(Semaphore::new(capacity_bytes)),
+            room: resources.pool(Limit {
+                name: "bucket_bytes",
+                unit: "bytes of unread downloads from the bucket",
+                capacity: capacity_bytes,
+            }),
             slots: BTreeMap::new(),
             unread: BTreeSet::new(),
             evictable: BTreeSet::new(),
@@ -72,21 +76,18 @@ impl BlockCache {
         self.capacity_bytes / 2
     }
 
-    /// Returns the room to reserve. A block that exceeds the cache takes all of it.
-    pub(crate) fn cost_bytes(&self, footer: &Footer, block: Block) -> u32 {
-        let bytes = block.extent.size_bytes as usize + footer.aborts_in(block).count() * size_of::<Abort>();
-        (bytes + OVERHEAD_BYTES)
-            .min(self.capacity_bytes)
-            .try_into()
-            .unwrap_or(u32::MAX)
+    /// Returns the room to reserve.
+    pub(crate) fn cost_bytes(footer: &Footer, block: Block) -> usize {
+        block.extent.size_bytes as usize
+            + footer.aborts_in(block).count() * size_of::<Abort>()
+            + OVERHEAD_BYTES
     }
 
-    pub(crate) fn reserve_ahead(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
-        let reserved_bytes = self.capacity_bytes - self.room.available_permits();
-        if reserved_bytes + bytes as usize > self.ahead_bytes() {
+    pub(crate) fn reserve_ahead(&self, party: &Party, bytes: usize) -> Option<Lease> {
+        if self.room.used() + bytes > self.ahead_bytes() {
             return None;
         }
-        Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()
+        self.room.try_take(party, bytes)
     }
 
     /// Returns the block that holds an offset.
@@ -106,14 +107,8 @@ impl BlockCache {
     }
 
     /// Enters a block whose download begins, and frees its room.
-    pub(crate) fn begin(
-        &mut self,
-        log: Log,
-        block: Block,
-        reservation: OwnedSemaphorePermit,
-        download: Download,
-    ) {
-        let cost_bytes = reservation.num_permits();
+    pub(crate) fn begin(&mut self, log: Log, block: Block, reservation: Lease, download: Download) {
+        let cost_bytes = reservation.amount().max(block.extent.size_bytes as usize);
         self.size_bytes += cost_bytes;
         while self.size_bytes > self.capacity_bytes
             && let Some((_, oldest)) = self.evictable.pop_first()

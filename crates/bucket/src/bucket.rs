@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tidelog_archive::objects::{BucketError, Folder, Folders, ListedObject, ObjectName};
 use tidelog_archive::segment::{Block, Footer, Footers, NewSegment, Segments};
+use tidelog_fair::Resources;
 use tidelog_types::archive::{Extent, SegmentName, SegmentRef};
 use tidelog_types::{ClusterId, Offset, ProducerState, TopicId, TopicIdPartition};
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -77,6 +78,11 @@ impl Drop for Threads {
 impl Bucket {
     /// Reads the keys, and creates a directory that is to be the store. It makes no request.
     pub fn open(settings: &Settings) -> Result<Self, SettingsError> {
+        Self::open_with(settings, &Resources::default())
+    }
+
+    /// Like [`Self::open`], for a broker that reports the limits which its readers share.
+    pub fn open_with(settings: &Settings, resources: &Resources) -> Result<Self, SettingsError> {
         let (runtime, threads) = Threads::start().map_err(|error| {
             SettingsError::of("bucket.url")(format!("cannot start the bucket's threads: {error}"))
         })?;
@@ -86,6 +92,7 @@ impl Bucket {
             Arc::clone(&store),
             memory_bytes / 8,
             memory_bytes / 8 * 5,
+            resources,
         ));
         store
             .runtime

@@ -13,9 +13,9 @@ use tidelog_archive::list::{self, Segment};
 use tidelog_archive::objects::BucketError;
 use tidelog_archive::read::block_of;
 use tidelog_archive::segment::Block;
+use tidelog_fair::{Lease, Limit, Party, Pool, Resources};
 use tidelog_types::archive::Archive;
 use tidelog_types::{Abort, Offset, TopicIdPartition};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::blocks::{BlockCache, Contents, Download, Log, RESERVED_FOR};
 use crate::footers::FooterCache;
@@ -30,13 +30,20 @@ const MAX_RANGE_BYTES: usize = 4 << 20;
 const RANGES: usize = 4;
 /// Number of blocks ahead of a reader at which no more are requested.
 const MAX_BLOCKS_AHEAD: usize = 256;
-const MAX_JOBS: usize = 1024;
+const JOBS: Limit = Limit {
+    name: "bucket_downloads",
+    unit: "downloads from the bucket",
+    capacity: 128,
+};
+const MAX_FAILURES: usize = 16_384;
 /// Time for which a failure is returned without a new request.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A client's read of archived batches.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct ColdRead {
+    /// The reader, against whose share the downloads count.
+    pub party: Party,
     pub partition: TopicIdPartition,
     /// A committed archive that holds `from`.
     pub archive: Archive,
@@ -77,6 +84,7 @@ pub enum Lookup<T> {
 pub(crate) struct Reader {
     store: Arc<Store>,
     pub(crate) footers: FooterCache,
+    jobs: Pool,
     state: Mutex<State>,
 }
 
@@ -122,7 +130,7 @@ impl State {
         read: &ColdRead,
         (segment, first): (Segment, usize),
         max_bytes: usize,
-        mut room: Option<OwnedSemaphorePermit>,
+        mut room: Option<Lease>,
     ) -> Option<Claim> {
         let (done, download) = oneshot::channel();
         let (log, download) = (read.log(), download.shared());
@@ -136,7 +144,7 @@ impl State {
             }
             let ahead = || {
                 self.blocks
-                    .reserve_ahead(self.blocks.cost_bytes(&segment.footer, block))
+                    .reserve_ahead(&read.party, BlockCache::cost_bytes(&segment.footer, block))
             };
             let Some(reservation) = room.take().or_else(ahead) else {
                 break;
@@ -154,12 +162,18 @@ impl State {
 }
 
 impl Reader {
-    pub(crate) fn new(store: Arc<Store>, footer_bytes: usize, block_bytes: usize) -> Self {
+    pub(crate) fn new(
+        store: Arc<Store>,
+        footer_bytes: usize,
+        block_bytes: usize,
+        resources: &Resources,
+    ) -> Self {
         Self {
             footers: FooterCache::new(Arc::clone(&store), footer_bytes),
             store,
+            jobs: resources.pool(JOBS),
             state: Mutex::new(State {
-                blocks: BlockCache::new(block_bytes),
+                blocks: BlockCache::new(block_bytes, resources),
                 jobs: BTreeMap::new(),
                 failures: BTreeMap::new(),
                 streams: BTreeMap::new(),
@@ -190,7 +204,9 @@ impl Reader {
             let (block, contents) = match slot.map(|slot| (slot.block, slot.contents.clone())) {
                 Some((block, Ok(contents))) if room_bytes > 0 => (block, contents),
                 Some((_, Err(download))) if found.batches.is_empty() => return Ok(Lookup::Miss(download)),
-                None if found.batches.is_empty() => return self.miss(&mut state, *read).map(Lookup::Miss),
+                None if found.batches.is_empty() => {
+                    return self.miss(&mut state, read.clone()).map(Lookup::Miss);
+                }
                 _ => break,
             };
             drop(state);
@@ -208,7 +224,7 @@ impl Reader {
             }
         }
         if let Some(block) = newest {
-            self.keep_ahead(*read, block);
+            self.keep_ahead(read.clone(), block);
         }
         Ok(Lookup::Hit(found))
     }
@@ -245,16 +261,15 @@ impl Reader {
     }
 
     /// Starts the job for `read.from`, unless it runs. `ahead` is the number and size of requests
-    /// for which no reader waits. If too many jobs run, it returns one of those.
+    /// for which no reader waits. If the party has too many jobs, it returns a running one.
     fn start(self: &Arc<Self>, state: &mut State, read: ColdRead, ahead: Option<(usize, usize)>) -> Download {
         let key = (read.log(), read.from);
-        let other = state
-            .jobs
-            .values()
-            .next()
-            .filter(|_| state.jobs.len() >= MAX_JOBS);
-        if let Some(job) = state.jobs.get(&key).or(other) {
+        if let Some(job) = state.jobs.get(&key) {
             return job.clone();
+        }
+        let lease = self.jobs.try_take(&read.party, 1);
+        if let Some(other) = state.jobs.values().next().filter(|_| lease.is_none()) {
+            return other.clone();
         }
         let (this, (done, job)) = (Arc::clone(self), oneshot::channel());
         self.store.runtime.spawn(async move {
@@ -263,11 +278,12 @@ impl Reader {
             } else if let Err(error) = this.demand(&read).await {
                 this.store.monitor.note_loss(read.partition, read.from, &error);
                 let failures = &mut this.state.lock().failures;
-                if failures.len() >= 16 * MAX_JOBS {
+                if failures.len() >= MAX_FAILURES {
                     failures.pop_first();
                 }
                 failures.insert(key, (error, Instant::now()));
             }
+            drop(lease);
             this.state.lock().jobs.remove(&key);
             drop(done);
         });
@@ -277,11 +293,11 @@ impl Reader {
     async fn demand(&self, read: &ColdRead) -> Result<(), BucketError> {
         let (segment, index) = block_of(&self.footers, read.partition, &read.archive, read.from).await?;
         let block = segment.footer.blocks[index];
-        let reserving = {
-            let blocks = &self.state.lock().blocks;
-            Arc::clone(&blocks.room).acquire_many_owned(blocks.cost_bytes(&segment.footer, block))
-        };
-        let room = reserving.await.ok();
+        let pool = self.state.lock().blocks.room.clone();
+        let room = Some(
+            pool.take(&read.party, BlockCache::cost_bytes(&segment.footer, block))
+                .await,
+        );
         let claim = {
             let mut state = self.state.lock();
             let max_bytes = state.window_bytes(read.log(), block.start);

@@ -6,18 +6,23 @@ use tidelog_broker::partition::ReplicaManager;
 use tidelog_broker::points::Points;
 use tidelog_broker::service::bucket::BucketService;
 use tidelog_bucket::Bucket;
+use tidelog_fair::Resources;
 use tidelog_metadata::Metadata;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{StartError, blocking};
-use crate::config::{BucketConfig, Config, raw};
+use crate::config::{Config, ConfigError, raw};
 use crate::http::StartProgress;
 use crate::restore;
 
 /// Sends no request unless a restore is due, so a broker starts while its store is down.
-pub(super) async fn open(config: &Config, progress: &StartProgress) -> Result<Option<Bucket>, StartError> {
+pub(super) async fn open(
+    config: &Config,
+    progress: &StartProgress,
+    resources: Resources,
+) -> Result<Option<Bucket>, StartError> {
     if config
         .bucket
         .as_ref()
@@ -27,7 +32,11 @@ pub(super) async fn open(config: &Config, progress: &StartProgress) -> Result<Op
     }
     let config = config.clone();
     let opened = blocking(move || {
-        let bucket = config.bucket.as_ref().map(BucketConfig::open).transpose()?;
+        let bucket = config
+            .bucket
+            .as_ref()
+            .map(|own| Bucket::open_with(&own.settings, &resources));
+        let bucket = bucket.transpose().map_err(ConfigError::from)?;
         Handle::current().block_on(restore::start::prepare(&config, bucket.clone()))?;
         Ok(bucket)
     });

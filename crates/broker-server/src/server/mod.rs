@@ -247,7 +247,7 @@ impl Server {
             events,
         } = StartupResources::open(
             &config,
-            &files,
+            (&files, &resources),
             &listener_factory,
             (&progress, console),
             stop.clone(),
@@ -575,7 +575,7 @@ impl StartupResources {
     /// `stop` is cancelled.
     async fn open(
         config: &Config,
-        files: &OpenFiles,
+        (files, resources): (&OpenFiles, &Resources),
         listener_factory: &ListenerFactory,
         (progress, console): (&Arc<StartProgress>, Option<ConsoleFactory>),
         stop: CancellationToken,
@@ -583,7 +583,7 @@ impl StartupResources {
         data_dir::make(&config.data_dir)?;
         let (bound, http) = BoundListeners::bind(config).await?;
         listener_factory.serve_http(config, &bound, http, (Arc::clone(progress), console), stop);
-        let bucket = bucket::open(config, progress).await?;
+        let bucket = bucket::open(config, progress, resources.clone()).await?;
         let events = StoreEvents::new();
         let store = open_store(config, files, Arc::clone(&events)).await?;
         let written = bound.addresses().write(&config.data_dir);

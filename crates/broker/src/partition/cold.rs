@@ -43,7 +43,7 @@ impl Partition {
             end: until,
         } = offsets;
         loop {
-            match self.read_cold(from..until, max_bytes.max(1))? {
+            match self.read_cold(party, from..until, max_bytes.max(1))? {
                 Some(Lookup::Hit(found)) => return Ok(Lookup::Hit(filtered(found, has_aborts))),
                 Some(Lookup::Miss(download)) => return Ok(Lookup::Miss(download)),
                 None => {}
@@ -97,9 +97,9 @@ impl Partition {
     }
 
     /// Waits until a read at `from` needs no download. Call it before taking a shared permit.
-    pub(crate) async fn await_block(&self, from: Offset) -> Result<(), Refusal> {
+    pub(crate) async fn await_block(&self, party: &Party, from: Offset) -> Result<(), Refusal> {
         let mut deadline = None;
-        while let Some(Lookup::Miss(download)) = self.read_cold(from..Offset::MAX, 0)? {
+        while let Some(Lookup::Miss(download)) = self.read_cold(party, from..Offset::MAX, 0)? {
             self.await_download(from, download, &mut deadline).await?;
         }
         Ok(())
@@ -134,6 +134,7 @@ impl Partition {
     /// Returns `None` if the offsets are local.
     fn read_cold(
         &self,
+        party: &Party,
         offsets: Range<Offset>,
         max_bytes: usize,
     ) -> Result<Option<Lookup<ColdBatches>>, Refusal> {
@@ -143,6 +144,7 @@ impl Partition {
             Source::Bucket(archive, cold) => (archive, cold),
         };
         let read = ColdRead {
+            party: party.clone(),
             partition: self.id(),
             archive,
             from: cold.start,

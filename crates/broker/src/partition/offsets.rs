@@ -290,7 +290,7 @@ impl Partition {
         visit: impl Fn(T, Bytes) -> Result<ControlFlow<T, T>, Refusal> + Copy + Send + 'static,
     ) -> Result<T, Refusal> {
         while next < until {
-            self.await_block(next).await?;
+            self.await_block(party, next).await?;
             let _reader = self.context.open_reads.take(party, 1).await;
             let read = self.read_any(party, next, until, LOOKUP_BYTES).await?;
             if read.next <= next {

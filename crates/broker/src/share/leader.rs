@@ -147,7 +147,7 @@ impl Leader {
                 selection.take(&batch)?;
                 continue;
             }
-            if let Err(error) = partition.await_block(span.first).await {
+            if let Err(error) = partition.await_block(party, span.first).await {
                 // The records before an unreadable block are still delivered.
                 selection.hurry();
                 if selection.wanted().is_some() {
@@ -197,7 +197,7 @@ impl Leader {
     ) -> Result<bool, Refusal> {
         let (mut next, began) = (span.first, Instant::now());
         while next <= span.last && began.elapsed() < LONG_READ {
-            partition.await_block(next).await?;
+            partition.await_block(party, next).await?;
             let _reader = self.opener.admit(party).await;
             let data = partition
                 .read_range(

@@ -121,7 +121,7 @@ impl Scans {
             if runs.is_full() || runs.next() >= end {
                 break;
             }
-            match partition.await_block(runs.next()).await {
+            match partition.await_block(party, runs.next()).await {
                 Err(_) if runs.next() > from => break,
                 result => result?,
             }
@@ -193,7 +193,7 @@ impl Scans {
                 // The first scan of the next round reads what is new, and so in one large digest.
                 None if (was_newest && runs.end_early()) || reads == READS => break,
                 None => {
-                    match partition.await_block(next).await {
+                    match partition.await_block(party, next).await {
                         Err(_) if next > first => break,
                         result => result?,
                     }

@@ -4,6 +4,7 @@ use std::time::Instant;
 use tidelog_archive::list;
 use tidelog_archive::objects::{BucketError, FailureKind};
 use tidelog_archive::segment::Segments as _;
+use tidelog_fair::Party;
 use tidelog_types::archive::Archive;
 
 use super::*;
@@ -29,6 +30,7 @@ async fn archived(count: usize) -> (TempDir, Bucket, Archive) {
 
 fn at(archive: Archive, from: u64, max_bytes: usize) -> ColdRead {
     ColdRead {
+        party: Party::Brokers,
         partition: ID,
         archive,
         from: Offset(from),
@@ -93,6 +95,9 @@ async fn download_is_shared_and_outlives_its_readers() {
 async fn unread_blocks_give_way_when_their_reservations_end() {
     let (_folder, bucket, archive) = archived(3).await;
     for block in 0..39 {
+        if block == 20 {
+            bucket.reader.expire(Instant::now() + RESERVED_FOR);
+        }
         read(&bucket, at(archive, block * 4, 0)).await.unwrap();
     }
     assert!(matches!(bucket.read(&at(archive, 0, 0)), Ok(Lookup::Hit(_))));
@@ -120,4 +125,25 @@ async fn damaged_block_fails_alone_until_it_is_repaired() {
     fs::write(&path, &bytes).unwrap();
     until(async || read(&bucket, at(archive, 8, 1)).await.is_ok()).await;
     assert_eq!(bucket.status().losses, []);
+}
+
+#[tokio::test]
+async fn caller_that_reads_nothing_leaves_room_for_others() {
+    let (_folder, bucket, archive) = archived(4).await;
+    (0..240).for_each(|from| drop(bucket.read(&at(archive, from % 60 * 4 + from / 60, 0))));
+    until(async || requests(&bucket).1 > MEMORY_BYTES / 3).await;
+    let party = Party::User("other".parse().unwrap());
+    read(
+        &bucket,
+        ColdRead {
+            party,
+            ..at(archive, 250, 1)
+        },
+    )
+    .await
+    .unwrap();
+    assert!(
+        requests(&bucket).1 < MEMORY_BYTES / 2,
+        "it waited behind the first caller"
+    );
 }

@@ -14,6 +14,8 @@ use crate::offsets::OffsetAt;
 /// this long. Group members need no such timeout, because the coordinator revokes the partitions of
 /// deleted topics.
 const UNKNOWN_PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of storage errors in a row after which the warning about them is repeated.
+const FAILURES_PER_WARNING: u32 = 60;
 
 /// Handles a fetch or lookup error for one partition. Depending on the error, it resets the
 /// position, backs off, or stops reading the partition.
@@ -47,6 +49,10 @@ pub(super) fn handle_refusal(
         // Retry only the first failure immediately. Otherwise two brokers that name each other as
         // leader would cause a busy loop.
         _ if retry_now && slot.failures == 0 => slot.failures = 1,
+        Some(ErrorCode::StorageError) if slot.failures % FAILURES_PER_WARNING == 1 => {
+            tracing::warn!(partition = %slot.partition, %error, "cannot read a partition; retrying");
+            slot.back_off(now);
+        }
         _ => slot.back_off(now),
     }
 }
