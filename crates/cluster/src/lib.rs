@@ -34,7 +34,8 @@
 //! - `cascade`: removals that cause others; `purge`: the list of purged topics
 //! - [`security`]: users, tokens, access rules and quotas
 //! - [`schemas`]: the schema registry
-//! - [`archives`]: each partition's records in the bucket; [`bucket`]: the restore points
+//! - [`archives`]: each partition's records in the bucket; [`bucket`]: the restore points;
+//!   `rounds`: decides their commands
 //! - [`holdings`]: stored counts by user
 //! - [`level`]: feature levels, for clusters with brokers of several versions
 //! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
@@ -86,6 +87,7 @@ pub mod reachability;
 pub mod recovery;
 pub mod replacement;
 pub mod retirement;
+mod rounds;
 pub mod route;
 pub mod routing;
 pub mod schemas;

@@ -2,10 +2,10 @@
 
 use tidelog_types::TopicId;
 
-use crate::bucket;
 use crate::change::Change;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, MetadataIndex};
+use crate::rounds;
 
 /// Maximum length of the purged list. Beyond this length the oldest entries are dropped. A broker
 /// that was down for so long that it missed those entries keeps its replicas of those topics and
@@ -30,6 +30,6 @@ pub(crate) fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[Topic
             erases: topic.is_none_or(|topic| topic.configs.erases_on_delete()),
         }
     });
-    let counted = bucket::after_purge(image, topics);
+    let counted = rounds::after_purge(image, topics);
     forgotten.into_iter().chain(purged).chain(counted).collect()
 }

@@ -15,7 +15,7 @@ use crate::cascade::Draft;
 use crate::change::Change;
 use crate::ids::RECOVERY_JUMP;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::{bucket, level, schemas};
+use crate::{level, rounds, schemas};
 
 /// Jump of the leader epochs. Kafka's clients have 31 bits for them.
 pub(crate) const EPOCH_JUMP: u32 = 1_000_000;
@@ -118,7 +118,7 @@ pub fn recover(old: &ClusterImage, voters: &[BrokerId], survivors: &Survivors, i
     if level::check_schemas(old).is_ok() {
         changes.push(Change::Schemas(schemas::after_recovery(&old.schemas)));
     }
-    changes.extend(bucket::change(old, old.bucket.after_recovery()));
+    changes.extend(rounds::change(old, old.bucket.after_recovery()));
     let mut losses = Vec::new();
     for (partition, known) in old.kept_partitions() {
         let mut registration = PartitionRegistration {

@@ -31,7 +31,7 @@ use crate::election::Election;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
 use crate::outcome::{CommandOutput, Outcome};
-use crate::{archives, bucket, census, level, schemas};
+use crate::{archives, census, level, rounds, schemas};
 
 /// Number of producer ids allocated to a broker at a time. Kafka uses the same value.
 pub const PRODUCER_ID_BLOCK: u64 = 1000;
@@ -92,7 +92,7 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::AlterArchives(alter) => archives::decide(image, index, alter)
             .map(|(changes, outcome)| (changes, CommandOutput::ArchivesAltered(outcome))),
         Command::Bucket(step) => {
-            bucket::decide(image, index, step).map(|changes| (changes, CommandOutput::BucketChanged))
+            rounds::decide(image, index, step).map(|changes| (changes, CommandOutput::BucketChanged))
         }
         Command::AlterSecurity(alter) => security::alter(image, alter),
         Command::CreateQueue(create) => queues::create(image, index, create),

@@ -49,7 +49,6 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         let waited = began.elapsed();
         let status = BucketStatus::read(&admin).await?;
         crate::waiting::answered();
-        crate::waiting::answered();
         let is_done = flags.wait.is_none() || status.is_whole_within(waited);
         if is_done || Some(waited) >= flags.wait {
             output::show_all(flags.output.output, &status, |_| status.tables())?;
