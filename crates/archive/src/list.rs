@@ -128,7 +128,7 @@ pub struct Walk {
     offsets: Range<Offset>,
     /// Segments whose records are all older are left out.
     since_ms: i64,
-    /// Newest first.
+    /// The remaining ranges, newest first.
     rest: Vec<Group>,
 }
 

@@ -32,7 +32,7 @@ pub struct Entry {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Footer {
-    /// Never empty.
+    /// A segment has at least one block.
     pub blocks: Vec<Block>,
     /// Bytes of batches that its generation had before this segment.
     pub position: u64,
@@ -124,17 +124,17 @@ pub trait Segments: Footers {
     type Batch;
 
     /// A segment that is ready for its upload.
-    type Encoded;
+    type Object;
 
     /// Lays out a segment, without a request. Its successor can then point to it.
     async fn encode(
         &self,
         partition: TopicIdPartition,
         segment: NewSegment<Self::Batch>,
-    ) -> Result<(SegmentRef, Arc<Footer>, Self::Encoded), BucketError>;
+    ) -> Result<(SegmentRef, Arc<Footer>, Self::Object), BucketError>;
 
     /// Writes a segment with one request, and reads it back.
-    async fn upload(&self, segment: Self::Encoded) -> Result<(), BucketError>;
+    async fn upload(&self, segment: Self::Object) -> Result<(), BucketError>;
 
     /// Returns the producers at a segment's end.
     async fn producers(

@@ -241,7 +241,7 @@ impl Footers for Bucket {
 
 impl Segments for Bucket {
     type Batch = Bytes;
-    type Encoded = EncodedSegment;
+    type Object = EncodedSegment;
 
     async fn encode(
         &self,

@@ -14,7 +14,8 @@
 //! - `clients`: producers, readers, group members, and the workers and operator of queues
 //! - `amqp`: a broker's front end for AMQP, with its clients
 //! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
-//! - [`mod@run`], `backlog`, `settlement`, `leftovers`, `recorder`, `panics`: one run to its verdict
+//! - [`mod@run`], `backlog`, `settlement`, `leftovers`, `recorder`, `panics`: one run to its
+//!   verdict
 //! - [`report`]: many runs and their summary
 //! - [`scenario`]: scripted tests on a simulated cluster, without random faults
 //! - `known` (only in builds with mutants): the seeds that catch each mutant

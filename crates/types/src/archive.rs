@@ -20,7 +20,7 @@ pub struct SegmentName {
 pub struct Extent {
     /// Position of its first byte.
     pub at: u64,
-    /// Its length.
+    /// Number of bytes in the range.
     pub size_bytes: u32,
     /// CRC-32C of its bytes.
     pub crc: u32,
@@ -29,7 +29,7 @@ pub struct Extent {
 /// A pointer to a segment's footer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentRef {
-    /// The segment.
+    /// The name of its object.
     pub name: SegmentName,
     /// The footer, which ends the object.
     pub footer: Extent,

@@ -61,7 +61,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// Every kind.
+    /// All kinds, the gravest first.
     pub const ALL: [Self; 5] = [Self::Loss, Self::Stop, Self::Failure, Self::Delay, Self::Notice];
 
     /// Returns its name in responses and metrics.

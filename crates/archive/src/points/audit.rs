@@ -10,14 +10,14 @@ use crate::list::Walk;
 use crate::objects::{BucketError, Folder, Folders as _, ListedObject, ObjectName};
 
 /// A partition's segments in some clusters' folders.
-pub(super) struct Listing {
+pub(super) struct Inventory {
     partition: TopicIdPartition,
     clusters: BTreeSet<ClusterId>,
     /// Each segment's size, and the time of its upload.
     pub(super) segments: BTreeMap<SegmentName, (u64, i64)>,
 }
 
-impl Listing {
+impl Inventory {
     pub(super) async fn of(
         store: &impl Store,
         partition: TopicIdPartition,

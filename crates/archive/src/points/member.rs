@@ -166,7 +166,8 @@ impl State {
         for (id, _) in led {
             host.drive(id, |replica| {
                 if replica.is_leader() || replica.log().log_end() > Offset::ZERO {
-                    // An evictable log is never compacted, and its segments can stand in for pieces.
+                    // An evictable log is never compacted, and its segments can stand in for
+                    // pieces.
                     if !replica
                         .log()
                         .archive()

@@ -9,7 +9,7 @@ use tidelog_replica::{EpochCache, ProducerTable};
 use tidelog_types::archive::{Archive, SegmentRef};
 use tidelog_types::{Abort, BatchInfo, EpochEntry, LeaderEpoch, Offset, ProducerState, TopicIdPartition};
 
-use super::audit::Listing;
+use super::audit::Inventory;
 use super::host::{Store, is_lost};
 use super::point::{Point, Row};
 use crate::list::Walk;
@@ -101,7 +101,10 @@ pub async fn has_segments(
     id: TopicIdPartition,
 ) -> Result<bool, BucketError> {
     let archive = archive(point, id).unwrap_or_default();
-    Listing::of(store, id, &[]).await?.tick_off(store, &archive).await
+    Inventory::of(store, id, &[])
+        .await?
+        .tick_off(store, &archive)
+        .await
 }
 
 /// Streams the part of a partition that belongs on a disk. A partition without a row is empty.

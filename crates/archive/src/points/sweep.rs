@@ -11,7 +11,7 @@ use tidelog_types::archive::{Archive, SegmentName};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ClusterId, Offset, TopicIdPartition};
 
-use super::audit::Listing;
+use super::audit::Inventory;
 use super::claim::{check, own_folders};
 use super::host::{Host, RoundError, Store, is_older, take_step};
 use super::point::Point;
@@ -223,7 +223,7 @@ async fn visit(
     last: Option<Visit>,
 ) -> Result<Visit, BucketError> {
     let (store, settings, now) = (host.store(), host.settings(), host.now());
-    let mut listing = Listing::of(store, id, clusters).await?;
+    let mut listing = Inventory::of(store, id, clusters).await?;
     let (mut dead, live): (Vec<SegmentName>, Vec<_>) = listing
         .segments
         .keys()

@@ -89,7 +89,7 @@ pub(super) struct View<'a, H> {
     pub(super) high_watermark: Offset,
     pub(super) log_end: Offset,
     pub(super) appended_bytes: u64,
-    /// See R35.
+    /// True if the log continues the archive (R35).
     pub(super) continues: bool,
 }
 

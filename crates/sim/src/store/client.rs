@@ -123,7 +123,7 @@ impl<A: Access> Footers for Client<A> {
 
 impl<A: Access> Segments for Client<A> {
     type Batch = Batch;
-    type Encoded = Edit;
+    type Object = Edit;
 
     async fn encode(
         &self,

@@ -321,13 +321,13 @@ impl Footers for World {
 
 impl Segments for World {
     type Batch = BatchInfo;
-    type Encoded = (ObjectName, Object);
+    type Object = (ObjectName, Object);
 
     async fn encode(
         &self,
         id: TopicIdPartition,
         new: NewSegment<BatchInfo>,
-    ) -> Result<(SegmentRef, Arc<Footer>, Self::Encoded), BucketError> {
+    ) -> Result<(SegmentRef, Arc<Footer>, Self::Object), BucketError> {
         let (name, footer) = (new.name, Arc::new(new.footer));
         let encoded = (
             ObjectName::Segment(id, name),
@@ -343,7 +343,7 @@ impl Segments for World {
         ))
     }
 
-    async fn upload(&self, (name, object): Self::Encoded) -> Result<(), BucketError> {
+    async fn upload(&self, (name, object): Self::Object) -> Result<(), BucketError> {
         self.put(name, object)
     }
 

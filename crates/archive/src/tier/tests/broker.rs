@@ -216,13 +216,13 @@ impl Footers for Broker {
 
 impl Segments for Broker {
     type Batch = ();
-    type Encoded = NewSegment<()>;
+    type Object = NewSegment<()>;
 
     fn encode(
         &self,
         _: TopicIdPartition,
         mut segment: NewSegment<()>,
-    ) -> impl Future<Output = Result<(SegmentRef, Arc<Footer>, Self::Encoded), BucketError>> {
+    ) -> impl Future<Output = Result<(SegmentRef, Arc<Footer>, Self::Object), BucketError>> {
         for block in &mut segment.footer.blocks {
             block.extent.size_bytes = BATCH_BYTES;
         }
@@ -233,7 +233,7 @@ impl Segments for Broker {
         ready(Ok((at, Arc::new(segment.footer.clone()), segment)))
     }
 
-    async fn upload(&self, segment: Self::Encoded) -> Result<(), BucketError> {
+    async fn upload(&self, segment: Self::Object) -> Result<(), BucketError> {
         until(|| !self.is_hanging.get()).await;
         self.segments.borrow_mut().insert(segment.name, segment);
         Ok(())
