@@ -13,7 +13,7 @@ use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 92] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 107] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 1, By(Invariant::P20)),
@@ -106,6 +106,21 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 92] = [
     (Mutant::CreditTwice, 1_000_000_000, By(Invariant::A5)),
     (Mutant::KeepFencedBindings, 1_000_000_000, By(Invariant::A6)),
     (Mutant::ExpireWithoutCheck, 1_000_000_000, By(Invariant::A7)),
+    (Mutant::EvictBeforeCommit, 2_000_000_000, By(Invariant::B1)),
+    (Mutant::SweepUncommitted, 2_000_000_000, By(Invariant::B1)),
+    (Mutant::UploadUnstable, 2_000_000_013, By(Invariant::B2)),
+    (Mutant::SkipContinuityCheck, 2_000_000_004, By(Invariant::B2)),
+    (Mutant::SweepByLiveMetadata, 2_000_000_000, By(Invariant::B3)),
+    (Mutant::SkipClaimCheck, 2_000_000_001, By(Invariant::B3)),
+    (Mutant::CutWithoutHold, 2_000_000_016, By(Invariant::B4)),
+    (Mutant::CutInOneStep, 2_000_000_019, By(Invariant::B4)),
+    (Mutant::CompactPastCut, 2_000_000_032, By(Invariant::B4)),
+    (Mutant::HorizonWithoutBucket, 2_000_000_003, By(Invariant::B4)),
+    (Mutant::KeepErasedPacks, 2_000_000_018, By(Invariant::B5)),
+    (Mutant::ResetWithoutProducers, 2_000_000_000, By(Invariant::P25)),
+    (Mutant::SkipLocalStartCheck, 2_000_000_008, By(Invariant::C7)),
+    (Mutant::TrustAbortsEnd, 2_000_000_016, By(Invariant::T2)),
+    (Mutant::UploadWithinIdWindow, 2_000_000_009, By(Invariant::Q10)),
 ];
 
 /// Mutants that random simulation runs do not catch. Each is listed with the kind of test that

@@ -47,7 +47,7 @@ impl Check for PointIsWhole {
                 .filter(is_lost)
                 .find(|object| self.lost.get(object).is_none_or(|points| *points > patience))
             {
-                return Err(format!("{owner} needs object {}, which is gone", object.0));
+                return Err(format!("{owner} needs object {}, which is missing", object.0));
             }
         }
         Ok(())

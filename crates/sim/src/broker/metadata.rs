@@ -269,10 +269,9 @@ impl Process {
             Purpose::Mark => self.probes.proposal_ended(is_accepted, context),
             Purpose::Fencing(term, broker, ground) => self.fencing_ended(term, broker, ground, context),
             Purpose::Task(id) => {
-                self.tiering
-                    .proposals
-                    .remove(&id)
-                    .map(|task| task.send(maybe_outcome));
+                if let Some(task) = self.tiering.proposals.remove(&id) {
+                    task.send(maybe_outcome).unwrap_or_default();
+                }
             }
             Purpose::Operator => {}
         }

@@ -75,7 +75,7 @@ use crate::raft::{MetadataDisk, NodeId, Raft, node_id};
 
 use applied::AppliedMetadata;
 pub(crate) use bucket::Tasks;
-use bucket::{Job, Tiering};
+use bucket::{BucketState, Job};
 use compaction::{Compaction, Pass};
 use controller::Controller;
 use coordinators::CoordinatorEvent;
@@ -193,7 +193,7 @@ pub(crate) struct Process {
     /// Schedule of retention checks for the logs that this broker leads.
     retention_schedule: RetentionSchedule,
     compaction: Compaction,
-    tiering: Tiering,
+    tiering: BucketState,
     replicas: BTreeMap<TopicIdPartition, Partition>,
     links: BTreeMap<BrokerId, LeaderStream>,
     copier: Copier,
@@ -269,7 +269,7 @@ impl Process {
             manager: Manager::default(),
             retention_schedule: RetentionSchedule::default(),
             compaction: Compaction::default(),
-            tiering: Tiering::default(),
+            tiering: BucketState::default(),
             replicas: BTreeMap::new(),
             links: BTreeMap::new(),
             copier: Copier::new(context.config.copying),

@@ -12,5 +12,5 @@ mod reads;
 mod state;
 mod tasks;
 
-pub(super) use state::{Job, Tiering};
+pub(super) use state::{BucketState, Job};
 pub(crate) use tasks::Tasks;

@@ -19,7 +19,7 @@ use crate::disk::Batch;
 use crate::message::Address;
 
 #[derive(Default)]
-pub(in crate::broker) struct Tiering {
+pub(in crate::broker) struct BucketState {
     /// The tasks to start.
     pub(in crate::broker) jobs: Vec<Job>,
     pub(in crate::broker) proposals: BTreeMap<u64, Sender<Option<Outcome>>>,
