@@ -91,6 +91,19 @@ fn edited(mut archive: Archive, edit: ArchiveEdit, index: MetadataIndex) -> Opti
     Some(archive)
 }
 
+/// Begins a new generation for an archive that has lost segments, if its replicas are whole.
+pub(crate) fn upload_again(
+    image: &ClusterImage,
+    index: MetadataIndex,
+    partition: TopicIdPartition,
+) -> Option<Change> {
+    let old = image
+        .archive(partition)
+        .filter(|old| !old.is_evictable && old.live_segment().is_some())?;
+    let archive = Some(edited(*old, ArchiveEdit::BeginGeneration, index)?);
+    Some(Change::Archive { partition, archive })
+}
+
 /// Generations also rise if a recovery has set the index back.
 fn next_generation(archive: &Archive, index: MetadataIndex) -> u64 {
     let last = archive.next_generation.unwrap_or(archive.generation);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tidelog_types::{ErrorCode, Refusal, TopicId};
 
-use crate::bucket::{BucketCommand, BucketImage, RoundStep};
+use crate::archives;
+use crate::bucket::{BucketCommand, BucketImage, RoundStep, Stop};
 use crate::change::Change;
 use crate::image::{ClusterImage, MetadataIndex};
 
@@ -13,7 +14,7 @@ const MAX_NAMES: usize = 64;
 
 pub(crate) fn decide(
     image: &ClusterImage,
-    _: MetadataIndex,
+    index: MetadataIndex,
     command: &BucketCommand,
 ) -> Result<Vec<Change>, Refusal> {
     let mut bucket = BucketImage::clone(&image.bucket);
@@ -31,7 +32,20 @@ pub(crate) fn decide(
                 .saturating_add(1);
         }
     }
-    Ok(Vec::from_iter(change(image, bucket)))
+    let is_emptied =
+        image.bucket.stop == Some(Stop::PointMissing) && matches!(command, BucketCommand::Claim { .. });
+    let lost: Vec<_> = if is_emptied {
+        image.archives().map(|(id, _)| id).collect()
+    } else {
+        let missing = bucket.sweep.missing.examples.iter().copied();
+        missing
+            .filter(|id| !image.bucket.sweep.missing.examples.contains(id))
+            .collect()
+    };
+    let uploads = lost
+        .into_iter()
+        .filter_map(|id| archives::upload_again(image, index, id));
+    Ok(uploads.chain(change(image, bucket)).collect())
 }
 
 fn take_step(image: &ClusterImage, bucket: &mut BucketImage, step: &RoundStep) -> Result<(), Refusal> {

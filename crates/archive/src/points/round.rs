@@ -29,7 +29,12 @@ pub async fn lead(host: &impl Host) {
 
 async fn run(host: &impl Host) {
     let settings = host.settings();
-    while host.image().feature_level < FIFTH {
+    // A recovered cluster's first point ends the restore, which late brokers still need.
+    while host.image().feature_level < FIFTH || host.image().lineage.unfinished().is_some() {
+        host.sleep(settings.pause).await;
+    }
+    let until = host.now() + settings.pack_time;
+    while host.now() < until && awaits_first_leaders(&host.image()) {
         host.sleep(settings.pause).await;
     }
     loop {
@@ -43,6 +48,13 @@ async fn run(host: &impl Host) {
                 .await;
         }
     }
+}
+
+/// True if a recovered cluster would replace the restored point by one with rows behind.
+fn awaits_first_leaders(image: &ClusterImage) -> bool {
+    let is_first = image.bucket.complete.is_none() && !image.bucket.notices.is_empty();
+    let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+    is_first && partitions.any(|partition| partition.leader.is_none())
 }
 
 /// Runs one round, and stores its error in the metadata.
@@ -185,7 +197,11 @@ impl<H: Host> Round<'_, H> {
         }
     }
 
-    async fn publish(&self, point: Point) -> Result<(), RoundError> {
+    async fn publish(&self, mut point: Point) -> Result<(), RoundError> {
+        if self.image.bucket.is_trial {
+            // A drill may run without production's key.
+            Arc::make_mut(&mut point.image).security = Arc::default();
+        }
         let name = PointName {
             cluster: self.cluster,
             round: self.number,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_cluster::bucket::{PointName, RoundStep, SweepReport};
+use tidelog_cluster::bucket::{PointName, RoundStep, Stop, SweepReport};
 use tidelog_types::archive::{Archive, SegmentName};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ClusterId, Offset, TopicIdPartition};
@@ -65,6 +65,10 @@ impl Sweeper {
     pub(super) async fn run(mut self, host: &impl Host) {
         let mut last = None;
         loop {
+            if host.image().bucket.stop == Some(Stop::PointMissing) {
+                // Segments may be gone too.
+                self.visits.clear();
+            }
             let newest = host.image().bucket.complete.as_ref().map(|point| point.name);
             if let Some(name) = newest.filter(|_| newest != last && host.image().bucket.may_write()) {
                 last = newest;
