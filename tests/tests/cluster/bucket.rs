@@ -16,6 +16,7 @@ use tidelog_tests::steps::transactions;
 use tidelog_tests::wait;
 
 mod deletion;
+mod mishaps;
 mod reading;
 mod restoring;
 

@@ -7,7 +7,7 @@ use tidelog_archive::points::find::FindError;
 use tidelog_log::StoreError;
 use tidelog_metadata::DbError;
 use tidelog_storage::OpenError;
-use tidelog_types::BrokerId;
+use tidelog_types::{BrokerId, ClusterId};
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -19,9 +19,18 @@ pub enum RestoreError {
     UnknownBroker(BrokerId),
     #[error("{0}; to go on without those records, pass --accept-loss or set bucket.accept_loss")]
     Loss(String),
-    #[error("{0} already holds a broker's data; a restore needs an empty directory")]
+    #[error(
+        "cluster {0} is still running; to replace one broker's disk, start it without bucket.recover (--recover)"
+    )]
+    NotLost(ClusterId),
+    #[error(
+        "the cluster of bucket.recover (--recover) became cluster {0}, which writes no restore points; name that \
+         id if it is lost too, or else remove the setting"
+    )]
+    SuccessorLost(ClusterId),
+    #[error("{0} already holds a broker's data; a restore needs empty directories, also when it is repeated")]
     NotEmpty(PathBuf),
-    #[error("the restore of {0} was interrupted; repeat it, or empty that directory")]
+    #[error("the restore of {0} was interrupted; repeat it on empty directories")]
     Interrupted(PathBuf),
     #[error("cannot write to {0}: {1}")]
     Directory(PathBuf, std::io::Error),

@@ -15,4 +15,5 @@ pub use directory::{NoListener, is_unused};
 pub use error::RestoreError;
 pub use handover::Handover;
 pub use plan::Plan;
+pub use tidelog_archive::objects::FailureKind;
 pub use tidelog_archive::points::find::{FindError, Query};

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use tidelog_archive::points::find::{FindError, Query};
 use tidelog_bucket::Bucket;
@@ -16,6 +17,12 @@ use super::error::RestoreError;
 use super::plan::Plan;
 use crate::config::Config;
 
+/// A cluster counts as lost after this many intervals without a restore point.
+const SILENT_INTERVALS: u32 = 2;
+/// Further time for a running cluster that has just lost this broker.
+const FAILOVER: Duration = Duration::from_secs(10);
+const LOOKS: u32 = 20;
+
 /// Restores the data directory if that is due. Refuses one whose restore has not ended.
 pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(), RestoreError> {
     let dir = config.data_dir.as_path();
@@ -25,23 +32,61 @@ pub(crate) async fn prepare(config: &Config, bucket: Option<Bucket>) -> Result<(
         if !is_unused(dir) {
             return check_recovered(dir, lost);
         }
-        let query = Query {
-            cluster: Some(lost),
-            ..Query::default()
-        };
-        match Plan::find(bucket, query, BTreeSet::new()).await {
-            Err(RestoreError::Find(FindError::Superseded { successor, .. })) => tracing::warn!(
-                %successor,
-                "the cluster of bucket.recover is already restored, so this broker starts empty; remove that \
-                 setting, or name the successor if that is lost too"
-            ),
-            plan => restore(config, plan?, settings.accepts_loss).await?,
+        let silence = settings.interval * SILENT_INTERVALS;
+        match find(&bucket, lost).await {
+            Err(RestoreError::Find(FindError::Superseded { successor, .. })) => {
+                // Otherwise the empty brokers would form an empty cluster.
+                let newest = find(&bucket, successor).await?;
+                if !writes_points(&bucket, &newest, silence + FAILOVER).await? {
+                    return Err(RestoreError::SuccessorLost(successor));
+                }
+                tracing::warn!(
+                    "the cluster of bucket.recover is already restored, so this broker starts empty; remove that setting"
+                );
+            }
+            plan => {
+                let plan = plan?;
+                let age_ms = jiff::Timestamp::now()
+                    .as_millisecond()
+                    .saturating_sub(plan.point().cut_ms);
+                let rest = silence.saturating_sub(Duration::from_millis(age_ms.max(0).unsigned_abs()));
+                if writes_points(&bucket, &plan, rest).await? {
+                    return Err(RestoreError::NotLost(lost));
+                }
+                restore(config, plan, settings.accepts_loss).await?;
+            }
         }
     }
     if dir.join(MARK).exists() {
         return Err(RestoreError::Interrupted(dir.to_owned()));
     }
     Ok(())
+}
+
+async fn find(bucket: &Bucket, cluster: ClusterId) -> Result<Plan, RestoreError> {
+    let query = Query {
+        cluster: Some(cluster),
+        ..Query::default()
+    };
+    Plan::find(bucket.clone(), query, BTreeSet::new()).await
+}
+
+/// True if the cluster of `plan` writes another point within this time. Its addresses would prove
+/// nothing, because the restoring brokers may have them now.
+async fn writes_points(bucket: &Bucket, plan: &Plan, within: Duration) -> Result<bool, RestoreError> {
+    let known = plan.source.name;
+    if plan.source.is_taken || within.is_zero() {
+        return Ok(false);
+    }
+    tracing::info!(cluster = %known.cluster, seconds = within.as_secs(), "waiting to see whether that cluster still writes restore points");
+    for _ in 0..LOOKS {
+        tokio::time::sleep(within / LOOKS).await;
+        let source = find(bucket, known.cluster).await?.source;
+        if source.is_taken || source.name != known {
+            return Ok(!source.is_taken);
+        }
+    }
+    Ok(false)
 }
 
 async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), RestoreError> {
@@ -56,6 +101,9 @@ async fn restore(config: &Config, plan: Plan, accepts_loss: bool) -> Result<(), 
             return Err(RestoreError::Loss(loss));
         }
         tracing::warn!("{loss}");
+    }
+    for topic in plan.empty_topics() {
+        tracing::warn!(topic, "this topic is not in the bucket, and begins empty");
     }
     let plan = plan.take_over().await?;
     if plan.brokers.contains(&config.broker_id) {

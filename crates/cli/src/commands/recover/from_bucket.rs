@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use bytesize::ByteSize;
 use serde::Serialize;
-use tidelog_broker_server::restore::{FindError, Plan, Query, RestoreError, is_unused};
+use tidelog_broker_server::restore::{FailureKind, FindError, Plan, Query, RestoreError, is_unused};
 use tidelog_types::{BrokerId, ClusterId, plural};
 use uuid::Uuid;
 
@@ -71,6 +71,11 @@ async fn restore(flags: &Flags, url: &str) -> Result<()> {
         }
         crate::report!("restored broker {broker} in {}", dir.display());
     }
+    for id in plan.image.brokers.keys().filter(|id| !plan.brokers.contains(id)) {
+        crate::report!(
+            "tidelog: warning: broker {id} got no records; start it empty, because writes may need its replicas"
+        );
+    }
     let cluster = plan.source.successor;
     shown.cluster_id = Some(cluster.to_string());
     let sentence = format!(
@@ -106,6 +111,15 @@ async fn find(flags: &Flags, url: &str) -> Result<Plan> {
             RestoreError::Find(FindError::NoPoint) | RestoreError::UnknownBroker(_) => {
                 Failure::new(Exit::NotFound, error.to_string()).into()
             }
+            RestoreError::Find(FindError::Bucket(failure)) => match failure.kind {
+                FailureKind::Damaged => {
+                    anyhow!("{failure}; move that object away to restore the point before it")
+                }
+                FailureKind::Forbidden if flags.cluster_id.is_none() => {
+                    anyhow!("{failure}. To skip other clusters' folders, pass --cluster-id")
+                }
+                _ => failure.into(),
+            },
             other => other.into(),
         })
 }

@@ -1,0 +1,71 @@
+//! Restores that go differently than planned, and a bucket that was emptied.
+
+use tidelog_tests::cluster::Broker;
+
+use super::*;
+
+async fn is_refused(broker: &mut Broker, words: &str) -> Result<()> {
+    broker.start()?;
+    assert_eq!(broker.wait_ended(TIMEOUT).await?, Some(1));
+    assert!(broker.log_tail().contains(words), "{}", broker.log_tail());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_waits_for_a_late_broker_and_never_forms_an_empty_cluster() -> Result<()> {
+    let mut site = Site::start(3).await?;
+    let lost = wait_point(&site.cluster)?;
+    site.cluster.kill_all()?;
+    let mut new = site.store.prepare(3, &["--recover", &lost])?;
+    (1..=2).try_for_each(|id| new.broker(id).start())?;
+    wait::until("the others to miss broker 3", TIMEOUT, async || {
+        let lines = new.brokers()[0].log_lines()?;
+        let is_warning = |line: String| line.contains("WARN") && line.contains("logs of broker 3");
+        ensure!(lines.iter().map(ToString::to_string).any(is_warning), "no warning yet");
+        Ok(())
+    })
+    .await?;
+    read_back(&start(&mut new).await?, ORDERS, 0..30).await?;
+
+    let restored = wait_point(&new)?;
+    new.destroy()?;
+    is_refused(new.broker(1), &format!("became cluster {restored}")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_cluster_keeps_its_bucket_from_a_mistaken_flag() -> Result<()> {
+    let site = Site::start(1).await?;
+    let living = wait_point(&site.cluster)?;
+    let mut other = site.store.prepare(1, &["--recover", &living])?;
+    // On a busy machine, two of the usual intervals may pass without a point.
+    other.broker(1).set_env("TIDELOG__BUCKET__INTERVAL_MS", "20000");
+    is_refused(other.broker(1), "is still running").await?;
+    assert_eq!(wait_point(&site.cluster)?, living);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claim_of_an_emptied_bucket_uploads_whole_logs_again() -> Result<()> {
+    let (bucket, aside) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let cluster = Store::directory(bucket.path()).start(1, &[]).await?;
+    run(&cluster, "topic create orders --partitions 1 --config segment.ms=1")?;
+    let client = connect(&cluster).await?;
+    send(&client, ORDERS, 0..1).await?;
+    let has_segment = async || {
+        let all = objects(bucket.path());
+        ensure!(all.iter().any(|path| path.to_string_lossy().contains("/topics/")), "{all:?}");
+        Ok(())
+    };
+    wait::until("the first upload", TIMEOUT, has_segment).await?;
+    let id = wait_point(&cluster)?;
+    let folder = bucket.path().join(id);
+    std::fs::rename(folder.join("topics"), aside.path().join("topics"))?;
+    // A point that is under way would hide a single deletion.
+    wait::until("the cluster to stop and be claimed", TIMEOUT, async || {
+        let _ = std::fs::remove_dir_all(folder.join("points"));
+        ensure!(client.admin().claim_bucket().await?, "it has not stopped");
+        Ok(())
+    })
+    .await?;
+    wait::until("the second upload", TIMEOUT, has_segment).await
+}
