@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::time::Duration;
 
-use tidelog_archive::objects::BucketError;
+use tidelog_archive::objects::{BucketError, FailureKind};
 use tidelog_archive::read::{self, EpochSearch, Source, Tiers};
 use tidelog_bucket::{Bucket, ColdBatches, ColdRead, Download, Lookup};
 use tidelog_fair::Party;
@@ -180,7 +180,16 @@ impl Partition {
     }
 
     fn failed_download(&self, from: Offset, error: &BucketError) -> Refusal {
-        self.cold_refusal(from, error)
+        // The bucket's address and the store's own words are for operators.
+        let cause = match error.kind {
+            FailureKind::Missing => "its object does not exist in the bucket",
+            FailureKind::Damaged => "its object in the bucket is damaged",
+            FailureKind::Forbidden => "the bucket refuses the broker's credentials",
+            FailureKind::Full | FailureKind::Timeout | FailureKind::Unavailable => {
+                "the bucket is unavailable"
+            }
+        };
+        self.cold_refusal(from, cause)
             .with_advice(if error.kind.is_loss() {
                 "put the object back, or trim the partition past its records"
             } else {

@@ -61,7 +61,7 @@ impl BucketService {
     /// Returns `None` in a cluster without a bucket.
     pub fn describe(&self, caller: &Caller) -> Result<Option<BucketReport>, Refusal> {
         caller.authorize_cluster(Operation::Describe)?;
-        Ok(self.report())
+        Ok(self.report(Some(caller)))
     }
 
     /// Has every broker write, read, list and delete an object.
@@ -114,7 +114,7 @@ impl BucketService {
     pub fn expose(&self) -> String {
         let requests = self.bucket.as_ref().map(|bucket| bucket.status().requests);
         let text = self
-            .report()
+            .report(None)
             .map(|report| expose_bucket(&report, &requests.unwrap_or_default()));
         text.unwrap_or_default()
     }
@@ -132,7 +132,7 @@ impl BucketService {
         Err(Refusal::new(ErrorCode::InvalidConfig, text).with_advice("set bucket.url on every broker"))
     }
 
-    fn report(&self) -> Option<BucketReport> {
+    fn report(&self, caller: Option<&Caller>) -> Option<BucketReport> {
         let image = self.is_used().then(|| self.metadata.image())?;
         let store = self.bucket.as_ref().map(|bucket| {
             bucket.forget_losses(|id, offset| image.archive(id).is_none_or(|archive| archive.start > offset));
@@ -143,6 +143,7 @@ impl BucketService {
         let age_ms = point.map(|point| now_ms.saturating_sub(point.cut_ms).max(0));
         let facts = Facts {
             image: &image,
+            caller,
             point_age: age_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
             interval: self.interval,
             store,

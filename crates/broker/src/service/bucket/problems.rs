@@ -5,13 +5,15 @@ use std::time::Duration;
 use tidelog_archive::objects::FailureKind;
 use tidelog_archive::tier;
 use tidelog_bucket::Status;
-use tidelog_cluster::ClusterImage;
 use tidelog_cluster::bucket::state::Stop;
 use tidelog_cluster::level::FIFTH;
+use tidelog_cluster::{ClusterImage, TopicImage};
 use tidelog_types::advice::Explanation;
 use tidelog_types::bucket::ProblemKind::{Delay, Failure, Loss, Notice};
 use tidelog_types::bucket::{BucketProblem, ProblemKind};
 use tidelog_types::{TopicIdPartition, plural};
+
+use crate::service::Caller;
 
 /// Number of intervals after which the newest restore point counts as old.
 const LATE_INTERVALS: u32 = 3;
@@ -21,6 +23,8 @@ const MEND_LOSS: &str =
 
 pub(super) struct Facts<'a> {
     pub(super) image: &'a ClusterImage,
+    /// Topics that this caller may not know are named by their ids.
+    pub(super) caller: Option<&'a Caller>,
     pub(super) point_age: Option<Duration>,
     pub(super) interval: Duration,
     /// `None` if this broker lacks the setting.
@@ -38,6 +42,7 @@ impl Facts<'_> {
         for (is_local, some) in [
             (false, self.of_points()),
             (false, self.of_sweep()),
+            (false, self.of_topics()),
             (true, self.of_store()),
             (true, self.of_partitions()),
         ] {
@@ -147,8 +152,11 @@ impl Facts<'_> {
         } else if let Some((id, error)) = &self.tier.last_error {
             found.push((
                 Delay,
-                format!("uploading {} fails: {error}", self.name(*id)),
-                "check this broker's log",
+                format!(
+                    "uploads, evictions or retention of {} fail: {error}",
+                    self.name(*id)
+                ),
+                "the broker retries by itself",
             ));
         }
         if let Some(error) = &store.key_error {
@@ -209,11 +217,39 @@ impl Facts<'_> {
         found
     }
 
+    /// Kafka's tools store `remote.storage.enable=false` as a default, so it may not be a choice.
+    fn of_topics(&self) -> Problems {
+        let is_left_out =
+            |topic: &TopicImage| !topic.configs.uses_bucket() && !topic.configs.deletes_on_disable();
+        let mut topics = self
+            .image
+            .topics()
+            .filter(|topic| is_left_out(topic) && self.may_know(topic));
+        let Some(first) = topics.next() else {
+            return Vec::new();
+        };
+        let count = plural(topics.count() + 1, "topic");
+        let fact = format!(
+            "a restore would lack the records of {count}, such as {}",
+            first.name
+        );
+        vec![(
+            Notice,
+            fact,
+            "set remote.storage.enable=true there, or confirm it with remote.log.delete.on.disable=true",
+        )]
+    }
+
+    fn may_know(&self, topic: &TopicImage) -> bool {
+        self.caller.is_none_or(|caller| caller.may_know(&topic.name))
+    }
+
     fn name(&self, id: TopicIdPartition) -> String {
         let topic = self
             .image
             .topic(id.topic_id)
-            .or_else(|| self.image.deleted_topic(id.topic_id));
+            .or_else(|| self.image.deleted_topic(id.topic_id))
+            .filter(|topic| self.may_know(topic));
         topic.map_or_else(
             || id.to_string(),
             |topic| format!("{}-{}", topic.name, id.partition),
@@ -277,6 +313,7 @@ mod tests {
 
     fn facts(image: &ClusterImage) -> Facts<'_> {
         Facts {
+            caller: None,
             image,
             point_age: Some(Duration::from_mins(3)),
             interval: Duration::from_mins(1),
