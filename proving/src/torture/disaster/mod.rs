@@ -50,6 +50,7 @@ pub(super) async fn run(
     nemesis.heal().await?;
     let client = security.operator(nemesis.cluster()).await?;
     wait_replicated(&client).await?;
+    wait_evicted(&client).await?;
     let before = contents::read(&client).await?;
     load::prepare(&client).await?;
     let history = Mutex::new(History::default());
@@ -81,6 +82,19 @@ pub(super) async fn run(
         restored: restored.input.len(),
         point_age: Duration::from_millis(lost_ms.abs_diff(cut_ms)),
     })
+}
+
+/// Requires that the uploads have caught up: only the bucket has the main topic's records.
+async fn wait_evicted(client: &Client) -> Result<()> {
+    wait::until("the main topic to be evicted", TIMEOUT, async || {
+        let (topic, tiers) = client.admin().describe_topic_with_tiers(super::TOPIC).await?;
+        let evicted = tiers
+            .values()
+            .filter(|one| one.local_bytes == 0 && one.archived_bytes > 0);
+        ensure!(evicted.count() == topic.partitions.len(), "{tiers:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Returns the time of the loss.

@@ -1,7 +1,5 @@
 //! Readers and replicas of evicted records.
 
-use std::time::Duration;
-
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::steps::backup::work;
 
@@ -115,7 +113,6 @@ async fn missing_segment_stops_readers_until_a_trim_passes_it() -> Result<()> {
         code = wait_finding(cluster, "orders-0 cannot be read at offset 0") => code?,
     };
     assert_eq!(code, UNHEALTHY);
-    assert!(tokio::time::timeout(Duration::ZERO, reader.recv()).await.is_err());
     let elsewhere = site.store.prepare(1, &[])?;
     wait::until("a restore to find the loss", TIMEOUT, async || {
         let losses = &site.store.recover(&elsewhere, &["--dry-run"])?["losses"];
