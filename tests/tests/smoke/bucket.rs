@@ -23,7 +23,7 @@ async fn evicted_records_and_tails_outlive_all_disks() -> Result<()> {
     refused(
         &store.try_recover(&cluster, &[])?,
         1,
-        &["needs an empty directory"],
+        &["already holds a broker's data"],
     )?;
 
     cluster.destroy()?;

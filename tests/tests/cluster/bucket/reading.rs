@@ -75,6 +75,7 @@ async fn moved_and_emptied_replicas_copy_only_the_tail() -> Result<()> {
     move_to(cluster, "1,2")?;
     send(client, ORDERS, 30..90).await?;
     wait_point(cluster)?;
+    assert!(local_bytes(cluster.broker(1), ORDERS)? >= 600_000);
     let has_only_the_tail = async |cluster: &Cluster, index: usize| {
         in_sync(client, ORDERS, 3, TIMEOUT).await?;
         let bytes = local_bytes(&cluster.brokers()[index], ORDERS)?;
@@ -91,7 +92,6 @@ async fn moved_and_emptied_replicas_copy_only_the_tail() -> Result<()> {
     cluster.broker(2).empty_directory()?;
     start(cluster).await?;
     has_only_the_tail(cluster, 1).await.context("emptied")?;
-    assert!(local_bytes(cluster.broker(1), ORDERS)? >= 600_000);
 
     move_to(cluster, "2,3")?;
     send(client, ORDERS, 90..95).await?;
