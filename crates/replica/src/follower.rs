@@ -254,7 +254,8 @@ impl Follower {
     /// report it. Waiting for the current fetch to return could take forever: a leader with too few
     /// in-sync replicas appends nothing until this report lets the follower join the ISR (R7).
     pub(crate) fn refetch_to_report(&self, log: &ReplicaLog, effects: &mut Vec<Effect>) {
-        if !self.is_prefix && log.is_quiet() {
+        // After a reset to the tail, a report may overtake the first fetch that the leader accepts.
+        if (!self.is_prefix || self.has_skipped) && log.is_quiet() {
             self.resume(log, effects);
         }
     }

@@ -164,6 +164,16 @@ fn r34_follower_that_has_caught_up_is_not_reset() {
 }
 
 #[test]
+fn r34_follower_reports_its_durable_reset_by_a_fetch() {
+    let mut replica = replica_on(3, PartitionLog::default());
+    set(&mut replica, archive(0, 4));
+    replica.start_from(tail(4), T0);
+    replica.durable(Offset(4), T0);
+    assert!(replica.durable_start(Offset(4), T0).contains(&Effect::FetchAgain));
+    assert_eq!(replica.next_fetch().unwrap().durable_end, Offset(4));
+}
+
+#[test]
 fn r34_response_from_before_the_reset_is_refused() {
     let mut replica = replica_on(3, PartitionLog::default());
     set(&mut replica, archive(0, 4));
