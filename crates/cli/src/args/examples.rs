@@ -445,8 +445,24 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog backup /var/lib/tidelog /mnt/backup/broker-1 --rate 50MiB -o json",
     ),
     (
+        "bucket check",
+        "  tidelog bucket check
+  tidelog bucket check -o json",
+    ),
+    (
+        "bucket status",
+        "  tidelog bucket status
+  tidelog bucket status --wait 3m",
+    ),
+    (
+        "bucket claim",
+        "  tidelog bucket claim
+  tidelog bucket claim --yes",
+    ),
+    (
         "recover",
-        "  tidelog recover /var/lib/tidelog --dry-run
+        "  tidelog recover data --from s3://logs/prod --bucket-credentials env --dry-run
+  tidelog recover /var/lib/tidelog --dry-run
   tidelog recover /var/lib/tidelog --with 2
   tidelog recover /var/lib/tidelog --join 6f1c2a9e-3b7d-4c58-9a41-0d2e8b5f7c63",
     ),

@@ -21,7 +21,10 @@ async fn restore_waits_for_a_late_broker_and_never_forms_an_empty_cluster() -> R
     wait::until("the others to miss broker 3", TIMEOUT, async || {
         let lines = new.brokers()[0].log_lines()?;
         let is_warning = |line: String| line.contains("WARN") && line.contains("logs of broker 3");
-        ensure!(lines.iter().map(ToString::to_string).any(is_warning), "no warning yet");
+        ensure!(
+            lines.iter().map(ToString::to_string).any(is_warning),
+            "no warning yet"
+        );
         Ok(())
     })
     .await?;
@@ -48,12 +51,18 @@ async fn running_cluster_keeps_its_bucket_from_a_mistaken_flag() -> Result<()> {
 async fn claim_of_an_emptied_bucket_uploads_whole_logs_again() -> Result<()> {
     let (bucket, aside) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let cluster = Store::directory(bucket.path()).start(1, &[]).await?;
-    run(&cluster, "topic create orders --partitions 1 --config segment.ms=1")?;
+    run(
+        &cluster,
+        "topic create orders --partitions 1 --config segment.ms=1",
+    )?;
     let client = connect(&cluster).await?;
     send(&client, ORDERS, 0..1).await?;
     let has_segment = async || {
         let all = objects(bucket.path());
-        ensure!(all.iter().any(|path| path.to_string_lossy().contains("/topics/")), "{all:?}");
+        ensure!(
+            all.iter().any(|path| path.to_string_lossy().contains("/topics/")),
+            "{all:?}"
+        );
         Ok(())
     };
     wait::until("the first upload", TIMEOUT, has_segment).await?;

@@ -373,7 +373,7 @@ mod tests {
         let image = image(|_| ());
         let mut facts = facts(&image);
         facts.tier.last_error = Some((PARTITION, "403".to_owned()));
-        assert_only(&facts, Delay, true, "fails: 403");
+        assert_only(&facts, Delay, true, "fail: 403");
         facts.store.as_mut().unwrap().failure = Some(tidelog_bucket::Failure {
             operation: Operation::Write,
             error: BucketError::new(FailureKind::Forbidden, "403"),
