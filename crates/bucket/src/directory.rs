@@ -58,7 +58,7 @@ impl Directory {
             let (_permit, result) = (permit, work(&root));
             // Otherwise every object would look lost, and every folder empty.
             if !root.is_dir() {
-                let text = "the bucket's directory is gone; mount it again, or put it back";
+                let text = "the bucket's directory is missing; mount it again, or put it back";
                 return Err(BucketError::new(FailureKind::Unavailable, text));
             }
             result.map_err(classify)

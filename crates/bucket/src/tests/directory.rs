@@ -71,7 +71,7 @@ async fn vanished_directory_fails_until_it_is_back() {
         bucket.get(POINT).await.unwrap_err().kind,
         FailureKind::Unavailable
     );
-    assert!(bucket.status().failure.unwrap().error.text.contains("is gone"));
+    assert!(bucket.status().failure.unwrap().error.text.contains("is missing"));
     fs::create_dir(&folder).unwrap();
     assert_eq!(
         bucket

@@ -156,7 +156,7 @@ impl Facts<'_> {
                     "uploads, evictions or retention of {} fail: {error}",
                     self.name(*id)
                 ),
-                "the broker retries by itself",
+                "the broker retries automatically",
             ));
         }
         if let Some(error) = &store.key_error {
@@ -259,7 +259,7 @@ impl Facts<'_> {
 
 fn stopped(stop: Stop) -> Problems {
     let advice = match stop {
-        Stop::PointMissing => "correct bucket.url, or claim the bucket if its objects are gone for good",
+        Stop::PointMissing => "correct bucket.url, or claim the bucket if its objects are lost permanently",
         Stop::ForeignPoint => "stop the other cluster, then claim the bucket",
         Stop::Successor => "stop this cluster. To keep it, stop the recovered one and claim the bucket",
     };
