@@ -166,6 +166,8 @@ impl Bucket {
 
     /// Adds a checksum, and encrypts if there is a key. The result is valid only under `name`.
     pub fn seal(&self, name: ObjectName, plain: &[u8]) -> Result<Bytes, BucketError> {
+        // The operator may remove the former key right after this point.
+        self.store.reload();
         self.store.keys().seal(&names::path(name), plain)
     }
 

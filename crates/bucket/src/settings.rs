@@ -111,6 +111,11 @@ impl Settings {
         self.location().map(drop)
     }
 
+    /// True if the URL names a directory that opening the bucket would create.
+    pub fn is_missing_directory(&self) -> bool {
+        matches!(self.location(), Ok(Location::Directory(path)) if !path.exists())
+    }
+
     pub(crate) fn location(&self) -> Result<Location, SettingsError> {
         let refuse = |key, text: &str| {
             Err(SettingsError {

@@ -134,9 +134,9 @@ async fn key_file_is_replaced_without_a_restart() {
     until(async || bucket.status().key_error.is_some()).await;
     assert!(bucket.unseal(POINT, first.clone()).is_ok());
     fs::write(&path, format!("{new}\n{old}")).unwrap();
+    let second = bucket.seal(POINT, b"two").unwrap();
     until(async || bucket.status().key_error.is_none()).await;
     assert_eq!(bucket.unseal(POINT, first.clone()).unwrap(), "one");
-    let second = bucket.seal(POINT, b"two").unwrap();
     fs::write(&path, new).unwrap();
     until(async || bucket.unseal(POINT, first.clone()).is_err()).await;
     assert_eq!(bucket.unseal(POINT, second).unwrap(), "two");
