@@ -26,6 +26,8 @@ struct BrokerCheck {
 
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let checks = flags.connect.admin().await?.check_bucket().await?;
+    let text = "no broker has registered yet; run `tidelog cluster health --wait 1m` first";
+    ensure!(!checks.is_empty(), Failure::new(Exit::Unhealthy, text));
     let checks: Vec<_> = checks
         .into_iter()
         .map(|(broker_id, result)| BrokerCheck {

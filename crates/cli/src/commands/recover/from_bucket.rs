@@ -78,6 +78,13 @@ async fn restore(flags: &Flags, url: &str) -> Result<()> {
     }
     let cluster = plan.source.successor;
     shown.cluster_id = Some(cluster.to_string());
+    if flags.trial {
+        let sentence = format!(
+            "created cluster {cluster} as a drill; production is unchanged. Start it with this bucket on other \
+             ports, and afterwards delete only the folder {cluster} there"
+        );
+        return output::done(flags.output.output, &shown, &sentence);
+    }
     let sentence = format!(
         "created cluster {cluster}. Start all brokers with this bucket, and with broker {} in their --cluster. \
          It serves once these have started on restored directories: {}",
@@ -92,6 +99,10 @@ async fn find(flags: &Flags, url: &str) -> Result<Plan> {
         .bucket_access
         .load(Some(url))?
         .expect("a URL gives a bucket or an error");
+    ensure!(
+        !config.settings.is_missing_directory(),
+        Failure::new(Exit::NotFound, format!("the directory {url} does not exist"))
+    );
     let query = Query {
         cluster: flags.cluster_id.map(ClusterId),
         trial: flags.trial.then(|| Uuid::new_v4().as_u64_pair().0),
