@@ -49,6 +49,8 @@ impl Store {
     pub fn attach(&self, broker: &mut Broker) {
         broker.add_flags([format!("--bucket={}", self.url)]);
         broker.add_flags(self.flags.clone());
+        // Otherwise evictions would depend on how full this machine's disk is.
+        broker.set_env("TIDELOG__BUCKET__KEEP_FREE", "0MiB");
         broker.set_env(
             "TIDELOG__BUCKET__INTERVAL_MS",
             self.interval.as_millis().to_string(),

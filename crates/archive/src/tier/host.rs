@@ -42,6 +42,8 @@ pub struct DiskState {
     pub free_bytes: u64,
     /// The free space below which produces are refused.
     pub reserve_bytes: u64,
+    /// The free space that evictions keep, if the operator has chosen it.
+    pub keep_free_bytes: Option<u64>,
 }
 
 /// Every future ends within a bounded time, and may be dropped.

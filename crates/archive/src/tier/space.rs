@@ -39,11 +39,12 @@ pub(super) struct Shortage {
     pub(super) faults: BTreeMap<TopicIdPartition, (u64, Fault)>,
 }
 
-/// Returns the bytes that a disk must free: none until it is 80 % full, and then 2 % more.
+/// Returns the bytes that a disk must free: by default none until it is 80 % full, then 2 % more.
 fn excess_bytes(disk: DiskState) -> u64 {
     let headroom = (disk.total_bytes / 2).min(HEADROOM_BYTES);
-    let wanted = (disk.total_bytes / 5)
-        .max(headroom)
+    let wanted = disk
+        .keep_free_bytes
+        .unwrap_or((disk.total_bytes / 5).max(headroom))
         .max(disk.reserve_bytes.saturating_mul(2));
     match wanted.saturating_sub(disk.free_bytes) {
         0 => 0,
@@ -148,4 +149,25 @@ fn is_evictable(host: &impl Host, id: TopicIdPartition) -> bool {
 async fn step(view: View<'_, impl Host>) -> (TopicIdPartition, u64, Result<Eviction, Fault>) {
     let result = evict::oldest_segment(&view, Offset::MAX).await;
     (view.id, view.archive.generation, result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chosen_free_space_replaces_the_default_down_to_twice_the_reserve() {
+        let excess = |free_bytes, keep_free_bytes| {
+            excess_bytes(DiskState {
+                total_bytes: 1000,
+                free_bytes,
+                reserve_bytes: 50,
+                keep_free_bytes,
+            })
+        };
+        assert_eq!(
+            [excess(150, None), excess(150, Some(0)), excess(90, Some(0))],
+            [370, 0, 30]
+        );
+    }
 }

@@ -15,6 +15,7 @@ const FULL_DISK: DiskState = DiskState {
     total_bytes: 10_000,
     free_bytes: 4500,
     reserve_bytes: 0,
+    keep_free_bytes: None,
 };
 
 /// Starts the task. The returned function lets seconds pass.

@@ -19,6 +19,8 @@ pub struct BucketConfig {
     /// The lost cluster from whose restore point an empty data directory is filled.
     pub recovers: Option<ClusterId>,
     pub accepts_loss: bool,
+    /// Disk space that evictions keep free, unless it is the default.
+    pub keep_free_bytes: Option<u64>,
 }
 
 impl From<SettingsError> for ConfigError {
@@ -98,6 +100,7 @@ impl BucketConfig {
             interval: Duration::from_millis(bucket.interval_ms),
             recovers,
             accepts_loss: bucket.accept_loss,
+            keep_free_bytes: bucket.keep_free.map(|size| size.as_u64()),
         }))
     }
 }

@@ -249,6 +249,9 @@ pub struct Bucket {
     pub key_file: String,
     /// Memory limit for uploads and downloads, in addition to `broker.memory_budget`.
     pub memory: ByteSize,
+    /// Disk space that evictions keep free. Defaults to a fifth, or more of a small disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_free: Option<ByteSize>,
     /// Time between restore points.
     pub interval_ms: u64,
     /// Deadline of one request.
@@ -272,6 +275,7 @@ impl Default for Bucket {
             interval_ms: BUCKET_INTERVAL.as_millis() as u64,
             timeout_ms: settings.request_timeout.as_millis() as u64,
             recover: String::new(),
+            keep_free: None,
             accept_loss: false,
             options: BTreeMap::new(),
         }

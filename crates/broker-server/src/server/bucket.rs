@@ -51,8 +51,8 @@ pub(super) fn start(
     replicas: &Arc<ReplicaManager>,
     (tasks, stop): (&TaskTracker, &CancellationToken),
 ) -> (Points, BucketService) {
-    if let Some(bucket) = &bucket {
-        replicas.set_bucket(bucket.clone());
+    if let Some((bucket, own)) = bucket.clone().zip(config.bucket.as_ref()) {
+        replicas.set_bucket(bucket, own.keep_free_bytes);
     }
     let interval = config
         .bucket

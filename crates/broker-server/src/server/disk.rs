@@ -169,8 +169,11 @@ impl DiskRoom for DiskHandle {
     }
 
     fn state(&self) -> Option<DiskState> {
+        let space = self.space();
         Some(DiskState {
-            total_bytes: self.total_bytes(),
+            // Blocks that the filesystem keeps for others are neither used nor free.
+            total_bytes: space.used_bytes + space.free_bytes,
+            keep_free_bytes: None,
             free_bytes: self.room_bytes(),
             reserve_bytes: self.reserve_bytes,
         })

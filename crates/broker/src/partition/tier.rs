@@ -34,7 +34,8 @@ type Proposal = (ArchiveEntry, oneshot::Sender<bool>);
 
 impl ReplicaManager {
     /// Call this at most once, before any task starts.
-    pub fn set_bucket(&self, bucket: Bucket) {
+    pub fn set_bucket(&self, bucket: Bucket, keep_free_bytes: Option<u64>) {
+        *self.context.tier.keep_free_bytes.lock() = keep_free_bytes;
         self.context.bucket.get_or_init(|| bucket);
     }
 
@@ -262,7 +263,11 @@ impl Host for TierHost {
     }
 
     fn disk(&self) -> Option<DiskState> {
-        self.replicas.context.hooks.disk().state()
+        let context = &self.replicas.context;
+        Some(DiskState {
+            keep_free_bytes: *context.tier.keep_free_bytes.lock(),
+            ..context.hooks.disk().state()?
+        })
     }
 
     fn publish(&self, status: Status) {

@@ -10,6 +10,7 @@ use tidelog_types::TopicIdPartition;
 pub(crate) struct TierState {
     pub(super) changes: Mutex<BTreeMap<TopicIdPartition, Change>>,
     pub(super) status: Mutex<Status>,
+    pub(super) keep_free_bytes: Mutex<Option<u64>>,
 }
 
 impl TierState {

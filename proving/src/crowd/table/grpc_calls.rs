@@ -53,8 +53,8 @@ pub(super) const ROWS: &[Recipe] = &[
     |_| grpc("Admin.ListPlacements", json!({})).shows("many-"),
     |_| grpc("Admin.RetireBroker", json!({"broker_id": 1, "undo": true})),
     |_| grpc("Admin.SetVoters", json!({"broker_ids": [1]})),
-    |_| grpc("Admin.CheckBucket", json!({})),
-    |_| grpc("Admin.ClaimBucket", json!({})),
+    |_| grpc("Admin.CheckBucket", json!({})).refused(ErrorCode::InvalidConfig),
+    |_| grpc("Admin.ClaimBucket", json!({})).refused(ErrorCode::InvalidConfig),
     |_| grpc("Admin.DescribeBroker", json!({})),
     |_| grpc("Admin.DescribeLoad", json!({})),
     |f| grpc("Admin.DescribeHistory", json!({

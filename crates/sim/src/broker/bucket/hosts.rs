@@ -268,6 +268,7 @@ impl tier::Host for Host {
             total_bytes,
             free_bytes: total_bytes.saturating_sub(used_bytes),
             reserve_bytes: total_bytes / 20,
+            keep_free_bytes: None,
         })
     }
 

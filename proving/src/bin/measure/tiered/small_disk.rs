@@ -46,6 +46,7 @@ pub(super) async fn measure(options: &Options) -> Result<()> {
     for id in 1..=3 {
         let broker = cluster.broker(id);
         broker.set_env("TIDELOG__BUCKET__MEMORY", format!("{}MiB", options.memory_mib));
+        broker.remove_env("TIDELOG__BUCKET__KEEP_FREE");
         disks.push(SmallDisk::mount(broker.data_dir(), options.disk_mib)?);
     }
     let site = Site::start(cluster, store).await?;
