@@ -76,13 +76,11 @@ async fn moved_and_emptied_replicas_copy_only_the_tail() -> Result<()> {
     send(client, ORDERS, 30..90).await?;
     wait_point(cluster)?;
     assert!(local_bytes(cluster.broker(1), ORDERS)? >= 600_000);
+    // The tail is empty if the last segment took all records.
     let has_only_the_tail = async |cluster: &Cluster, index: usize| {
         in_sync(client, ORDERS, 3, TIMEOUT).await?;
         let bytes = local_bytes(&cluster.brokers()[index], ORDERS)?;
-        ensure!(
-            (10_000..200_000).contains(&bytes),
-            "the replica has {bytes} bytes"
-        );
+        ensure!(bytes < 200_000, "the replica has {bytes} bytes");
         Ok(())
     };
     move_to(cluster, "1,2,3")?;
