@@ -41,7 +41,12 @@ impl LogService {
     /// Returns a producer id that was never used.
     pub(in crate::service) async fn new_producer_id(&self, within: Duration) -> Result<ProducerId, Refusal> {
         let shared = &self.shared;
-        let Some(epoch) = shared.replicas.broker_epoch() else {
+        // A former metadata leader with a hanging disk would keep each caller until its timeout.
+        let Some(epoch) = shared
+            .replicas
+            .broker_epoch()
+            .filter(|_| !shared.replicas.is_fenced())
+        else {
             let text = "this broker is not registered with the cluster yet";
             return Err(
                 Refusal::new(ErrorCode::LeaderNotAvailable, text).with_advice("retry, or use another broker")
