@@ -76,23 +76,27 @@ async fn moved_and_emptied_replicas_copy_only_the_tail() -> Result<()> {
     send(client, ORDERS, 30..90).await?;
     wait_point(cluster)?;
     assert!(local_bytes(cluster.broker(1), ORDERS)? >= 600_000);
-    // The tail is empty if the last segment took all records.
-    let has_only_the_tail = async |cluster: &Cluster, index: usize| {
+    // The last segment may have taken all records, so each check sends one more.
+    let has_only_the_tail = async |cluster: &Cluster, index: usize, next: u64| {
         in_sync(client, ORDERS, 3, TIMEOUT).await?;
+        send(client, ORDERS, next..next + 1).await?;
         let bytes = local_bytes(&cluster.brokers()[index], ORDERS)?;
-        ensure!(bytes < 200_000, "the replica has {bytes} bytes");
+        ensure!(
+            (10_000..200_000).contains(&bytes),
+            "the replica has {bytes} bytes"
+        );
         Ok(())
     };
     move_to(cluster, "1,2,3")?;
-    has_only_the_tail(cluster, 2).await.context("moved")?;
+    has_only_the_tail(cluster, 2, 90).await.context("moved")?;
 
     cluster.broker(2).stop().await?;
     cluster.broker(2).empty_directory()?;
     start(cluster).await?;
-    has_only_the_tail(cluster, 1).await.context("emptied")?;
+    has_only_the_tail(cluster, 1, 91).await.context("emptied")?;
 
     move_to(cluster, "2,3")?;
-    send(client, ORDERS, 90..95).await?;
+    send(client, ORDERS, 92..95).await?;
     read_back(client, ORDERS, 0..95).await
 }
 
