@@ -106,7 +106,7 @@ impl World {
 
     pub(crate) fn leading_process(&self, partition: TopicIdPartition) -> Option<&Process> {
         let leader = self.newest_image()?.partition(partition)?.leader?;
-        self.hosts[Self::index_of(leader)].process.as_ref()
+        self.hosts[Self::index_of(leader)].process.as_deref()
     }
 }
 

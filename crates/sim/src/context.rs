@@ -87,7 +87,8 @@ pub(crate) struct Context {
     pub(crate) network: Network,
     pub(crate) store: Store,
     pub(crate) ailments: BTreeMap<BrokerId, Ailment>,
-    pub(crate) history: Recorder,
+    /// Boxed, because the context moves for each poll of the bucket's tasks.
+    pub(crate) history: Box<Recorder>,
     pub(crate) config: Config,
     next_id: u64,
     next_value: u64,
@@ -111,7 +112,7 @@ impl Context {
             network: Network::default(),
             store: Store::default(),
             ailments: BTreeMap::new(),
-            history,
+            history: Box::new(history),
             config,
             next_id: 1,
             next_value: 1 << 40,

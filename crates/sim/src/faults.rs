@@ -338,7 +338,8 @@ impl World {
             }
             FaultStep::Balance => {
                 let leader = self.metadata_leader().or_else(|| self.some_broker());
-                let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
+                let process =
+                    leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_deref_mut());
                 if let Some(process) = process {
                     process.elect_preferred(&mut self.context);
                 }
@@ -378,7 +379,7 @@ impl World {
             let broker = self.hosts[index].broker;
             if self.hosts[index]
                 .process
-                .as_ref()
+                .as_deref()
                 .is_some_and(|process| process.withholds_records)
             {
                 self.crash(index);
@@ -426,7 +427,7 @@ impl World {
             && !self.has_low_move_rate()
             && self.hosts.iter().all(|host| {
                 let stays = |process: &Process| !process.is_stopping();
-                !host.is_paused && host.process.as_ref().is_some_and(stays)
+                !host.is_paused && host.process.as_deref().is_some_and(stays)
             })
     }
 
@@ -619,7 +620,7 @@ impl World {
         let Some(process) = &self.hosts[Self::index_of(broker)].process else {
             return;
         };
-        let leader = self.hosts[Self::index_of(leader)].process.as_ref();
+        let leader = self.hosts[Self::index_of(leader)].process.as_deref();
         let votes = leader.is_some_and(|leader| {
             !leader.voters().contains(&broker) || leader.has_settled_voter(process.node())
         });
@@ -681,7 +682,7 @@ impl World {
 
     fn fail_sync(&mut self) -> bool {
         let broker = self.some_broker();
-        let process = broker.and_then(|broker| self.hosts[Self::index_of(broker)].process.as_mut());
+        let process = broker.and_then(|broker| self.hosts[Self::index_of(broker)].process.as_deref_mut());
         let process = process.filter(|process| !process.fails_next_sync);
         process.map(|process| process.fails_next_sync = true).is_some()
     }

@@ -82,7 +82,7 @@ fn run_with(
         }
         world.context.history.finish();
     });
-    let mut history = world.map_or_else(|| Recorder::new(options), |world| world.context.history);
+    let mut history = world.map_or_else(|| Recorder::new(options), |world| *world.context.history);
     if let Err(panic) = lived {
         history.break_off(FailureKind::Panic, panic);
     }
@@ -356,7 +356,7 @@ impl World {
         let topics = self.context.config.topics.iter();
         let expiring = topics.filter(|topic| topic.retention_ms.is_some());
         let mut partitions = expiring.flat_map(TopicSpec::iter);
-        let processes = || self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let processes = || self.hosts.iter().filter_map(|host| host.process.as_deref());
         let is_archived = |process: &Process, id| {
             process
                 .applied()
@@ -370,7 +370,7 @@ impl World {
 
     /// True if all running brokers have applied the same metadata index.
     pub(crate) fn have_applied_the_same(&self) -> bool {
-        let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let processes = self.hosts.iter().filter_map(|host| host.process.as_deref());
         let indices: BTreeSet<_> = processes.map(|process| process.applied().index).collect();
         indices.len() == 1
     }

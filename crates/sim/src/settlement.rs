@@ -11,7 +11,7 @@ impl World {
     /// Returns the partitions whose stable offset is behind, or whose coordinator has work left.
     pub(crate) fn unfinished_transactions(&self) -> Vec<TopicIdPartition> {
         let (context, config) = (&self.context, self.context.config.transactions());
-        let processes = || self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let processes = || self.hosts.iter().filter_map(|host| host.process.as_deref());
         let mut unfinished = config.partitions();
         unfinished.retain(|partition| !processes().any(|process| process.is_stable(*partition, context)));
         let shards = (0..config.owners).map(|owner| config.coordinator(Owner(owner)));
@@ -31,7 +31,7 @@ impl World {
         let mut processes: Vec<_> = self
             .hosts
             .iter_mut()
-            .filter_map(|host| host.process.as_mut())
+            .filter_map(|host| host.process.as_deref_mut())
             .collect();
         for partition in config.partitions() {
             let mut from = Offset::ZERO;

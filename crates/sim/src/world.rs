@@ -27,7 +27,7 @@ use crate::recorder::{Options, Recorder};
 /// A broker's machine.
 pub(crate) struct Host {
     pub(crate) broker: BrokerId,
-    pub(crate) process: Option<Process>,
+    pub(crate) process: Option<Box<Process>>,
     /// Each process of a run with AMQP has one.
     pub(crate) front_end: Option<FrontEnd>,
     /// Each process of a run with a bucket has some.
@@ -135,7 +135,7 @@ impl World {
 
     /// Returns the newest metadata image that any running broker has applied.
     pub(crate) fn newest_image(&self) -> Option<Arc<ClusterImage>> {
-        let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let processes = self.hosts.iter().filter_map(|host| host.process.as_deref());
         let newest = processes.max_by_key(|process| process.applied().index)?;
         Some(Arc::clone(&newest.applied().image))
     }
@@ -143,7 +143,7 @@ impl World {
     /// Returns the metadata leader with the highest term.
     pub(crate) fn metadata_leader(&self) -> Option<BrokerId> {
         let leading = self.hosts.iter().filter_map(|host| {
-            let process = host.process.as_ref()?;
+            let process = host.process.as_deref()?;
             Some((process.leads_metadata()?, host.broker))
         });
         leading.max().map(|(_, broker)| broker)
@@ -156,7 +156,7 @@ impl World {
         };
         let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
         let is_active = |host: &Host| {
-            let process = host.process.as_ref();
+            let process = host.process.as_deref();
             image.is_active(host.broker) && process.is_some_and(|process| process.is_unfenced_in(&image))
         };
         self.hosts.iter().all(is_active)
@@ -189,7 +189,7 @@ impl World {
         );
         process.is_slow = host.is_slow;
         process.ahead_ms = host.ahead_ms;
-        host.process = Some(process);
+        host.process = Some(Box::new(process));
         host.tasks = Tasks::start(&self.context);
         host.front_end = self.context.config.amqp.is_some().then(FrontEnd::default);
     }
@@ -307,7 +307,7 @@ impl World {
                 let hosts = &self.hosts;
                 let listener = |site| match site {
                     Site::Broker(broker) => {
-                        let process = hosts.get(Self::index_of(broker))?.process.as_ref();
+                        let process = hosts.get(Self::index_of(broker))?.process.as_deref();
                         process.map(|process| process.address)
                     }
                     Site::Client(_) => None,
@@ -361,7 +361,7 @@ impl World {
                 let host = &mut self.hosts[index];
                 if host
                     .process
-                    .as_ref()
+                    .as_deref()
                     .is_none_or(|process| process.address.incarnation != incarnation)
                 {
                     return;
@@ -406,7 +406,7 @@ impl World {
                 incarnation: Incarnation(0),
             }),
             Site::Broker(broker) => {
-                let process = self.hosts[Self::index_of(broker)].process.as_ref();
+                let process = self.hosts[Self::index_of(broker)].process.as_deref();
                 process.map(|process| process.address)
             }
         };
@@ -425,7 +425,7 @@ impl World {
                 let host = &mut self.hosts[index];
                 if host
                     .process
-                    .as_ref()
+                    .as_deref()
                     .is_none_or(|process| process.address != address)
                 {
                     return;
@@ -468,7 +468,7 @@ impl World {
         if let Some(tasks) = &mut host.tasks {
             tasks.run(&mut host.process, &mut self.context);
         }
-        match host.process.as_ref().and_then(|process| process.ended) {
+        match host.process.as_deref().and_then(|process| process.ended) {
             None => return,
             Some(ExitReason::DiskFailed) => self.crash(index),
             Some(ExitReason::Stopped) => {

@@ -64,7 +64,7 @@ impl World {
     /// speed `disk`.
     fn mark(&mut self, broker: BrokerId, disk: DiskPace) -> bool {
         let leader = self.metadata_leader();
-        let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
+        let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_deref_mut());
         process.is_some_and(|process| process.mark_disk(broker, disk, &mut self.context))
     }
 }

@@ -35,7 +35,7 @@ impl World {
             return;
         };
         let host = &mut self.hosts[Self::index_of(leader)];
-        let Some(process) = host.process.as_mut().filter(|_| !host.is_paused) else {
+        let Some(process) = host.process.as_deref_mut().filter(|_| !host.is_paused) else {
             return;
         };
         let taken = process.take_proposal(from, 0, &Arc::new(command), &mut self.context);
@@ -43,7 +43,7 @@ impl World {
     }
 
     fn address_of(&self, broker: BrokerId) -> Option<Address> {
-        let process = self.hosts[Self::index_of(broker)].process.as_ref();
+        let process = self.hosts[Self::index_of(broker)].process.as_deref();
         process.map(|process| process.address)
     }
 

@@ -24,7 +24,7 @@ impl World {
         let partitions = self.context.config.partitions();
         let partition = self.context.random.pick(&partitions);
         let leader = partition.and_then(|id| self.newest_image()?.partition(id)?.leader);
-        let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
+        let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_deref_mut());
         let Some((leader, process)) = leader.zip(process) else {
             return false;
         };

@@ -48,7 +48,7 @@ impl World {
         let index = Self::index_of(broker);
         let host = &self.hosts[index];
         let stored = host.disks.as_ref().map(|disks| disks.records.directory);
-        let directory = stored.or(host.process.as_ref().map(crate::broker::Process::directory));
+        let directory = stored.or(host.process.as_deref().map(crate::broker::Process::directory));
         match self.newest_image() {
             Some(image) if image.removed_brokers.get(&broker).copied() == directory => {
                 self.context.history.stats.brokers_removed += 1;

@@ -61,7 +61,7 @@ impl World {
         else {
             return false;
         };
-        let process = self.hosts[Self::index_of(leader)].process.as_mut();
+        let process = self.hosts[Self::index_of(leader)].process.as_deref_mut();
         let Some((process, known)) = process.zip(image.broker(broker)) else {
             return false;
         };

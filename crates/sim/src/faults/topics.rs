@@ -100,7 +100,7 @@ impl World {
     /// Submits an operator's command to the metadata leader, if there is one.
     pub(super) fn submit_command(&mut self, command: Command) -> bool {
         let leader = self.metadata_leader();
-        let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
+        let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_deref_mut());
         process
             .map(|process| process.propose_as_operator(command, &mut self.context))
             .is_some()

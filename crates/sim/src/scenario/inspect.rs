@@ -84,7 +84,7 @@ impl Cluster {
     /// If there is no metadata leader.
     #[track_caller]
     pub fn metadata_term(&self) -> u64 {
-        let leader = self.host(self.metadata_leader()).process.as_ref();
+        let leader = self.host(self.metadata_leader()).process.as_deref();
         let term = leader.and_then(Process::leads_metadata);
         term.unwrap_or_else(|| self.fail("nobody leads the metadata"))
     }
@@ -130,7 +130,7 @@ impl Cluster {
 
     /// True if `broker` is a metadata voter under its current data directory.
     pub fn votes(&self, broker: BrokerId) -> bool {
-        let process = |broker: BrokerId| self.host(broker).process.as_ref();
+        let process = |broker: BrokerId| self.host(broker).process.as_deref();
         let leader = self.world.metadata_leader().and_then(process);
         let node = process(broker).map(Process::node);
         leader
@@ -145,7 +145,7 @@ impl Cluster {
 
     /// True if a follower has a stream to the leader, or is trying to open one.
     pub fn keeps_link(&self, follower: BrokerId, leader: BrokerId) -> bool {
-        let process = self.host(follower).process.as_ref();
+        let process = self.host(follower).process.as_deref();
         process.is_some_and(|process| process.keeps_link_to(leader))
     }
 
@@ -184,7 +184,7 @@ impl Cluster {
         let share = config.partitions().len() / members.len().max(1);
         // Also wait until every broker knows the cluster time. Records that are appended before
         // that have no known age for retention.
-        let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
+        let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_deref());
         processes.all(|process| process.expiry_ms(&self.world.context).is_some())
             && self.world.has_topics()
             && self.world.have_applied_the_same()

@@ -105,7 +105,7 @@ impl Cluster {
 
     /// True if the condition holds for the image of every running broker.
     pub(super) fn is_known_by_all(&self, condition: impl Fn(&tidelog_cluster::ClusterImage) -> bool) -> bool {
-        let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
+        let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_deref());
         processes.all(|process| condition(&process.applied().image))
     }
 }

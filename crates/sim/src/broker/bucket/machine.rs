@@ -18,7 +18,7 @@ const MAX_CACHED: usize = 64;
 /// A future cannot keep a borrow between polls, so the process and the context move in here for
 /// each poll. An unused context stands in for the other.
 pub(super) struct Machine {
-    parts: RefCell<(Option<Process>, Option<Context>)>,
+    parts: RefCell<(Option<Box<Process>>, Option<Context>)>,
     /// The process's clock, which a procedure may read while it has a replica.
     pub(super) now: Cell<Duration>,
     cached: RefCell<BTreeSet<ObjectName>>,
@@ -26,13 +26,13 @@ pub(super) struct Machine {
 }
 
 /// Gives the parts back when it is dropped, so that a panic keeps its history.
-pub(super) struct Loan<'a>(&'a Machine, &'a mut Option<Process>, &'a mut Context);
+pub(super) struct Loan<'a>(&'a Machine, &'a mut Option<Box<Process>>, &'a mut Context);
 
 impl Loan<'_> {
     fn swap(&mut self) {
         let mut parts = self.0.parts.borrow_mut();
-        // With debug assertions, `swap` is many times slower for values this large.
-        parts.0 = std::mem::replace(self.1, parts.0.take());
+        std::mem::swap(&mut parts.0, self.1);
+        // With debug assertions, `swap` is many times slower for a value this large.
         parts.1 = parts.1.take().map(|own| std::mem::replace(self.2, own));
     }
 }
@@ -62,7 +62,11 @@ impl Machine {
         }
     }
 
-    pub(super) fn lend<'a>(&'a self, process: &'a mut Option<Process>, context: &'a mut Context) -> Loan<'a> {
+    pub(super) fn lend<'a>(
+        &'a self,
+        process: &'a mut Option<Box<Process>>,
+        context: &'a mut Context,
+    ) -> Loan<'a> {
         let mut loan = Loan(self, process, context);
         loan.swap();
         self.now.set(self.with(|process, context| process.local(context)));

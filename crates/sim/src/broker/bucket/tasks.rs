@@ -50,7 +50,7 @@ impl Tasks {
     }
 
     /// Runs the tasks that an event has started or woken, until all of them wait.
-    pub(crate) fn run(&mut self, slot: &mut Option<Process>, context: &mut Context) {
+    pub(crate) fn run(&mut self, slot: &mut Option<Box<Process>>, context: &mut Context) {
         while let Some(process) = slot.as_mut().filter(|process| process.ended.is_none()) {
             self.follow_term(
                 process
