@@ -1,5 +1,6 @@
 //! One replica of a partition on this broker.
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub struct Partition {
     pub(super) context: Arc<Context>,
     pub(super) state: Mutex<State>,
     pub(super) traffic: Arc<TrafficCounters>,
+    /// The take of changes that has this partition's last growth.
+    growth_noted: AtomicU64,
 }
 
 impl Partition {
@@ -37,6 +40,7 @@ impl Partition {
             topic: OnceLock::new(),
             local,
             traffic: context.traffic.of(id.topic_id),
+            growth_noted: AtomicU64::default(),
             context,
             state: Mutex::new(State::new(id, replica)),
         })
@@ -103,8 +107,10 @@ impl Partition {
 
     /// Passes a change to tiered storage, if the partition is tiered.
     pub(super) fn note_change(&self, state: &State, change: Change) {
-        if state.replica().log().archive().is_some() {
-            self.context.tier.note(self.id, change);
+        match change {
+            _ if state.replica().log().archive().is_none() => {}
+            Change::Growth => self.context.tier.note_growth(self.id, &self.growth_noted),
+            Change::State => self.context.tier.note(self.id, change),
         }
     }
 

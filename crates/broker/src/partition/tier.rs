@@ -180,7 +180,7 @@ impl Host for TierHost {
     }
 
     fn take_changes(&self) -> BTreeMap<TopicIdPartition, Change> {
-        std::mem::take(&mut *self.replicas.context.tier.changes.lock())
+        self.replicas.context.tier.take_changes()
     }
 
     fn partitions(&self) -> Vec<TopicIdPartition> {
