@@ -167,7 +167,7 @@ impl Log for LogApi {
         check_count(request.partitions.len())?;
         let max_wait = Duration::from_millis(request.max_wait_ms.into());
         let (keys, queries) = decode::offset_queries(request.partitions);
-        let listing = self.service.list_offsets(&caller, queries, max_wait);
+        let listing = self.service.list_offsets(&caller, queries, max_wait, None);
         let Some(offsets) = self.stop.run_until_cancelled(listing).await else {
             return Err(stopping());
         };

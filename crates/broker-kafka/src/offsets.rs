@@ -20,7 +20,7 @@ use tidelog_kafka::messages::{
 use tidelog_types::{ErrorCode, Isolation, LeaderEpoch, Offset, Refusal};
 
 use crate::call::Call;
-use crate::convert::{change_timeout, partition_index};
+use crate::convert::{change_timeout, millis, partition_index};
 
 /// Special timestamps of ListOffsets.
 const LATEST: i64 = -1;
@@ -60,10 +60,12 @@ pub(crate) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsets
             )
         }));
     }
+    // Versions before 10 have no timeout.
+    let search_time = Some(millis(request.timeout_ms)).filter(|time| !time.is_zero());
     let requested = call
         .api
         .log
-        .list_offsets(&call.caller, queries, LEADER_WAIT)
+        .list_offsets(&call.caller, queries, LEADER_WAIT, search_time)
         .await;
     let mut answers = requested.into_iter();
     let topics = request.topics.into_iter().map(|topic| {

@@ -3,11 +3,16 @@
 use std::path::Path;
 
 use anyhow::Result;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ListOffsetsRequest;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use tidelog_tests::bucket::{Garage, Proxy, StoreFault};
 use tidelog_tests::cluster::READY;
+use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::refused;
 use tidelog_tests::steps::backup::{attempt, connect, run, send};
 use tidelog_tests::steps::bucket::{create_evicting, read_back, wait_evicted, wait_finding, wait_point};
+use tidelog_tests::steps::kafka::topic;
 
 const ORDERS: &str = "orders";
 
@@ -80,5 +85,42 @@ async fn revoked_key_is_replaced_without_a_restart() -> Result<()> {
     read_back(&client, ORDERS, 0..20).await?;
     let log = serde_json::to_string(&cluster.brokers()[0].log_lines()?)?;
     assert!(!log.contains(&revoked.secret) && !log.contains(&garage.key.secret));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kafkas_search_by_time_ends_at_its_timeout() -> Result<()> {
+    let garage = garage().await?;
+    let proxy = Proxy::before(garage.address())?;
+    let mut cluster = garage.store_at(proxy.address()).prepare(1, &[])?;
+    cluster.broker(1).serve_kafka()?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let client = connect(&cluster).await?;
+    create_evicting(&client, ORDERS).await?;
+    send(&client, ORDERS, 0..10).await?;
+    wait_evicted(&cluster, ORDERS).await?;
+
+    let mut kafka = KafkaClient::connect(&kafka::addresses(&cluster)?).await?;
+    let mut search = async |timeout_ms| {
+        let query = ListOffsetsTopic::default()
+            .with_name(topic(ORDERS))
+            .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(0)]);
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_timeout_ms(timeout_ms)
+            .with_topics(vec![query]);
+        let found = kafka
+            .call(10, &request)
+            .await?
+            .topics
+            .remove(0)
+            .partitions
+            .remove(0);
+        anyhow::Ok((found.error_code, found.offset))
+    };
+    proxy.inject(StoreFault::Hang);
+    assert_eq!(search(1).await?, (ResponseError::RequestTimedOut.code(), -1));
+    assert_eq!(search(0).await?, (ResponseError::KafkaStorageError.code(), -1));
     Ok(())
 }

@@ -245,7 +245,7 @@ impl Leaders {
             port: 0,
         };
         let queries = queries.into_iter().map(Ok).collect();
-        Some(self.log.list_offsets(&this_broker, queries, max_wait).await)
+        Some(self.log.list_offsets(&this_broker, queries, max_wait, None).await)
     }
 }
 

@@ -52,16 +52,19 @@ pub struct PartitionEpochQuery {
 
 impl LogService {
     /// Looks up offsets. Results are in query order. Waits up to `max_wait`, capped at
-    /// [`MAX_WAIT`], for partitions that this broker does not know yet or is about to lead.
+    /// [`MAX_WAIT`], for partitions that this broker does not know yet or is about to lead. A search
+    /// that is unfinished after `search_time` fails, and its downloads go on.
     pub async fn list_offsets(
         &self,
         caller: &Caller,
         queries: Vec<DecodeResult<PartitionOffsetQuery>>,
         max_wait: Duration,
+        search_time: Option<Duration>,
     ) -> Vec<Result<QueriedOffset, Refusal>> {
         let deadline = Instant::now() + max_wait.min(MAX_WAIT);
         let mut serving = self.shared.replicas.watch_serving();
-        let look_up = |at: usize| self.offset(caller, &queries[at]);
+        let search_end = search_time.map(|time| Instant::now() + time);
+        let look_up = |at: usize| self.offset(caller, &queries[at], search_end);
         let mut answers = gather((0..queries.len()).map(look_up), MAX_CONCURRENT, |_| {}).await;
         while Instant::now() < deadline && answers.iter().any(is_not_yet) {
             let recheck_at = deadline.min(Instant::now() + RECHECK_INTERVAL);
@@ -129,13 +132,23 @@ impl LogService {
         &self,
         caller: &Caller,
         query: &DecodeResult<PartitionOffsetQuery>,
+        search_end: Option<Instant>,
     ) -> Result<QueriedOffset, Refusal> {
         let query = query.as_ref().map_err(Clone::clone)?;
         let target = self.resolve(caller, Operation::Describe, &query.topic, query.partition)?;
         let partition = self.shared.replicas.target(target.id)?;
-        partition
-            .list_offset(&caller.party(), query.leader_epoch, query.at, query.isolation)
-            .await
+        let party = caller.party();
+        let search = partition.list_offset(&party, query.leader_epoch, query.at, query.isolation);
+        let Some(end) = search_end else {
+            return search.await;
+        };
+        timeout_at(end, search).await.unwrap_or_else(|_| {
+            let text = format!(
+                "the search in {} outlasted the request's timeout",
+                partition.name()
+            );
+            Err(Refusal::new(ErrorCode::RequestTimedOut, text).with_advice("retry"))
+        })
     }
 }
 
