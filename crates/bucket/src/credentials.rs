@@ -162,9 +162,11 @@ fn environment() -> Variables {
     all.filter(|(name, _)| name != "REGION").collect()
 }
 
+/// Drops the byte order mark that editors on Windows write.
 pub(crate) fn read_file(path: &Path) -> Result<String, String> {
     File::open(path)
         .and_then(|file| io::read_to_string(file.take(MAX_FILE_BYTES)))
+        .map(|text| text.trim_start_matches('\u{feff}').to_owned())
         .map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
@@ -220,6 +222,12 @@ mod tests {
         ] {
             assert!(names(provider, text).unwrap_err().contains("lacks a key"));
         }
+    }
+
+    #[test]
+    fn file_saved_on_windows_has_its_keys() {
+        let text = "\u{feff}AWS_ACCESS_KEY_ID=a\r\nAWS_SECRET_ACCESS_KEY=b\r\n";
+        assert_eq!(names(Provider::S3, text).unwrap().len(), 2);
     }
 
     #[test]
