@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidelog_types::{ErrorCode, Refusal, TopicId};
 
 use crate::archives;
-use crate::bucket::{BucketCommand, BucketImage, RoundStep, Stop};
+use crate::bucket::{BucketCommand, BucketImage, PointName, RoundStep, Stop};
 use crate::change::Change;
 use crate::image::{ClusterImage, MetadataIndex};
 
@@ -25,7 +25,8 @@ pub(crate) fn decide(
             bucket.origin = bucket.base();
             (bucket.complete, bucket.stop, bucket.error) = (None, None, None);
             bucket.names = Vec::from_iter(*newest);
-            bucket.notices.retain(|notice| notices.contains(notice));
+            let renewed = |old: &PointName| notices.iter().rfind(|new| new.cluster == old.cluster);
+            bucket.notices = bucket.notices.iter().filter_map(renewed).copied().collect();
             bucket.round = bucket
                 .round
                 .max(newest.map_or(0, |name| name.round))

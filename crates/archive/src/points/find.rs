@@ -9,13 +9,11 @@ use tidelog_cluster::bucket::{BucketImage, PointName};
 use tidelog_cluster::{Change, ClusterImage};
 use tidelog_types::ClusterId;
 
-use super::claim::names;
+use super::claim::{names, notice_after};
 use super::host::Store;
 use super::point::{Notice, Point};
 use crate::objects::BucketError;
 
-/// A notice is this many rounds ahead, so that it stays newer than a point that is under way.
-const NOTICE_JUMP: u64 = 1 << 32;
 /// A living cluster stops at the first notice, so it can overtake a restore only once.
 const MAX_TAKEOVERS: usize = 3;
 
@@ -91,7 +89,7 @@ async fn find_in(store: &impl Store, cluster: ClusterId, query: Query) -> Result
     let mut taken = None;
     if newest.is_notice() {
         let Notice { successor, point } = store.read_notice(newest).await?;
-        if !names(store, successor).await?.is_empty() {
+        if has_superseded(store, successor, cluster).await? {
             return Err(FindError::Superseded { cluster, successor });
         }
         taken = point.filter(|point| all.contains(point));
@@ -115,6 +113,19 @@ async fn find_in(store: &impl Store, cluster: ClusterId, query: Query) -> Result
         successor: successor_of(name, query.trial),
         notice: query.trial.is_none().then_some(notice),
         is_taken: query.trial.is_none() && taken.is_some(),
+    })
+}
+
+/// True if the successor has begun. From a claim until the claimant's next point, two notices name
+/// each other's clusters, and both stay restorable.
+async fn has_superseded(
+    store: &impl Store,
+    successor: ClusterId,
+    cluster: ClusterId,
+) -> Result<bool, BucketError> {
+    Ok(match names(store, successor).await?.pop() {
+        Some(newest) if newest.is_notice() => store.read_notice(newest).await?.successor != cluster,
+        newest => newest.is_some(),
     })
 }
 
@@ -160,7 +171,7 @@ pub async fn supersede(
         if earlier == successor {
             return Ok(newest);
         }
-        if !names(store, earlier).await?.is_empty() {
+        if has_superseded(store, earlier, cluster).await? {
             return Err(FindError::Superseded {
                 cluster,
                 successor: earlier,
@@ -207,14 +218,6 @@ fn notice_of(point: PointName) -> Notice {
     Notice {
         successor: successor_of(point, None),
         point: Some(point),
-    }
-}
-
-const fn notice_after(newest: PointName) -> PointName {
-    PointName {
-        cluster: newest.cluster,
-        round: newest.round.saturating_add(NOTICE_JUMP),
-        random: 0,
     }
 }
 

@@ -25,7 +25,9 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Returns `None` unless the high watermark covers all acknowledged records (R4).
+    /// Returns `None` unless the high watermark covers all acknowledged records (R4), and the log
+    /// continues the archive (R35). After an unclean election, a compacted log leads before its
+    /// next generation has replaced the segments of the other history.
     pub(super) fn of(replica: &Replica) -> Option<Self> {
         let (high_watermark, epoch) = replica.latest_offset(None).ok()?;
         let log = replica.log();
@@ -35,7 +37,7 @@ impl Mark {
         } else {
             log.local_start()
         };
-        (archive.end <= high_watermark).then(|| Self {
+        (archive.end <= high_watermark && log.continues_archive()).then(|| Self {
             epoch,
             start: log.log_start().max(first),
             local_start: log.local_start(),

@@ -88,11 +88,11 @@ pub struct Pack {
     pub must_go: bool,
 }
 
-/// The object with which a recovery stops the old cluster (R38).
+/// The object with which a recovery or a claim stops another cluster (R38).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Notice {
     pub successor: ClusterId,
-    /// `None` if the successor was recovered from data directories.
+    /// `None` if the successor was recovered from data directories, or has claimed its objects.
     pub point: Option<PointName>,
 }
 

@@ -221,6 +221,10 @@ impl<S: Store, K: Sink<S::Batch>> LogCopy<'_, S, K> {
             if info.end_offset() <= self.outcome.end || info.base_offset >= self.offsets.end {
                 continue;
             }
+            if Some(info.leader_epoch) < self.epochs.latest() {
+                // No log could hold this batch (P21), so its offsets count as lost.
+                continue;
+            }
             for filler in self.lose(self.outcome.end..info.base_offset) {
                 self.push(filler, &mut chunk);
             }

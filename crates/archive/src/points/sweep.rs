@@ -25,6 +25,9 @@ const PAGE: usize = 1000;
 const MAX_REST_ROUNDS: usize = 60;
 /// Maximum number of names that are deleted after one listing of a folder.
 const MAX_DELETIONS: usize = 100_000;
+/// Number of rounds within which a point's failed write may still take effect. At the pace of failed
+/// rounds, that is twice a request's deadline.
+const LATE_ROUNDS: u64 = 24;
 
 /// Remembers what was listed, to save requests.
 #[derive(Default)]
@@ -102,7 +105,8 @@ impl Sweeper {
         let clusters = own_folders(host).await?;
         report.unknown = point.unknown_topics.iter().copied().collect();
         let proof = self.proof(host, name.round, &point);
-        let mut is_erased = delete_rounds(host.store(), &clusters, proof, proof.round).await?;
+        let mut is_erased =
+            delete_rounds(host.store(), &clusters, proof, |round| round <= proof.round).await?;
         is_erased &= delete_topics(host.store(), &clusters, &point).await?;
         is_erased &= !point.packs.values().any(|pack| pack.must_go);
         if is_erased {
@@ -302,13 +306,13 @@ async fn clear(
     Ok(false)
 }
 
-/// Deletes the points before `proof`, and the packs up to a round that it does not name. The last
+/// Deletes the points before `proof`, and the packs of past rounds that it does not name. The last
 /// of `clusters` is this one. The others keep their notices.
 async fn delete_rounds(
     store: &impl Store,
     clusters: &[ClusterId],
     proof: &RecentPoint,
-    last_round: u64,
+    is_past: impl Fn(u64) -> bool + Sync,
 ) -> Result<bool, BucketError> {
     let mut is_clear = true;
     for &cluster in clusters {
@@ -316,9 +320,7 @@ async fn delete_rounds(
         let is_dead = |name: ObjectName| match name {
             ObjectName::Point { round, .. } if is_own => round < proof.round,
             ObjectName::Point { random, .. } => random != 0,
-            ObjectName::Pack { round, .. } => {
-                (!is_own || round <= last_round) && !proof.packs.contains(&name)
-            }
+            ObjectName::Pack { round, .. } => (!is_own || is_past(round)) && !proof.packs.contains(&name),
             ObjectName::Segment(..) => false,
         };
         is_clear &= clear(store, Folder::Points(cluster), is_dead).await?;
@@ -350,13 +352,16 @@ pub(super) async fn make_room(host: &impl Host, name: PointName, failed: u64) ->
     let (store, image) = (host.store(), host.image());
     let point = store.read_point(name).await?;
     let clusters = own_folders(host).await?;
-    // The packs of failed rounds go too, unless one of their points was written after all.
+    // The packs of failed rounds go too, unless one of their points was written, or may still be.
     let is_newest = check(host).await? == Some(name);
+    let may_land =
+        |round| round + LATE_ROUNDS > failed && image.bucket.names.iter().any(|late| late.round == round);
+    let is_past = |round| round <= name.round || (is_newest && round <= failed && !may_land(round));
     delete_rounds(
         store,
         &clusters,
         &RecentPoint::of(host, name.round, &point),
-        if is_newest { failed } else { name.round },
+        is_past,
     )
     .await?;
     for (&id, row) in &point.rows {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidelog_cluster::bucket::{Lag, PointName, RoundStep, Stop};
 use tidelog_cluster::command::DeleteTopic;
 use tidelog_cluster::recovery::{Survivors, recover};
+use tidelog_cluster::security::{Entry, Quota};
 use tidelog_cluster::{Change, Command};
 use tidelog_replica::ProducerTable;
 use tidelog_types::archive::Archive;
@@ -15,7 +16,8 @@ use tidelog_types::{
 };
 
 use self::world::{Object, World, batches, done};
-use super::find::{Query, Source, find, inherit, take_over};
+use super::claim::own_folders;
+use super::find::{FindError, Query, Source, find, inherit, take_over};
 use super::host::take_step;
 use super::restore::{self, Chunk, Sink};
 use super::round::round;
@@ -177,6 +179,33 @@ fn unclean_election_during_a_cut_repeats_and_repacks() {
     });
     assert_eq!(world.round().behind().count(), 0);
     assert_eq!(world.restored(id), batches(0..7, 1));
+}
+
+#[test]
+fn b4_row_never_joins_a_log_to_the_segments_of_another_history() {
+    let (world, id) = World::begun();
+    let compacted = Archive {
+        is_evictable: false,
+        was_compacted: true,
+        ..world.upload(id, 3)
+    };
+    world.commit(id, compacted);
+    world.set_log(id, 0..8, 1);
+    assert_eq!(world.round().rows[&id].lag, Some(Lag::NoLeader));
+    assert_eq!(world.restored(id), batches(0..5, 0));
+}
+
+#[test]
+fn batches_of_an_earlier_epoch_are_restored_as_lost() {
+    let (world, id) = World::begun();
+    let earlier = world.round();
+    world.set_log(id, 0..2, 1);
+    let mut point = Point::clone(&world.round());
+    let row = point.rows.get_mut(&id).unwrap();
+    row.pieces.extend(&earlier.rows[&id].pieces);
+    row.end = Offset(5);
+    let outcome = done(restore::log(&world, &point, id, &mut Vec::new())).unwrap();
+    assert_eq!(outcome.lost.first(), Some(&(Offset(2)..Offset(5))));
 }
 
 #[test]
@@ -344,6 +373,25 @@ fn full_store_loses_expired_segments_after_ten_minutes() {
 }
 
 #[test]
+fn b3_full_store_keeps_the_packs_of_a_point_that_may_land() {
+    let (world, id) = World::begun();
+    world.set_log(id, 0..8, 0);
+    world.now.set(Duration::from_mins(10));
+    world.late_points.replace(Some(Vec::new()));
+    let packs = || {
+        let is_pack = |name: &&ObjectName| matches!(name, ObjectName::Pack { .. });
+        world.names().iter().filter(is_pack).count()
+    };
+    for _ in 0..40 {
+        assert!(done(round(&world)).is_err());
+    }
+    assert_eq!(packs(), 1 + 24, "older failed rounds give their room back");
+    let late = world.late_points.take().unwrap().pop();
+    world.objects.borrow_mut().extend(late);
+    assert_eq!(world.restored(id), batches(0..8, 0));
+}
+
+#[test]
 fn deposed_leader_writes_no_point() {
     let (mut world, _) = World::begun();
     let before = world.names();
@@ -402,9 +450,44 @@ fn r38_restores_agree_and_stop_the_old_cluster() {
 }
 
 #[test]
+fn r38_claim_stops_the_cluster_that_took_the_objects() {
+    let (old, id) = World::begun();
+    old.commit(id, old.upload(id, 2));
+    let source = done(take_over(&old, done(find(&old, Query::default())).unwrap())).unwrap();
+    let (new, unstarted) = (old.successor(&source), old.successor(&source));
+    new.round();
+    for (claimant, loser) in [(&old, &new), (&new, &old)] {
+        claimant.objects.replace(loser.objects.take());
+        assert_eq!(done(round(claimant)), Err(Stop::Successor.into()));
+        done(claimant.propose(done(claim(claimant)).unwrap().unwrap())).unwrap();
+        assert!(matches!(
+            done(find(claimant, Query::default())),
+            Err(FindError::Several(_))
+        ));
+        claimant.round();
+        assert_eq!(
+            done(find(claimant, Query::default())).unwrap().name,
+            claimant.newest()
+        );
+        loser.objects.replace(claimant.objects.borrow().clone());
+        assert_eq!(done(round(loser)), Err(Stop::Successor.into()));
+    }
+    let owned = |world: &World| done(own_folders(world)).map(|all| all.len());
+    assert_eq!((owned(&new), owned(&old)), (Ok(2), Err(Stop::Successor.into())));
+
+    // This one has no folder yet, so no notice could stop it.
+    let is_old = |name: &ObjectName| !matches!(name, ObjectName::Point { cluster, .. } if *cluster == source.successor);
+    unstarted.objects.replace(old.objects.take());
+    unstarted.objects.borrow_mut().retain(|name, _| is_old(name));
+    assert_eq!(done(round(&unstarted)), Err(Stop::Successor.into()));
+}
+
+#[test]
 fn trial_leaves_the_old_folder_alone_and_is_not_live() {
     let (world, id) = World::begun();
     world.commit(id, world.upload(id, 2));
+    world.change(&[Change::SecuritySet(Entry::Quota(None, Quota::default()))]);
+    world.round();
     let before = world.names();
     let source = done(find(
         &world,
@@ -416,7 +499,8 @@ fn trial_leaves_the_old_folder_alone_and_is_not_live() {
     .unwrap();
     let trial = world.successor(&done(take_over(&world, source)).unwrap());
     trial.purge(id);
-    trial.round();
+    assert_ne!(trial.image().security, Arc::default());
+    assert_eq!(trial.round().image.security, Arc::default());
     trial.sweep();
     assert_eq!(world.names(), before);
     assert!(before.iter().all(|name| trial.names().contains(name)));

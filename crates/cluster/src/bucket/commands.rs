@@ -12,7 +12,8 @@ pub enum BucketCommand {
     Claim {
         /// The newest name in the folder.
         newest: Option<PointName>,
-        /// The notices that are still the newest names of their folders.
+        /// This cluster's notices that are the newest names of their folders. Only those in the
+        /// folders of earlier clusters are kept.
         notices: Vec<PointName>,
     },
 }

@@ -87,7 +87,7 @@ pub enum Stop {
          or the metadata was rolled back"
     )]
     ForeignPoint = 2,
-    #[error("a recovered cluster has taken over this cluster's objects in the bucket")]
+    #[error("another cluster has taken over this cluster's objects in the bucket, by a recovery or a claim")]
     Successor = 3,
 }
 

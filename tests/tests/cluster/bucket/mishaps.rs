@@ -1,6 +1,7 @@
 //! Restores that go differently than planned, and a bucket that was emptied.
 
 use tidelog_tests::cluster::Broker;
+use tidelog_tests::secure;
 
 use super::*;
 
@@ -77,4 +78,41 @@ async fn claim_of_an_emptied_bucket_uploads_whole_logs_again() -> Result<()> {
     })
     .await?;
     wait::until("the second upload", TIMEOUT, has_segment).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn problems_name_only_the_topics_that_the_caller_may_know() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let store = Store::directory(&folder.path().join("bucket")).encrypted(folder.path())?;
+    let mut cluster = store.prepare(1, &[])?;
+    secure::configure(&mut cluster)?;
+    let admin = start(&mut cluster).await?;
+    run(
+        &cluster,
+        "topic create payroll --config remote.storage.enable=false",
+    )?;
+    run(
+        &cluster,
+        "topic create merger --config remote.log.copy.disable=true",
+    )?;
+    let password = secure::create_user(&cluster, "watcher", &[("describe", "cluster")])?;
+    let address = &cluster.bootstrap()[0];
+    let watcher = Client::builder([address]).password("watcher", password);
+    let problems = async |client: &Client| {
+        let report = client.admin().broker_report(address).await?;
+        anyhow::Ok(format!("{:?}", report.bucket.context("no bucket")?.problems))
+    };
+    wait::until("both topics to be named", TIMEOUT, async || {
+        let text = problems(&admin).await?;
+        ensure!(
+            text.contains("such as payroll") && text.contains("merger-"),
+            "{text}"
+        );
+        Ok(())
+    })
+    .await?;
+    let text = problems(&watcher.connect().await?).await?;
+    assert!(text.contains("remote.log.copy.disable"), "{text}");
+    assert!(!text.contains("payroll") && !text.contains("merger"), "{text}");
+    Ok(())
 }

@@ -104,15 +104,15 @@ async fn r38_superseded_cluster_uploads_nothing_until_it_claims() -> Result<()> 
     wait_point(&successor)?;
     read_back(&client, ORDERS, 0..30).await?;
     assert_eq!(site.segments(), segments);
-    successor.kill_all()?;
 
     run(&site.cluster, "bucket claim")?;
+    assert_eq!(wait_finding(&successor, "has taken over").await?, UNHEALTHY);
+    successor.kill_all()?;
     wait_evicted(&site.cluster, ORDERS).await?;
     let claimant = wait_point(&site.cluster)?;
     read_back(&site.client, ORDERS, 15..50).await?;
-    let preview = site
-        .store
-        .recover(&successor, &["--dry-run", "--cluster-id", &claimant])?;
+    let preview = site.store.recover(&successor, &["--dry-run"])?;
+    assert_eq!(preview["old_cluster_id"], claimant);
     assert_eq!(preview["losses"], serde_json::json!({}));
     Ok(())
 }

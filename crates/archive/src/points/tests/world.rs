@@ -43,6 +43,8 @@ pub(super) struct World {
     pub(super) now: Cell<Duration>,
     pub(super) hold: RefCell<Hold>,
     pub(super) is_full: Cell<bool>,
+    /// If set, the writes of points fail as in a full store, and are kept here.
+    pub(super) late_points: RefCell<Option<Vec<(ObjectName, Object)>>>,
     /// The producers of the logs that are set from now on.
     pub(super) producers: Vec<ProducerState>,
     /// Runs before each call.
@@ -76,6 +78,7 @@ impl World {
             now: Cell::default(),
             hold: RefCell::default(),
             is_full: Cell::default(),
+            late_points: RefCell::default(),
             producers: Vec::new(),
             hook: Box::new(|_, _| Ok(())),
             replicas: RefCell::default(),
@@ -236,8 +239,13 @@ impl World {
     }
 
     fn put(&self, name: ObjectName, object: Object) -> Result<(), BucketError> {
+        let full = Err(BucketError::new(FailureKind::Full, "full"));
         if self.is_full.get() {
-            return Err(BucketError::new(FailureKind::Full, "full"));
+            return full;
+        }
+        if let (Object::Point(_), Some(late)) = (&object, self.late_points.borrow_mut().as_mut()) {
+            late.push((name, object));
+            return full;
         }
         self.objects.borrow_mut().insert(name, object);
         Ok(())

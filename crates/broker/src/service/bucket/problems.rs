@@ -261,7 +261,7 @@ fn stopped(stop: Stop) -> Problems {
     let advice = match stop {
         Stop::PointMissing => "correct bucket.url, or claim the bucket if its objects are lost permanently",
         Stop::ForeignPoint => "stop the other cluster, then claim the bucket",
-        Stop::Successor => "stop this cluster. To keep it, stop the recovered one and claim the bucket",
+        Stop::Successor => "stop this cluster. To keep it, stop the other one and claim the bucket",
     };
     vec![(ProblemKind::Stop, stop.to_string(), advice)]
 }
