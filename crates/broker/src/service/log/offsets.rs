@@ -52,8 +52,8 @@ pub struct PartitionEpochQuery {
 
 impl LogService {
     /// Looks up offsets. Results are in query order. Waits up to `max_wait`, capped at
-    /// [`MAX_WAIT`], for partitions that this broker does not know yet or is about to lead. A search
-    /// that is unfinished after `search_time` fails, and its downloads go on.
+    /// [`MAX_WAIT`], for partitions that this broker does not know yet or is about to lead. A
+    /// search that is unfinished after `search_time` fails, and its downloads go on.
     pub async fn list_offsets(
         &self,
         caller: &Caller,
