@@ -85,14 +85,6 @@ impl Follower {
         self.pending = Some(PendingCut::ToTail(tail));
     }
 
-    /// Empties the log after a cut inside a merged batch. That batch was committed, although a
-    /// restart has lost the high watermark that showed it.
-    pub(crate) fn copy_again(&mut self, log: &ReplicaLog) {
-        self.pending = Some(PendingCut::Reset {
-            start: start_of_copy(log),
-        });
-    }
-
     /// True if the leader has confirmed in this epoch that this log is a prefix of its own.
     pub(crate) fn is_prefix(&self) -> bool {
         self.is_prefix
@@ -198,6 +190,10 @@ impl Follower {
 
     /// Performs the pending truncation or reset, once no write is in progress (R5).
     pub(crate) fn settle(&mut self, log: &mut ReplicaLog, now: Duration, effects: &mut Vec<Effect>) {
+        if log.needs_copy {
+            let start = start_of_copy(log);
+            self.pending = Some(PendingCut::Reset { start });
+        }
         if !log.is_quiet() {
             return;
         }

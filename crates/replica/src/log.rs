@@ -53,6 +53,9 @@ pub struct ReplicaLog {
     pub(crate) compaction: CompactionMark,
     /// True if the topic has been compacted since this replica was loaded.
     pub(crate) may_be_compacted: bool,
+    /// True from a cut inside a merged batch until the log is reset or leads. The lost records may
+    /// have superseded older ones, which the leader still has.
+    pub(crate) needs_copy: bool,
     appended_bytes: u64,
 }
 
@@ -88,6 +91,7 @@ impl ReplicaLog {
             hold: None,
             compaction: CompactionMark::default(),
             may_be_compacted: false,
+            needs_copy: false,
             appended_bytes: 0,
         };
         log.stabilize();
@@ -246,11 +250,16 @@ impl ReplicaLog {
         self.cut.is_some_and(|to| to <= self.durable_end)
     }
 
-    /// Adopts the end of a truncation that has also removed the batch around its offset. Returns
-    /// true if the store's report `end` shows that.
-    pub(crate) fn adopt_lower_cut(&mut self, end: Offset) -> bool {
-        let is_lower = self.is_truncating() && self.cut == Some(self.log_end) && end < self.log_end;
-        if is_lower {
+    /// Adopts the end of a truncation that has also removed the batch around its offset, if the
+    /// store's report `end` shows that. Such a batch is merged and so was committed, although a
+    /// restart has lost the high watermark that showed it.
+    pub(crate) fn adopt_lower_cut(&mut self, end: Offset, effects: &mut Vec<Effect>) {
+        if self.is_truncating() && self.cut == Some(self.log_end) && end < self.log_end {
+            effects.push(Effect::TruncatedCommitted {
+                new_end: end,
+                high_watermark: self.log_end,
+            });
+            self.needs_copy = true;
             self.epochs.truncate(end);
             (self.log_end, self.written_end, self.durable_end) = (end, end, end);
             self.high_watermark = self.high_watermark.min(end);
@@ -258,7 +267,6 @@ impl ReplicaLog {
             self.cut = Some(end);
             self.lose_compaction();
         }
-        is_lower
     }
 
     /// Handles the store's report that the log is durable up to `end`. Returns true if this report
@@ -415,7 +423,7 @@ impl ReplicaLog {
         self.durable_start = Offset::ZERO;
         self.high_watermark = start;
         (self.stable_offset, self.aborts_end) = (start, Offset::ZERO);
-        self.cut = Some(start);
+        (self.cut, self.needs_copy) = (Some(start), false);
         self.lose_compaction();
         effects.push(Effect::ResetLog { start, producers });
     }

@@ -14,8 +14,9 @@ pub enum Idle {
     /// The metadata image predates this broker's current registration, or its leader epoch was
     /// assigned to this broker under an earlier registration (R3).
     NotRegistered,
-    /// This replica is elected, but must first store a log that continues the archive (R35).
-    BehindArchive,
+    /// This replica is elected, but must first store its truncation (R5), or a log that continues
+    /// the archive (R35).
+    Elected,
 }
 
 /// A replica that keeps its log and waits for metadata.

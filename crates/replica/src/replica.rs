@@ -67,7 +67,7 @@ pub struct Replica {
     settings: Settings,
     log: ReplicaLog,
     role: Role,
-    /// Set while the role is [`Idle::BehindArchive`].
+    /// Set while the role is [`Idle::Elected`].
     takeover: Option<Box<Takeover>>,
 }
 
@@ -168,7 +168,7 @@ impl Replica {
             }
             None => self.idle(Idle::NoLeader, None, epoch, &mut effects),
             Some(leader) if leader == self.local => self.lead(assignment, now, &mut effects),
-            Some(leader) => self.follow(leader, epoch, registration.partition_epoch, &mut effects),
+            Some(leader) => self.follow(leader, epoch, registration.partition_epoch, now, &mut effects),
         }
         effects
     }
@@ -220,15 +220,10 @@ impl Replica {
     /// Reports that the log is on this broker's stable storage up to `end`.
     pub fn durable(&mut self, end: Offset, now: Duration) -> Vec<Effect> {
         let was_truncating = self.log.is_truncating();
-        if !self.is_leader()
-            && self.log.adopt_lower_cut(end)
-            && let Role::Follower(follower) = &mut self.role
-        {
-            follower.copy_again(&self.log);
-        }
+        let mut effects = Vec::new();
+        self.log.adopt_lower_cut(end, &mut effects);
         let was_cutting = self.log.end_cut(end);
         let moved = self.log.durable(end);
-        let mut effects = Vec::new();
         if moved {
             effects.push(Effect::Durable(self.log.durable_end));
         }
@@ -591,7 +586,8 @@ impl Replica {
         // After an unclean election, the store may still lack records below the high watermark.
         // Retention would take them for old, and delete the whole archive with them.
         let is_unwritten = self.log.tier.is_some() && self.log.durable_end < self.log.high_watermark;
-        let is_behind = is_unwritten || self.is_behind_archive();
+        // Only the store's report shows where a truncated log ends.
+        let must_wait = is_unwritten || self.log.is_truncating() || self.is_behind_archive();
         match &mut self.role {
             Role::Leader(leader)
                 if leader.epoch == epoch && leader.broker_epoch == assignment.broker_epoch =>
@@ -609,16 +605,17 @@ impl Replica {
                 leader_epoch,
                 ..
             }) if *leader_epoch == epoch => {}
-            _ if is_behind => {
-                self.idle(Idle::BehindArchive, None, epoch, effects);
+            _ if must_wait => {
+                self.idle(Idle::Elected, None, epoch, effects);
                 self.takeover = Some(Box::new(Takeover::new(assignment)));
-                effects.push(Effect::ArchiveWork);
+                effects.extend(self.archive_work());
                 self.take_over(now, effects);
             }
             role => {
                 if matches!(role, Role::Leader(_)) {
                     effects.push(Effect::FailProduces(LostProduces::LeadershipLost));
                 }
+                self.log.needs_copy = false;
                 let mut leader = Leader::new(self.local, assignment, &self.log, now);
                 effects.push(Effect::BecameLeader {
                     epoch,
@@ -637,6 +634,7 @@ impl Replica {
         leader: BrokerId,
         epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
+        now: Duration,
         effects: &mut Vec<Effect>,
     ) {
         match &mut self.role {
@@ -647,8 +645,10 @@ impl Replica {
             Role::Leader(_) => effects.push(Effect::FailProduces(LostProduces::LeadershipLost)),
             Role::Follower(_) | Role::Offline(_) => {}
         }
-        self.role = Role::Follower(Follower::new(leader, epoch, partition_epoch, &self.log));
+        let mut follower = Follower::new(leader, epoch, partition_epoch, &self.log);
         effects.push(Effect::BecameFollower { leader, epoch });
+        follower.settle(&mut self.log, now, effects);
+        self.role = Role::Follower(follower);
     }
 
     fn idle(

@@ -202,7 +202,7 @@ impl Replica {
         })
     }
 
-    /// Takes the next step of an election that waits for R35.
+    /// Takes the next step of an election that waits for R5 or R35.
     pub(super) fn take_over(&mut self, now: Duration, effects: &mut Vec<Effect>) {
         let Some(mut takeover) = self.takeover.take_if(|_| self.log.is_quiet()) else {
             return;

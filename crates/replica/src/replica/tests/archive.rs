@@ -210,8 +210,7 @@ fn r5_compacted_log_that_loses_committed_records_is_copied_again() {
     }
 }
 
-#[test]
-fn r5_log_that_is_cut_inside_a_merged_batch_is_copied_again() {
+fn truncating_to_six() -> Replica {
     let mut replica = holding(2, 10, 3);
     apply(&mut replica, &registration(1, 5, 1, &[1]));
     let diverging = DivergingEpoch {
@@ -219,12 +218,43 @@ fn r5_log_that_is_cut_inside_a_merged_batch_is_copied_again() {
         end_offset: Offset(6),
     };
     fetched(&mut replica, FetchResult::Diverging(diverging));
-    replica.durable(Offset(4), T0);
-    replica.durable(Offset(0), T0);
-    assert_eq!(
-        replica.next_fetch().map(|fetch| fetch.fetch_offset),
-        Some(Offset(0))
-    );
+    replica
+}
+
+#[test]
+fn r5_log_that_is_cut_inside_a_merged_batch_is_copied_again() {
+    let leaderless = PartitionRegistration {
+        leader: None,
+        ..registration(1, 6, 2, &[1])
+    };
+    for meanwhile in [registration(1, 5, 1, &[1]), leaderless] {
+        let mut replica = truncating_to_six();
+        apply(&mut replica, &meanwhile);
+        let loss = Effect::TruncatedCommitted {
+            new_end: Offset(4),
+            high_watermark: Offset(6),
+        };
+        assert!(replica.durable(Offset(4), T0).contains(&loss));
+        apply(&mut replica, &registration(3, 7, 3, &[3]));
+        replica.durable(Offset(0), T0);
+        assert_eq!(replica.next_fetch().unwrap().fetch_offset, Offset(0));
+    }
+}
+
+#[test]
+fn r5_election_waits_for_the_end_that_a_truncation_leaves() {
+    for end in [Offset(4), Offset(6)] {
+        let mut replica = truncating_to_six();
+        apply(&mut replica, &registration(2, 6, 2, &[2]));
+        assert!(!replica.is_leader());
+        let elected = Effect::BecameLeader {
+            epoch: LeaderEpoch(6),
+            start_offset: end,
+        };
+        assert!(replica.durable(end, T0).contains(&elected));
+        apply(&mut replica, &registration(3, 7, 3, &[2, 3]));
+        assert_eq!(replica.next_fetch().unwrap().fetch_offset, end);
+    }
 }
 
 #[test]
