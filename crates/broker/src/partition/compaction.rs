@@ -411,13 +411,13 @@ fn policy(topic: &TopicImage) -> Policy {
 mod tests {
     use tidelog_log::BatchToAppend;
     use tidelog_record::{BatchBuilder, Compression, NewRecord};
-    use tidelog_replica::{Conditions, IfForgotten, LogRange};
+    use tidelog_replica::LogRange;
     use tidelog_types::Isolation;
     use tidelog_types::Offset;
 
     use super::*;
     use crate::partition::testing::Rig;
-    use crate::partition::{Acks, FetchRequest, PartitionFetch, Produce};
+    use crate::partition::{Acks, FetchRequest, PartitionFetch};
 
     /// Builds a batch with these keys, each with a 1,000-byte value. A key that starts with a minus
     /// gives a tombstone.
@@ -444,15 +444,7 @@ mod tests {
     }
 
     async fn append(rig: &Rig, id: TopicIdPartition, keys: &[&str]) {
-        let produce = Produce {
-            leader_epoch: None,
-            batch: batch(keys),
-            acks: Acks::None,
-            if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(&Party::Brokers, 1).await,
-            conditions: Conditions::default(),
-        };
+        let produce = rig.produce(batch(keys), Acks::None).await;
         let _appended = rig.manager.append(id, produce).unwrap();
         settle(rig);
     }

@@ -12,7 +12,7 @@ const MAX_NAMED: usize = 3;
 
 impl Partition {
     /// Logs a failed read, and returns the reader's error. Damage is final only if its repair has
-    /// failed, and no other replica can take over, now or when it is back.
+    /// failed, the bucket has no copy, and no other replica can take over, now or when it is back.
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
         tracing::error!(
             partition = %self.name(),
@@ -26,6 +26,9 @@ impl Partition {
                 if is_repair_due || self.context.hooks.has_successor(self.id()) {
                     Refusal::new(ErrorCode::StorageError, damage)
                         .with_advice("try again, because other replicas should have the data")
+                } else if self.state.lock().replica().evictable_end() > Some(*offset) {
+                    Refusal::new(ErrorCode::StorageError, damage)
+                        .with_advice("try again, because the bucket should have the data")
                 } else {
                     Refusal::new(ErrorCode::CorruptMessage, damage)
                 }

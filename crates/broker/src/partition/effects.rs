@@ -261,12 +261,11 @@ fn scan(
 
 #[cfg(test)]
 mod tests {
-    use tidelog_replica::{Conditions, IfForgotten};
     use tidelog_types::{ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 
     use super::*;
+    use crate::partition::Acks;
     use crate::partition::testing::{Rig, batch};
-    use crate::partition::{Acks, DiskUse, Produce};
 
     #[tokio::test]
     async fn r33_scan_keeps_no_producer_from_before_an_eviction() {
@@ -278,15 +277,9 @@ mod tests {
                 epoch: ProducerEpoch(0),
                 base_sequence: Sequence::from_wire(sequence).unwrap(),
             };
-            let produce = Produce {
-                leader_epoch: None,
-                batch: batch(SCAN_BYTES * 2 / 3).stamped(Some(stamp)),
-                acks: Acks::None,
-                if_forgotten: IfForgotten::BumpsEpoch,
-                purpose: DiskUse::Produce,
-                permit: rig.manager.reserve(&Party::Brokers, 100).await,
-                conditions: Conditions::default(),
-            };
+            let produce = rig
+                .produce(batch(SCAN_BYTES * 2 / 3).stamped(Some(stamp)), Acks::None)
+                .await;
             let _appended = rig.manager.append(id, produce).unwrap();
         }
         let store = rig.store.upgrade().unwrap();

@@ -394,12 +394,10 @@ fn each_since(
 #[cfg(test)]
 mod tests {
     use tidelog_record::{BatchBuilder, Compression, EmptiedRange, NewRecord};
-    use tidelog_replica::Conditions;
-    use tidelog_replica::IfForgotten;
 
     use super::*;
+    use crate::partition::Acks;
     use crate::partition::testing::Rig;
-    use crate::partition::{Acks, DiskUse, Produce};
 
     fn at(times: &[i64]) -> Batch {
         let mut builder = BatchBuilder::new(Compression::None);
@@ -446,15 +444,7 @@ mod tests {
             (at(&[1_700_000_000_000]), 9, 1_700_000_000_000),
         ];
         for (batch, offset, timestamp_ms) in batches {
-            let produce = Produce {
-                leader_epoch: None,
-                batch,
-                acks: Acks::None,
-                if_forgotten: IfForgotten::BumpsEpoch,
-                purpose: DiskUse::Produce,
-                permit: rig.manager.reserve(&Party::Brokers, 100).await,
-                conditions: Conditions::default(),
-            };
+            let produce = rig.produce(batch, Acks::None).await;
             let _appended = rig.manager.append(id, produce).unwrap();
             while store.step_write() || store.step_sync() {}
             assert_eq!(newest().await, (Offset(offset), Some(timestamp_ms)));

@@ -16,10 +16,12 @@ use tidelog_cluster::decide::decide;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
 use tidelog_cluster::{Change, FeatureLevel};
-use tidelog_fair::Resources;
+use tidelog_fair::{Party, Resources};
 use tidelog_log::{LogStore as _, MemoryStore};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
-use tidelog_replica::{FollowerDurable, FollowerFetch, IsrChangeOutcome, IsrProposal, Settings};
+use tidelog_replica::{
+    Conditions, FollowerDurable, FollowerFetch, IfForgotten, IsrChangeOutcome, IsrProposal, Settings,
+};
 use tidelog_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
@@ -28,6 +30,7 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::state::FollowerWaker;
 use super::store_events::StoreEvents;
+use super::{Acks, Produce};
 use crate::clock::WallClock;
 
 pub(crate) fn broker(id: u32) -> BrokerId {
@@ -313,6 +316,19 @@ impl Rig {
 
     pub(crate) fn partition(&self, id: TopicIdPartition) -> Arc<Partition> {
         self.manager.partition(id).unwrap()
+    }
+
+    /// Returns a client's request without conditions, and reserves its memory.
+    pub(crate) async fn produce(&self, batch: Batch, acks: Acks) -> Produce {
+        Produce {
+            permit: self.manager.reserve(&Party::Brokers, batch.bytes().len()).await,
+            leader_epoch: None,
+            batch,
+            acks,
+            if_forgotten: IfForgotten::BumpsEpoch,
+            purpose: DiskUse::Produce,
+            conditions: Conditions::default(),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidelog_fair::Party;
 use tidelog_replica::link::{LinkQuery, LinkWork};
-use tidelog_replica::{Conditions, FetchPosition, FetchResult, IfForgotten, LeaderProgress};
+use tidelog_replica::{FetchPosition, FetchResult, LeaderProgress};
 use tidelog_types::{
     BrokerId, ErrorCode, Isolation, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition,
 };
@@ -37,15 +37,7 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
     let mut rig = Rig::new();
     let [large, small] = ["large", "small"].map(|name| rig.topic(name, 1, 1));
     for (id, bytes) in [(large, LARGE), (small, 1000)] {
-        let produce = Produce {
-            leader_epoch: None,
-            batch: batch(bytes),
-            acks: Acks::All,
-            if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(&Party::Brokers, bytes).await,
-            conditions: Conditions::default(),
-        };
+        let produce = rig.produce(batch(bytes), Acks::All).await;
         let waiting = rig.manager.append(id, produce).unwrap();
         let store = rig.store.upgrade().unwrap();
         while store.step_write() || store.step_sync() {}
@@ -104,17 +96,9 @@ async fn large_batch_is_fetched_only_with_memory_for_it() {
 async fn deletion_under_load_releases_produce_budget() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
-    let produce = Produce {
-        leader_epoch: None,
-        batch: batch(1000),
-        acks: Acks::All,
-        if_forgotten: IfForgotten::BumpsEpoch,
-        purpose: DiskUse::Produce,
-        permit: rig.manager.reserve(&Party::Brokers, 1000).await,
-        conditions: Conditions::default(),
-    };
+    let produce = rig.produce(batch(1000), Acks::All).await;
     let waiting = rig.manager.append(id, produce).unwrap();
-    assert_eq!(rig.manager.context.budget.used(), 1000);
+    assert_eq!(rig.manager.context.budget.used(), batch(1000).bytes().len());
     // Keep a reference, as a running fetch might.
     let partition = rig.partition(id);
     rig.delete(id);
@@ -141,15 +125,7 @@ async fn deleted_topic_keeps_log_and_leads_after_restore() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
     let append = async |rig: &Rig| {
-        let produce = Produce {
-            leader_epoch: None,
-            batch: batch(10),
-            acks: Acks::None,
-            if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(&Party::Brokers, 10).await,
-            conditions: Conditions::default(),
-        };
+        let produce = rig.produce(batch(10), Acks::None).await;
         rig.manager
             .append(id, produce)
             .map(|taken| taken.produced().unwrap().base_offset)
@@ -187,13 +163,8 @@ async fn full_disk_refuses_only_affected_uses() {
     let id = rig.topic("t", 1, 1);
     let append = async |purpose| {
         let produce = Produce {
-            leader_epoch: None,
-            batch: batch(1000),
-            acks: Acks::None,
-            if_forgotten: IfForgotten::BumpsEpoch,
             purpose,
-            permit: rig.manager.reserve(&Party::Brokers, 1000).await,
-            conditions: Conditions::default(),
+            ..rig.produce(batch(1000), Acks::None).await
         };
         rig.manager.append(id, produce)
     };
@@ -217,15 +188,7 @@ async fn retention_checks_after_config_change_and_growth() {
     let id = rig.topic("t", 1, 1);
     let partition = rig.partition(id);
     let append = async || {
-        let produce = Produce {
-            leader_epoch: None,
-            batch: batch(1000),
-            acks: Acks::None,
-            if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(&Party::Brokers, 1000).await,
-            conditions: Conditions::default(),
-        };
+        let produce = rig.produce(batch(1000), Acks::None).await;
         let _appended = rig.manager.append(id, produce).unwrap();
         let store = rig.store.upgrade().unwrap();
         while store.step_write() || store.step_sync() {}
@@ -465,15 +428,7 @@ async fn dropping_manager_drops_store() {
     let mut rig = Rig::new();
     let (lagging, replicated) = (rig.topic("lagging", 1, 2), rig.topic("replicated", 1, 1));
     for id in [lagging, replicated] {
-        let produce = Produce {
-            leader_epoch: None,
-            batch: batch(10),
-            acks: Acks::None,
-            if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(&Party::Brokers, 10).await,
-            conditions: Conditions::default(),
-        };
+        let produce = rig.produce(batch(10), Acks::None).await;
         let _appended = rig.manager.append(id, produce).unwrap();
     }
     let store = rig.store.upgrade().unwrap();
@@ -550,16 +505,7 @@ async fn store_is_never_dropped_on_its_own_thread() {
 async fn serving_watch_fires_when_latest_offset_is_known() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 2);
-    let permit = rig.manager.reserve(&Party::Brokers, 10).await;
-    let produce = Produce {
-        leader_epoch: None,
-        batch: batch(10),
-        acks: Acks::None,
-        if_forgotten: IfForgotten::BumpsEpoch,
-        purpose: DiskUse::Produce,
-        permit,
-        conditions: Conditions::default(),
-    };
+    let produce = rig.produce(batch(10), Acks::None).await;
     let epoch = rig
         .manager
         .append(id, produce)
@@ -589,15 +535,7 @@ async fn delete_records_returns_once_deletion_is_irreversible() {
     let store = rig.store.upgrade().unwrap();
     let settle = || while store.step_write() || store.step_sync() {};
     for _ in 0..3 {
-        let produce = Produce {
-            leader_epoch: None,
-            batch: batch(10),
-            acks: Acks::None,
-            if_forgotten: IfForgotten::BumpsEpoch,
-            purpose: DiskUse::Produce,
-            permit: rig.manager.reserve(&Party::Brokers, 10).await,
-            conditions: Conditions::default(),
-        };
+        let produce = rig.produce(batch(10), Acks::None).await;
         let _appended = rig.manager.append(id, produce).unwrap();
     }
     settle();

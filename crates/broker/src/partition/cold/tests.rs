@@ -7,15 +7,15 @@ use tidelog_archive::segment::{Block, Footer, NewSegment, Segments as _};
 use tidelog_bucket::Settings;
 use tidelog_cluster::Change;
 use tidelog_cluster::image::MetadataIndex;
+use tidelog_log::StoreError;
 use tidelog_record::{Batch, BatchBuilder, Compression, HEADER_BYTES, NewRecord};
-use tidelog_replica::{Conditions, IfForgotten};
 use tidelog_types::archive::{Archive, Extent, SegmentName};
 use tidelog_types::{Abort, ClusterId, Isolation, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 use uuid::Uuid;
 
 use super::*;
 use crate::partition::testing::Rig;
-use crate::partition::{Acks, DiskUse, FetchRequest, OffsetQuery, PartitionData, PartitionFetch, Produce};
+use crate::partition::{Acks, FetchRequest, OffsetQuery, PartitionData, PartitionFetch};
 
 /// The timestamp of each offset. The first four are archived.
 const TIMES: [i64; 6] = [90, 20, 70, 30, 70, 10];
@@ -39,15 +39,7 @@ impl Setup {
             builder
                 .append(NewRecord::new(timestamp_ms, None, Some(b"a")))
                 .unwrap();
-            let produce = Produce {
-                leader_epoch: None,
-                batch: builder.build(None).unwrap(),
-                acks: Acks::None,
-                if_forgotten: IfForgotten::BumpsEpoch,
-                purpose: DiskUse::Produce,
-                permit: rig.manager.reserve(&Party::Brokers, 100).await,
-                conditions: Conditions::default(),
-            };
+            let produce = rig.produce(builder.build(None).unwrap(), Acks::None).await;
             let _appended = rig.manager.append(id, produce).unwrap();
         }
         settle(&rig);
@@ -289,4 +281,20 @@ fn r33_seek_is_repeated_after_an_eviction() {
         drop(release);
         assert_eq!(seek.await, Ok(0));
     });
+}
+
+#[tokio::test]
+async fn damage_is_not_final_while_the_bucket_has_the_batch() {
+    let setup = Setup::new().await;
+    setup.partition.repair_failed(Offset(0)..END + 1);
+    let code = |offset| {
+        let error = StoreError::Corrupt {
+            partition: setup.partition.local,
+            offset,
+            what: "wrong checksum".to_owned(),
+        };
+        setup.partition.unreadable(&error).code
+    };
+    assert_eq!(code(END - 1), ErrorCode::StorageError);
+    assert_eq!(code(END), ErrorCode::CorruptMessage);
 }
