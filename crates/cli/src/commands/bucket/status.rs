@@ -57,8 +57,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         let is_done = flags.wait.is_none() || status.has_new_point(first, waited);
         if is_done || Some(waited) >= flags.wait {
             output::show_all(flags.output.output, &status, |_| status.tables())?;
-            let text = "no whole restore point was written in time; check the problems above, or wait longer";
-            ensure!(is_done, Failure::new(Exit::Unhealthy, text));
+            ensure!(is_done, Failure::new(Exit::Unhealthy, status.timeout_text()));
             return Ok(());
         }
         tokio::time::sleep(INTERVAL).await;
@@ -94,6 +93,14 @@ impl BucketStatus {
             && self.age_at_leader.is_some_and(|age| age < waited)
     }
 
+    const fn timeout_text(&self) -> &'static str {
+        if self.bucket.point_ms.is_some() && self.age_at_leader.is_none() {
+            "no metadata leader has confirmed the restore point; run `tidelog cluster health`"
+        } else {
+            "no whole restore point was written in time; check the problems above, or wait longer"
+        }
+    }
+
     fn tables(&self) -> Vec<Columns> {
         let bucket = &self.bucket;
         let mut summary = Columns::new(&["BUCKET", "CLUSTER", "RESTORE POINT", "AGE", "STORED", "BACKLOG"]);
@@ -123,9 +130,8 @@ impl BucketStatus {
 mod tests {
     use super::*;
 
-    #[test]
-    fn slow_clock_makes_no_old_point_new() {
-        let status = BucketStatus {
+    fn status(age_at_leader: Option<Duration>) -> BucketStatus {
+        BucketStatus {
             cluster_id: None,
             bucket: BucketSummary {
                 url: String::new(),
@@ -135,8 +141,19 @@ mod tests {
                 backlog_bytes: 0,
             },
             findings: Vec::new(),
-            age_at_leader: Some(Duration::from_secs(5)),
-        };
+            age_at_leader,
+        }
+    }
+
+    #[test]
+    fn timeout_names_a_silent_metadata_leader() {
+        let names_leader = |age| status(age).timeout_text().contains("metadata leader");
+        assert!(names_leader(None) && !names_leader(Some(Duration::ZERO)));
+    }
+
+    #[test]
+    fn slow_clock_makes_no_old_point_new() {
+        let status = status(Some(Duration::from_secs(5)));
         let is_new = |first, seconds| status.has_new_point(first, Duration::from_secs(seconds));
         assert!(!is_new(Some(1), 4), "its round was under way");
         assert!(!is_new(Some(2), 6), "it was there at first");
