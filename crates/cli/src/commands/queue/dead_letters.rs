@@ -12,10 +12,10 @@ use crate::output::{moment, or_dash};
 
 const COLUMNS: [Column; 5] = [
     ("RECORD", |it| it.position.to_string()),
-    ("DIED", |it| or_dash(it.time_ms.map(moment))),
     ("DELIVERIES", |it| it.deliveries.to_string()),
     ("REASON", |it| or_dash(it.reason.as_ref())),
     ("COPY", |it| or_dash(it.dead_letter.as_ref())),
+    ("DIED", |it| or_dash(it.time_ms.map(moment))),
 ];
 
 /// Flags of `tidelog queue dead-letters`.
