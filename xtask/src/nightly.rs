@@ -42,7 +42,7 @@ enum Step {
     LongTests,
     /// Run the demo with a release build
     Demo,
-    /// Run every judge
+    /// Run every judge against a release build
     Judges,
     /// Install Tidelog and its client as users do
     Outside,
@@ -90,7 +90,11 @@ impl Step {
     fn run(self, args: &NightlyArgs) -> Result<()> {
         let torture = |rest| {
             let minutes = args.minutes.clone();
-            proving::torture(&TortureArgs { minutes, rest })
+            proving::torture(&TortureArgs {
+                minutes,
+                release: false,
+                rest,
+            })
         };
         match self {
             Self::Docs => check::separate_builds(),
@@ -105,7 +109,10 @@ impl Step {
                 long_test("transactions::expected_offset", ("TIDELOG_LONG_RACE", "1"))
             }
             Self::Demo => demo(&DemoArgs::default()),
-            Self::Judges => proving::judges(&JudgesArgs::default()),
+            Self::Judges => proving::judges(&JudgesArgs {
+                release: true,
+                rest: Vec::new(),
+            }),
             Self::Outside => outside(&OutsideArgs::default()),
             Self::Helm => helm_chart(),
         }

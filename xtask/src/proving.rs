@@ -32,16 +32,22 @@ pub(crate) struct TortureArgs {
     /// Duration in minutes
     #[arg(long, default_value = "3", value_name = "N")]
     pub(crate) minutes: String,
+    /// Test a release build of the brokers
+    #[arg(long)]
+    pub(crate) release: bool,
     /// Passed on, e.g. --seed N, --keep, --bucket
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) rest: Vec<String>,
 }
 
-#[derive(Args, Default)]
+#[derive(Args)]
 pub(crate) struct JudgesArgs {
+    /// Test a release build of the brokers
+    #[arg(long)]
+    pub(crate) release: bool,
     /// Passed on, e.g. librdkafka, or --only 0011 for tests with that name prefix
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    rest: Vec<String>,
+    pub(crate) rest: Vec<String>,
 }
 
 #[derive(Args, Default)]
@@ -84,7 +90,7 @@ pub(crate) fn torture(args: &TortureArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
     prerequisites::for_java()?;
-    let built = Binaries::unoptimised(&["--bin=torture"])?;
+    let built = Binaries::tested_by("--bin=torture", args.release)?;
     let mut torture = built.harness("torture")?;
     torture.args(["--minutes", &args.minutes]).args(&args.rest);
     run(torture, "the torture")
@@ -95,7 +101,7 @@ pub(crate) fn judges(args: &JudgesArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
     prerequisites::for_judges()?;
-    let built = Binaries::unoptimised(&["--bin=judges"])?;
+    let built = Binaries::tested_by("--bin=judges", args.release)?;
     let mut judges = built.harness("judges")?;
     judges.args(&args.rest);
     run(judges, "the judges")

@@ -180,6 +180,16 @@ impl Binaries {
         Self::build_programs(&[&["--workspace", "--bin=tidelog"], targets].concat())
     }
 
+    /// Like [`Self::unoptimised`], but with `is_release` the product is built as it is shipped.
+    pub(crate) fn tested_by(target: &str, is_release: bool) -> Result<Self> {
+        if !is_release {
+            return Self::unoptimised(&[target]);
+        }
+        let built = Self::product()?;
+        built.add_programs(&["--workspace", target])?;
+        Ok(built)
+    }
+
     /// Builds the product as it is shipped, and one program of `proving`.
     pub(crate) fn measured_by(program: &str) -> Result<Self> {
         let built = Self::product()?;
