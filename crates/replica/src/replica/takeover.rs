@@ -1,4 +1,4 @@
-//! An election that waits until a truncation is durable (R5) and the log continues the archive (R35).
+//! An election that waits until a cut is durable (R5) and the log continues the archive (R35).
 
 use std::collections::BTreeMap;
 
