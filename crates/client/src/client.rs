@@ -208,9 +208,8 @@ impl ClientBuilder {
     ///
     /// The client calls it when it connects, after half of the time that a token has left, and when
     /// a broker refuses the token. Producers, consumers and workers go on through each renewal.
-    /// While the function fails, the client tries again every five seconds. Once a token that
-    /// worked has ended without a successor, calls fail like those to a cluster that is
-    /// unreachable.
+    /// While the function fails, the client tries again every five seconds. Once a token has ended
+    /// without a successor, calls fail like those to a cluster that is unreachable.
     ///
     /// ```no_run
     /// # async fn ask_the_provider() -> std::io::Result<String> { Ok(String::new()) }

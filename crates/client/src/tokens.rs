@@ -47,6 +47,7 @@ pub(crate) struct Token {
 pub(crate) struct Tokens {
     source: TokenSource,
     newest: Mutex<Arc<Token>>,
+    started: SystemTime,
     demand: Notify,
     /// The value of the header by which a new token prolongs this client's streams.
     pub(crate) renewal: HeaderValue,
@@ -129,6 +130,7 @@ impl Tokens {
         Ok(Self {
             source,
             newest: Mutex::new(Arc::new(first)),
+            started: SystemTime::now(),
             demand: Notify::new(),
             renewal: HeaderValue::try_from(uuid::Uuid::new_v4().to_string()).expect("a UUID is ASCII"),
         })
@@ -140,16 +142,22 @@ impl Tokens {
 
     /// Returns true if a call is worth repeating after a broker has refused its token. That is so
     /// if the token once worked: its successor may only be late, and a worker that gave up would
-    /// leave its finished jobs to be done again.
+    /// leave its finished jobs to be done again. During an outage, a token may also be replaced or
+    /// expire before any broker has seen it.
     pub(crate) fn may_replace(&self, refused: &Arc<Token>) -> bool {
-        let once_worked = refused.was_accepted.load(Ordering::Relaxed);
-        if once_worked && Arc::ptr_eq(&self.newest(), refused) {
+        if !Arc::ptr_eq(&self.newest(), refused) {
+            return true;
+        }
+        let since_start = self.started..=SystemTime::now();
+        let has_ended = refused.was_accepted.load(Ordering::Relaxed)
+            || refused.expires.is_some_and(|end| since_start.contains(&end));
+        if has_ended {
             self.demand.notify_one();
             if !refused.was_refused.swap(true, Ordering::Relaxed) {
                 tracing::warn!("the token is no longer valid; waiting for a new one");
             }
         }
-        once_worked
+        has_ended
     }
 
     /// Asks the source until it gives another token. It does so after half of the time that the
@@ -220,7 +228,25 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn refusal_is_final_only_for_a_token_that_never_worked() {
+    async fn late_refusal_of_a_replaced_token_is_not_final() {
+        let (tokens, given) = tokens("first").await;
+        let unseen = tokens.newest();
+        *given.lock() = Ok("second".to_owned());
+        tokens.renew().await;
+        assert!(tokens.may_replace(&unseen) && !tokens.may_replace(&tokens.newest()));
+    }
+
+    #[tokio::test]
+    async fn expiry_of_an_unseen_token_is_final_only_before_the_start() {
+        let claims = URL_SAFE_NO_PAD.encode(r#"{"exp":1000}"#);
+        let (mut tokens, _) = tokens(&format!("h.{claims}.s")).await;
+        assert!(!tokens.may_replace(&tokens.newest()));
+        Arc::get_mut(&mut tokens).unwrap().started = UNIX_EPOCH;
+        assert!(tokens.may_replace(&tokens.newest()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refusal_is_not_final_for_a_token_that_once_worked() {
         let (tokens, given) = tokens("first").await;
         let first = tokens.newest();
         assert!(!tokens.may_replace(&first));
