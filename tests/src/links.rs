@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use self::dialler::Dialler;
 use crate::cluster::{Cluster, Layout, READY, proxies_of};
 use crate::ports::{self, ReservedPort};
 
@@ -54,6 +55,10 @@ struct Cuts {
 }
 
 impl Cuts {
+    fn is_empty(&self) -> bool {
+        self.ways.is_empty() && self.dials.is_empty() && self.delays.is_empty()
+    }
+
     /// Returns true if bytes may travel in the direction `way` on a connection that was opened in
     /// the direction `opened`.
     fn passes(&self, opened: Direction, way: Direction) -> bool {
@@ -190,6 +195,30 @@ struct Route {
     cuts: watch::Receiver<Cuts>,
 }
 
+/// A direction of a connection, seen from its dialler.
+#[derive(Clone, Copy)]
+enum Leg {
+    There,
+    Back,
+}
+
+impl Route {
+    /// Waits until bytes may travel, and returns their delay.
+    async fn wait_open(&self, dialler: &Dialler, leg: Leg) -> Result<Option<Duration>> {
+        if self.cuts.borrow().is_empty() {
+            return Ok(None);
+        }
+        let opened = (dialler.id().await.context("the dialler is gone")?, self.broker);
+        let way = match leg {
+            Leg::There => opened,
+            Leg::Back => (opened.1, opened.0),
+        };
+        let mut cuts = self.cuts.clone();
+        let open = cuts.wait_for(|cuts| cuts.passes(opened, way)).await?;
+        Ok(open.delays.get(&way).copied())
+    }
+}
+
 async fn accept(listener: TcpListener, route: Route, closed: CancellationToken) {
     let mut connections = JoinSet::new();
     loop {
@@ -206,26 +235,19 @@ async fn accept(listener: TcpListener, route: Route, closed: CancellationToken) 
 }
 
 async fn forward_connection(stream: TcpStream, route: Route) {
-    let Route {
-        dialler,
-        broker,
-        target,
-        mut cuts,
-    } = route;
-    let dialler = match dialler {
-        None => look_up(&stream).await,
-        known => known,
-    };
-    let Some(opened) = dialler.map(|dialler| (dialler, broker)) else {
+    let Ok(dialler) = Dialler::of(&stream, route.dialler) else {
         return;
     };
-    let (there, back) = (opened, (opened.1, opened.0));
     // A TCP handshake needs both directions.
-    let healed = |cuts: &Cuts| cuts.passes(opened, there) && cuts.passes(opened, back);
-    if cuts.wait_for(healed).await.is_err() || is_given_up(&stream).await {
+    for leg in [Leg::There, Leg::Back] {
+        if route.wait_open(&dialler, leg).await.is_err() {
+            return;
+        }
+    }
+    if is_given_up(&stream).await {
         return;
     }
-    let Ok(other) = TcpStream::connect(target).await else {
+    let Ok(other) = TcpStream::connect(route.target).await else {
         return;
     };
     let (ours_in, ours_out) = stream.into_split();
@@ -237,16 +259,9 @@ async fn forward_connection(stream: TcpStream, route: Route) {
     );
     // When one side closes, close the other too.
     tokio::select! {
-        () = pass(ours_in, theirs_out, (opened, there), cuts.clone()) => {}
-        () = pass(theirs_in, ours_out, (opened, back), cuts.clone()) => {}
+        () = pass(ours_in, theirs_out, &route, &dialler, Leg::There) => {}
+        () = pass(theirs_in, ours_out, &route, &dialler, Leg::Back) => {}
     }
-}
-
-async fn look_up(stream: &TcpStream) -> Option<u32> {
-    let (from, to) = (stream.peer_addr().ok()?.port(), stream.local_addr().ok()?.port());
-    tokio::task::spawn_blocking(move || dialler::find(from, to))
-        .await
-        .ok()?
 }
 
 /// Returns true if the dialler has already closed the connection. Without the proxy, such a
@@ -260,8 +275,9 @@ async fn is_given_up(stream: &TcpStream) -> bool {
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    (opened, way): (Direction, Direction),
-    mut cuts: watch::Receiver<Cuts>,
+    route: &Route,
+    dialler: &Dialler,
+    leg: Leg,
 ) {
     let (travelling, mut arriving) = mpsc::channel(DELAYED_CHUNKS);
     let read = async move {
@@ -269,12 +285,7 @@ async fn pass(
         loop {
             let count = from.read(&mut bytes).await.unwrap_or(0);
             // A cut also hides the end of the connection.
-            let delay = cuts
-                .wait_for(|cuts| cuts.passes(opened, way))
-                .await?
-                .delays
-                .get(&way)
-                .copied();
+            let delay = route.wait_open(dialler, leg).await?;
             if count == 0 {
                 return anyhow::Ok(());
             }
@@ -315,6 +326,30 @@ mod tests {
         }
     }
 
+    /// Opens a connection to broker 1. This process is no broker, so a lookup of it fails.
+    async fn connection(dialler: Option<u32>, cuts: watch::Receiver<Cuts>) -> (Route, Dialler) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = listener.local_addr().unwrap();
+        let _dialling = TcpStream::connect(target).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        let route = Route {
+            dialler,
+            broker: 1,
+            target,
+            cuts,
+        };
+        (route, Dialler::of(&accepted, dialler).unwrap())
+    }
+
+    #[tokio::test]
+    async fn dialler_is_looked_up_only_during_a_cut() {
+        let (cutter, cuts) = watch::channel(Cuts::default());
+        let (route, dialler) = connection(None, cuts).await;
+        assert_eq!(route.wait_open(&dialler, Leg::There).await.unwrap(), None);
+        cutter.send_modify(|cuts| cuts.ways.extend([(2, 1)]));
+        route.wait_open(&dialler, Leg::There).await.unwrap_err();
+    }
+
     #[tokio::test]
     async fn closed_connection_is_detected_despite_unread_data() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -342,7 +377,8 @@ mod tests {
         });
         let (mut ours, from) = tokio::io::duplex(64);
         let (to, mut theirs) = tokio::io::duplex(64);
-        let passing = tokio::spawn(pass(from, to, ((2, 1), (1, 2)), cut.subscribe()));
+        let (route, dialler) = connection(Some(2), cut.subscribe()).await;
+        let passing = tokio::spawn(async move { pass(from, to, &route, &dialler, Leg::Back).await });
         ours.write_all(b"x").await.unwrap();
         let mut byte = [0];
         let early = tokio::time::timeout(Duration::from_millis(50), theirs.read_exact(&mut byte));
