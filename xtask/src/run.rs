@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{prerequisites, progress};
 
 /// Notice about the duration of a first build. The README states it too.
-const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 30 CPU minutes";
+const FIRST_BUILD: &str = "the first build compiles RocksDB too: up to an hour of CPU time";
 /// A variable that tests must not inherit: Python would compile its packages at every start.
 pub(crate) const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 /// Cargo arguments that select the demo. With the program beside it, nearly all of its dependencies
