@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::StreamExt as _;
 use kafka_protocol::messages::MetadataRequest;
 use serde_json::json;
 use tidelog_amqp::Method;
@@ -10,6 +11,7 @@ use tidelog_amqp::method::UpdateSecret;
 use tidelog_client::{Client, OffsetAt, Record};
 use tidelog_proto::keys::{LOGIN_ENDED, RENEWAL};
 use tidelog_proto::v1;
+use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_proto::v1::log_client::LogClient;
 use tidelog_proto::v1::security_client::SecurityClient;
 use tidelog_tests::amqp::client::{AmqpClient, Closure, Login};
@@ -355,6 +357,67 @@ async fn worker_waits_for_a_late_token_and_finishes_its_job() -> Result<()> {
     std::fs::write(&file, late)?;
     within("the acknowledgement", accepted).await??;
     queue.until_counts([0; 4]).await
+}
+
+/// Joins the group `billing`, and closes the stream when `end` is ready.
+async fn join(
+    broker: &Broker,
+    (name, token): (&str, &str),
+    end: impl Future + Send + 'static,
+) -> Result<Streaming<v1::SessionEvent>> {
+    let join = v1::Join {
+        group_id: "billing".to_owned(),
+        client_id: name.to_owned(),
+        subscription: Some(v1::Subscribe {
+            topics: vec!["orders".to_owned()],
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let request = Some(v1::session_request::Request::Join(join));
+    let silence = futures::stream::once(end).filter_map(|_| std::future::ready(None));
+    let requests = futures::stream::iter([v1::SessionRequest { request }]).chain(silence);
+    let channel = Channel::from_shared(format!("http://{}", broker.client_address()))?;
+    let mut groups = GroupsClient::new(channel.connect().await?);
+    let mut events = groups
+        .session(with_token(requests, token, name)?)
+        .await?
+        .into_inner();
+    let first = events.message().await?.and_then(|first| first.event);
+    ensure!(
+        matches!(first, Some(v1::session_event::Event::Joined(_))),
+        "{first:?}"
+    );
+    Ok(events)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_keeps_its_session_while_its_token_is_late() -> Result<()> {
+    let (issuer, cluster) = start(1).await?;
+    let (broker, first) = (&cluster.brokers()[0], issuer.token("ada", TEAMS, HOUR));
+    let joining = async || join(broker, ("late", &first), std::future::pending::<()>()).await;
+    let mut events = wait::until("a member", TIMEOUT, joining).await?;
+    issuer.rotate(0);
+    let next = issuer.token("ada", TEAMS, HOUR);
+    until_accepted(&cluster, &next).await?;
+    while let Ok(Some(_)) = within("the stream's end", events.message()).await? {}
+
+    // This member's stream ends later, so its removal shows that the time to reconnect is over.
+    let (close, closed) = tokio::sync::oneshot::channel::<()>();
+    drop((join(broker, ("dead", &next), closed).await?, close));
+    let client = Client::builder(cluster.bootstrap())
+        .token(&next)
+        .connect()
+        .await?;
+    wait::until("only the late member", TIMEOUT, async || {
+        let members = client.admin().describe_group("billing").await?.members;
+        ensure!(
+            members.iter().map(|one| &one.client_id).eq(["late"]),
+            "{members:?}"
+        );
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,6 +7,7 @@ use futures::{Stream, StreamExt as _};
 use tidelog_broker::service::Caller;
 use tidelog_broker::service::groups::{GroupService, MemberStream, StateLog, known_partitions};
 use tidelog_group::{AssignmentVersion, Command, Effect, MemberEpoch, Subscription};
+use tidelog_proto::keys::LOGIN_ENDED;
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
@@ -22,6 +23,14 @@ use crate::refusals::refusal;
 
 /// Stream of events sent to a member.
 pub(super) type Events = Pin<Box<dyn Stream<Item = Result<v1::SessionEvent, Status>> + Send>>;
+
+/// The reason why a member's messages ended.
+enum End {
+    Closed,
+    /// The member is alive, and other brokers may already take its next token. It keeps its whole
+    /// session, because it goes on reading there.
+    TokenEnded,
+}
 
 /// A member that has joined its group.
 pub(super) struct Member<L> {
@@ -71,6 +80,10 @@ impl<L: StateLog> Member<L> {
             let why = over
                 .run_until_cancelled(member.forward_requests(&stream, subscription, requests))
                 .await;
+            if matches!(why, Some(Ok(End::TokenEnded))) {
+                stream.send(|stream| Command::Disconnected { stream }).await;
+                return;
+            }
             if let Some(Err(error)) = why {
                 // This is the only message on the channel, so the send fails only if the client is
                 // gone.
@@ -92,9 +105,14 @@ impl<L: StateLog> Member<L> {
         stream: &MemberStream,
         mut subscription: Subscription,
         mut requests: Streaming<v1::SessionRequest>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<End, Refusal> {
         use v1::session_request::Request as MemberRequest;
-        while let Ok(Some(message)) = requests.message().await {
+        loop {
+            let message = match requests.message().await {
+                Ok(Some(message)) => message,
+                Err(status) if status.metadata().contains_key(LOGIN_ENDED) => return Ok(End::TokenEnded),
+                Ok(None) | Err(_) => return Ok(End::Closed),
+            };
             if let Some(MemberRequest::Subscribe(subscribe)) = &message.request {
                 let (regex, subscribe) = (subscribe.topic_regex.clone(), subscribe.clone());
                 let decode = move || convert::subscription(subscribe);
@@ -139,10 +157,9 @@ impl<L: StateLog> Member<L> {
                 None => true,
             };
             if !forwarded {
-                break;
+                return Ok(End::Closed);
             }
         }
-        Ok(())
     }
 
     /// Converts a coordinator effect to an event for the member.
