@@ -50,7 +50,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 107] = [
     (Mutant::GrantWhileLeading, 10, By(Invariant::L31)),
     (Mutant::SkipDialBack, 76, By(Invariant::L31)),
     (Mutant::DeafLeaderStays, 14, By(Invariant::L31)),
-    (Mutant::OneWaySession, 2_000_000_011, By(Invariant::L31)),
+    (Mutant::OneWaySession, 27, By(Invariant::L31)),
     (Mutant::DeleteUncommitted, 0, By(Invariant::P33)),
     (Mutant::ExpireOnFollowers, 0, By(Invariant::P33)),
     (Mutant::ExpireByTimestamp, 0, By(Invariant::P33)),
