@@ -13,6 +13,7 @@ use tidelog_proto::keys::{LOGIN_ENDED, RENEWAL};
 use tidelog_proto::v1;
 use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_proto::v1::log_client::LogClient;
+use tidelog_proto::v1::queues_client::QueuesClient;
 use tidelog_proto::v1::security_client::SecurityClient;
 use tidelog_tests::amqp::client::{AmqpClient, Closure, Login};
 use tidelog_tests::cluster::api::Api;
@@ -62,6 +63,17 @@ fn update(token: &str) -> Method {
         secret: token.to_owned().into(),
         reason: String::new(),
     })
+}
+
+async fn channel(broker: &Broker) -> Result<Channel> {
+    let endpoint = Channel::from_shared(format!("http://{}", broker.client_address()))?;
+    Ok(endpoint.connect().await?)
+}
+
+/// Returns a stream of one request that ends when `end` is ready.
+fn open_until<T>(request: T, end: impl Future) -> impl futures::Stream<Item = T> {
+    let silence = futures::stream::once(end).filter_map(|_| std::future::ready(None));
+    futures::stream::iter([request]).chain(silence)
 }
 
 fn with_token<T>(message: T, token: &str, client: &str) -> Result<Request<T>> {
@@ -114,9 +126,7 @@ async fn renewed_logins_outlast_their_first_key_and_others_end() -> Result<()> {
     let held = within("a job", worker.recv()).await??;
     let (mut kafka, mut amqp) = (by_kafka(broker, &first).await?, by_amqp(broker, &first).await?);
     let (mut old_kafka, mut old_amqp) = (by_kafka(broker, &first).await?, by_amqp(broker, &first).await?);
-    let channel = Channel::from_shared(format!("http://{}", broker.client_address()))?
-        .connect()
-        .await?;
+    let channel = channel(broker).await?;
     let of_another = open_stream(&channel, &first, "another").await?;
     let mut own = open_stream(&channel, &first, "own").await?;
 
@@ -359,6 +369,55 @@ async fn worker_waits_for_a_late_token_and_finishes_its_job() -> Result<()> {
     queue.until_counts([0; 4]).await
 }
 
+/// Takes a job of a new queue for an hour, and closes the stream when `end` is ready.
+async fn take_job(
+    cluster: &Cluster,
+    (name, token): (&'static str, &str),
+    end: impl Future + Send + 'static,
+) -> Result<(Queue, Streaming<v1::WorkEvent>)> {
+    let client = Client::builder(cluster.bootstrap()).token(token);
+    let queue = Queue::create(&client.connect().await?, name, &[]).await?;
+    queue.send(&["held"]).await?;
+    let request = v1::WorkRequest {
+        start: Some(v1::WorkStart {
+            queue: name.to_owned(),
+            lock_ms: Some(HOUR.as_millis().try_into()?),
+            ..Default::default()
+        }),
+        credit: 1,
+        ..Default::default()
+    };
+    let mut queues = QueuesClient::new(channel(&cluster.brokers()[0]).await?);
+    let requests = with_token(open_until(request, end), token, name)?;
+    let mut events = queues.work(requests).await?.into_inner();
+    loop {
+        let event = within("a job", events.message()).await??.context("no job")?;
+        if let Some(v1::work_event::Event::Messages(_)) = event.event {
+            return Ok((queue, events));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn worker_keeps_its_locks_while_its_token_is_late() -> Result<()> {
+    let (issuer, cluster) = start(1).await?;
+    let first = issuer.token("ada", TEAMS, HOUR);
+    let (_, mut events) = take_job(&cluster, ("late", &first), std::future::pending::<()>()).await?;
+    issuer.rotate(0);
+    let next = issuer.token("ada", TEAMS, HOUR);
+    until_accepted(&cluster, &next).await?;
+    while let Ok(Some(_)) = within("the stream's end", events.message()).await? {}
+
+    // This stream ends later, so its job's release shows that the time to resume is over.
+    let (close, closed) = tokio::sync::oneshot::channel::<()>();
+    let (dead, events) = take_job(&cluster, ("dead", &next), closed).await?;
+    drop((events, close));
+    dead.next(HOUR).await?;
+    let again = Queue { name: "late", ..dead }.poll().await?;
+    ensure!(again.is_empty(), "{again:?}");
+    Ok(())
+}
+
 /// Joins the group `billing`, and closes the stream when `end` is ready.
 async fn join(
     broker: &Broker,
@@ -375,10 +434,8 @@ async fn join(
         ..Default::default()
     };
     let request = Some(v1::session_request::Request::Join(join));
-    let silence = futures::stream::once(end).filter_map(|_| std::future::ready(None));
-    let requests = futures::stream::iter([v1::SessionRequest { request }]).chain(silence);
-    let channel = Channel::from_shared(format!("http://{}", broker.client_address()))?;
-    let mut groups = GroupsClient::new(channel.connect().await?);
+    let requests = open_until(v1::SessionRequest { request }, end);
+    let mut groups = GroupsClient::new(channel(broker).await?);
     let mut events = groups
         .session(with_token(requests, token, name)?)
         .await?

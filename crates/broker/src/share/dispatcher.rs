@@ -97,6 +97,7 @@ impl Dispatcher {
             returns: None,
             record_bytes: 0,
             is_stream: false,
+            keeps_locks: Box::new(|| false),
         }
     }
 
@@ -192,12 +193,18 @@ pub struct Session {
     record_bytes: usize,
     /// True if all records are to be released a while after the session is dropped.
     is_stream: bool,
+    keeps_locks: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Session {
     /// Sets the user of the session's further locks.
     pub fn act_for(&mut self, actor: Option<Arc<Actor>>) {
         self.actor = actor;
+    }
+
+    /// Lets a stream's locks run to their ends if `condition` holds when it is dropped.
+    pub fn keep_locks_if(&mut self, condition: impl Fn() -> bool + Send + Sync + 'static) {
+        self.keeps_locks = Box::new(condition);
     }
 
     pub const fn id(&self) -> SessionId {
@@ -479,16 +486,16 @@ const fn nothing() -> ReadResult {
 impl Drop for Session {
     fn drop(&mut self) {
         let repetition = self.open_grant.map(|grant| self.repetition(grant));
-        let (dispatcher, queue, old, is_stream) =
-            (self.dispatcher.clone(), self.queue, self.id, self.is_stream);
-        if (repetition.is_none() && !is_stream) || tokio::runtime::Handle::try_current().is_err() {
+        let (dispatcher, queue, old) = (self.dispatcher.clone(), self.queue, self.id);
+        let releases = self.is_stream && !(self.keeps_locks)();
+        if (repetition.is_none() && !releases) || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
         self.dispatcher.detach(async move {
             if let Some(acquire) = repetition {
                 dispatcher.cancel(queue, acquire).await;
             }
-            if is_stream {
+            if releases {
                 sleep(RESUME_WINDOW).await;
                 let release = Request::Resume {
                     old,

@@ -129,6 +129,11 @@ impl Caller {
         Err(Refusal::new(ErrorCode::SaslAuthenticationFailed, text).with_advice("log in again"))
     }
 
+    /// True if the caller came with an identity provider's token that is no longer valid.
+    pub(in crate::service) fn has_ended_token(&self) -> bool {
+        matches!(self.principal, Principal::Issued { .. }) && self.check_login().is_err()
+    }
+
     /// Returns the party whose shares of memory and CPU time the call uses.
     pub fn party(&self) -> Party {
         self.principal

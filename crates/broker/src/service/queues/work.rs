@@ -187,6 +187,9 @@ impl QueueService {
             }),
             None => None,
         };
+        // A worker whose token has ended is still at work, and resumes with its next token.
+        let caller = caller.clone();
+        worker.session.keep_locks_if(move || caller.has_ended_token());
         worker.session.begin_stream(old, PATIENCE).await?;
         Ok(worker)
     }
