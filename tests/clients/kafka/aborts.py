@@ -134,7 +134,16 @@ async def write_kafka_python() -> None:
         transaction_timeout_ms=TIMEOUT_MS,
     )
     producer.init_transactions()
-    await obey(producer, lambda key: producer.send(TOPIC, b"v", key).get())
+
+    async def send(key: bytes) -> None:
+        try:
+            producer.send(TOPIC, b"v", key).get()
+        finally:
+            # After a refusal it gets a new epoch in the background, and fails all calls meanwhile.
+            while producer._transaction_manager.is_bumping_epoch():
+                await asyncio.sleep(0.01)
+
+    await obey(producer, send)
 
 
 async def read_aiokafka() -> None:
