@@ -111,8 +111,13 @@ async fn problems_name_only_the_topics_that_the_caller_may_know() -> Result<()> 
         Ok(())
     })
     .await?;
-    let text = problems(&watcher.connect().await?).await?;
-    assert!(text.contains("remote.log.copy.disable"), "{text}");
-    assert!(!text.contains("payroll") && !text.contains("merger"), "{text}");
-    Ok(())
+    let watcher = watcher.connect().await?;
+    // A topic's first point may list it for another reason, because no cut has covered it yet.
+    wait::until("the watcher to see the reason", TIMEOUT, async || {
+        let text = problems(&watcher).await?;
+        assert!(!text.contains("payroll") && !text.contains("merger"), "{text}");
+        ensure!(text.contains("remote.log.copy.disable"), "{text}");
+        Ok(())
+    })
+    .await
 }
