@@ -17,6 +17,8 @@ const PARTITIONS: u32 = 6;
 const BROKERS: u32 = 3;
 /// Timeout for each step.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// Shortest time under load before a fault.
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// The fault to inject into a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -54,14 +56,15 @@ impl Fault {
 }
 
 pub(crate) async fn measure(repetitions: usize, only: Option<Fault>) -> Result<()> {
-    let mut bench = Bench::start().await?;
     for fault in Fault::ALL {
         if only.is_some_and(|only| only != fault) {
             continue;
         }
         let mut times = Vec::new();
         for _ in 0..repetitions {
-            times.push(bench.repeat(fault).await.with_context(|| fault.name())?);
+            // In one cluster, each relapse would double a broker's time outside the ISRs.
+            let bench = Bench::start().await?;
+            times.push(bench.time(fault).await.with_context(|| fault.name())?);
         }
         times.sort_unstable();
         println!(
@@ -73,7 +76,7 @@ pub(crate) async fn measure(repetitions: usize, only: Option<Fault>) -> Result<(
             times.len()
         );
     }
-    bench.probes.stop().await
+    Ok(())
 }
 
 struct Bench {
@@ -103,7 +106,9 @@ impl Bench {
         })
     }
 
-    async fn repeat(&mut self, fault: Fault) -> Result<Duration> {
+    async fn time(mut self, fault: Fault) -> Result<Duration> {
+        // The random part keeps the fault out of step with the brokers' timers.
+        tokio::time::sleep(WARM_UP.mul_f64(rand::random_range(1.0..2.0))).await;
         let (victim, led) = self.choose(fault).await?;
         self.probes.all_acknowledge(TIMEOUT).await?;
         let began = Instant::now();
@@ -120,6 +125,7 @@ impl Bench {
             waited.as_millis()
         );
         self.heal(fault, victim).await?;
+        self.probes.stop().await?;
         Ok(waited)
     }
 
