@@ -33,12 +33,13 @@ fn check(world: &World, partition: TopicIdPartition) -> Verdict {
     if deleted.is_empty() {
         return Ok(());
     }
-    // A replica that a move has removed can no longer lead, and is about to be deleted (P40).
+    // A replica that a move has removed can no longer lead, and returns only empty (P40). Its log
+    // stays on the disk if its broker is removed from the cluster first.
     let is_removed = |broker| {
         known
             .registration
             .as_ref()
-            .is_some_and(|now| now.has_removed(broker))
+            .is_some_and(|now| !now.replicas.contains(&broker))
     };
     for (broker, replica) in known.replicas.iter().filter(|(broker, _)| !is_removed(**broker)) {
         for record in newest(replica, &deleted)

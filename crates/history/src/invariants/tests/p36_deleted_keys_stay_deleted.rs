@@ -25,6 +25,8 @@ pub(super) fn cases() -> Cases {
     };
     let value_goes = |id| compacted(id, entry(0, 1, &[GONE]));
     let deletion_goes = |id| compacted(id, entry(1, 1, &[GONE, 11]));
+    let mut without_third = registration(Some(1), 1, 3, &[1, 2], &[]);
+    without_third.replicas.pop();
     Cases {
         bad: vec![
             (
@@ -52,6 +54,15 @@ pub(super) fn cases() -> Cases {
             ),
         ],
         good: vec![
+            (
+                "only a broker that was removed from the cluster has the value",
+                log(vec![
+                    registered(without_third),
+                    value_goes(1),
+                    value_goes(2),
+                    deletion_goes(1),
+                ]),
+            ),
             (
                 "there is a newer record of the key, which the replica will copy",
                 log(vec![
