@@ -6,7 +6,8 @@
 //! also selects what this script does:
 //!
 //! - [`OURS`], as set by `.cargo/config.toml`: RocksDB is compiled in a few large parts, into a
-//!   folder shared by all profiles.
+//!   folder shared by all profiles. The dev profile takes the optimised library if that exists, and
+//!   otherwise compiles an unoptimised one, which no other profile links.
 //! - Unset, as with `cargo install --git`: only the hardware-accelerated checksum code is compiled.
 //!   The linker then prefers that code to the slow version from `librocksdb-sys`.
 //! - Any other value: the user's library is linked unchanged.
@@ -17,6 +18,7 @@ use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -24,6 +26,10 @@ const OURS: &str = "built-by-tidelog";
 /// Number of sources in a compilation unit. With smaller units, the build uses more cores and each
 /// unit needs less memory. With larger units, the build takes less total CPU time.
 const PART_SOURCES: usize = 32;
+/// Number of sources in a unit that clang does not optimise. Such a unit needs about 1 GiB.
+const CLANG_PART_SOURCES: usize = 80;
+const CLANG: &str = "clang++";
+const ARCHIVE: &str = "librocksdb.a";
 /// Preprocessor defines for the features that RocksDB can rely on under Linux.
 const DEFINES: [&str; 10] = [
     "NDEBUG",
@@ -94,7 +100,7 @@ fn main() -> Result<()> {
     }
 }
 
-/// Configures the compiler, with the same flags for every profile.
+/// Configures the optimising compiler, with the same flags for every profile.
 fn compiler(sources: &Path) -> Result<cc::Build> {
     let mut build = cc::Build::new();
     build.cpp(true).std("c++20").opt_level(2).debug(false);
@@ -132,10 +138,65 @@ fn checksums(sources: &Path) -> Result<()> {
 }
 
 fn library(sources: &Path) -> Result<()> {
-    let mut build = compiler(sources)?;
+    let build = compiler(sources)?;
+    let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
+    let names: Vec<&str> = reachable(&list).collect();
+    // `PROFILE` is "release" for every profile that inherits from that one.
+    let is_dev = env::var("PROFILE")? == "debug" && env::var("OPT_LEVEL")? == "0";
+    let archive = if is_dev && !shared_folder(&build)?.join(ARCHIVE).exists() {
+        unoptimised(build, &names)?
+    } else {
+        optimised(build, &names)?
+    };
+    // The hard link keeps the archive available to this build if the shared folder is deleted.
+    let linked = Path::new(&env::var("OUT_DIR")?).join(ARCHIVE);
+    let _ = fs::remove_file(&linked);
+    fs::hard_link(&archive, &linked).or_else(|_| fs::copy(&archive, &linked).map(drop))?;
+    Ok(())
+}
+
+fn optimised(build: cc::Build, names: &[&str]) -> Result<PathBuf> {
+    archive(build, |build, work| {
+        let (cold, hot): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| is_among(name, &COLD));
+        let mut cold_build = build.clone();
+        cold_build.opt_level(1);
+        cold_build.files(write_parts(&cold, PART_SOURCES, work, "cold")?);
+        build.objects(cold_build.try_compile_intermediates()?);
+        write_parts(&hot, PART_SOURCES, work, "hot")
+    })
+}
+
+/// Tries clang first, which is faster at this than g++. An installed clang may still fail, for
+/// example with the headers of a newer libstdc++.
+fn unoptimised(mut build: cc::Build, names: &[&str]) -> Result<PathBuf> {
+    build.opt_level(0);
+    let compile = |build, size| archive(build, |_, work| write_parts(names, size, work, "all"));
+    if may_use_clang() && !shared_folder(&build)?.join(ARCHIVE).exists() {
+        let mut clang = build.clone();
+        clang.compiler(CLANG).cargo_warnings(false);
+        match compile(clang, CLANG_PART_SOURCES) {
+            Ok(archive) => return Ok(archive),
+            Err(_) => println!("cargo::warning={CLANG} cannot compile RocksDB; using the default compiler"),
+        }
+    }
+    compile(build, PART_SOURCES)
+}
+
+/// True if clang is installed, and the user has chosen neither a compiler nor another target.
+fn may_use_clang() -> bool {
+    env::var_os("CXX").is_none()
+        && env::var_os("HOST") == env::var_os("TARGET")
+        && Command::new(CLANG).arg("--version").output().is_ok()
+}
+
+/// Returns the library of this compiler and its flags. If it does not exist yet, it is compiled
+/// from the files that `parts` writes into a folder.
+fn archive(
+    mut build: cc::Build,
+    parts: impl FnOnce(&mut cc::Build, &Path) -> Result<Vec<PathBuf>>,
+) -> Result<PathBuf> {
     let folder = shared_folder(&build)?;
-    let work = folder.join("work");
-    let archive = folder.join("librocksdb.a");
+    let (work, archive) = (folder.join("work"), folder.join(ARCHIVE));
     fs::create_dir_all(&folder)?;
     // A build with another profile may be compiling the library right now.
     let lock = File::create(folder.join("lock"))?;
@@ -144,23 +205,16 @@ fn library(sources: &Path) -> Result<()> {
         fs::create_dir_all(&work)?;
         // `librocksdb-sys` already passes the library name to the linker.
         build.out_dir(&work).cargo_metadata(false);
-        let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
-        let (cold, hot): (Vec<_>, Vec<_>) = reachable(&list).partition(|name| is_among(name, &COLD));
-        let mut cold_build = build.clone();
-        cold_build.opt_level(1).files(write_parts(&cold, &work, "cold")?);
-        build.objects(cold_build.try_compile_intermediates()?);
-        build
-            .files(write_parts(&hot, &work, "hot")?)
-            .try_compile("rocksdb")?;
-        fs::rename(work.join("librocksdb.a"), &archive)?;
-        fs::remove_dir_all(&work)?;
+        let files = parts(&mut build, &work)?;
+        let compiled = build.files(files).try_compile("rocksdb");
+        if compiled.is_ok() {
+            fs::rename(work.join(ARCHIVE), &archive)?;
+        }
+        // Files that stay would count in xtask's report of the progress.
+        let _ = fs::remove_dir_all(&work);
+        compiled?;
     }
-    // The hard link keeps the archive available to this build if the shared folder is deleted.
-    let out = PathBuf::from(env::var("OUT_DIR")?);
-    let linked = out.join("librocksdb.a");
-    let _ = fs::remove_file(&linked);
-    fs::hard_link(&archive, &linked).or_else(|_| fs::copy(&archive, &linked).map(drop))?;
-    Ok(())
+    Ok(archive)
 }
 
 /// Returns `target/rocksdb/HASH`. The hash covers the compiler, the flags and the sources.
@@ -190,11 +244,11 @@ fn reachable(list: &str) -> impl Iterator<Item = &str> {
         .filter(|name| !is_among(name, &UNREACHABLE))
 }
 
-/// Writes unity-build files that each include a share of the sources, similar to RocksDB's own
+/// Writes unity-build files that each include `size` of the sources, similar to RocksDB's own
 /// `make unity.a`.
-fn write_parts(names: &[&str], folder: &Path, kind: &str) -> Result<Vec<PathBuf>> {
+fn write_parts(names: &[&str], size: usize, folder: &Path, kind: &str) -> Result<Vec<PathBuf>> {
     let mut parts = Vec::new();
-    for (number, names) in names.chunks(PART_SOURCES).enumerate() {
+    for (number, names) in names.chunks(size).enumerate() {
         let mut text = String::new();
         for name in names {
             writeln!(text, "#include \"{name}\"")?;
