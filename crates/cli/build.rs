@@ -1,5 +1,5 @@
 //! Adds the git revision to the release number in `tidelog --version`. Without git, or when built
-//! from an archive, only the release number is shown.
+//! from an archive, only the release number is shown. Also passes on the level of optimisation.
 
 use std::process::Command;
 
@@ -8,6 +8,8 @@ fn main() {
     let release = std::env::var("CARGO_PKG_VERSION").unwrap_or_default();
     let version = revision().map_or_else(|| release.clone(), |revision| format!("{release} ({revision})"));
     println!("cargo::rustc-env=TIDELOG_VERSION={version}");
+    let level = std::env::var("OPT_LEVEL").unwrap_or_default();
+    println!("cargo::rustc-env=TIDELOG_OPT_LEVEL={level}");
 }
 
 fn revision() -> Option<String> {

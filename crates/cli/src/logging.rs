@@ -66,6 +66,15 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     Ok(EnvFilter::try_new(whole).map_err(|error| refused(&error))?)
 }
 
+/// Warns if this program is unoptimised, so that its speed is not taken for Tidelog's.
+pub(crate) fn warn_if_unoptimised() {
+    if env!("TIDELOG_OPT_LEVEL") == "0" {
+        tracing::warn!(
+            "this program is unoptimised, and many times slower than that of `cargo xtask install`"
+        );
+    }
+}
+
 /// Starts a broker's logging with its configured filter.
 pub(crate) fn start(text: &str) -> Result<()> {
     let filter = filter(text)?;

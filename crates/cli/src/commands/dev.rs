@@ -97,6 +97,7 @@ async fn serve(configs: Vec<Config>, banner: &Banner<'_>) -> Result<()> {
     // Start the brokers concurrently, because a broker may not become ready until a majority is
     // running.
     let servers = start_all(configs).await?;
+    logging::warn_if_unoptimised();
     tokio::select! {
         _ = join_all(servers.iter().map(Server::ready)) => {
             let addresses: Vec<&Addresses> = servers.iter().map(Server::addresses).collect();

@@ -183,6 +183,7 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
             return Err(error);
         }
     };
+    logging::warn_if_unoptimised();
     let failure = tokio::select! {
         () = signalled.cancelled() => None,
         reason = server.failed() => Some(reason),

@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::with_cluster;
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
-use crate::interrupt;
 use crate::output::OutputFlag;
+use crate::{interrupt, logging};
 
 /// `tidelog bench …`
 #[derive(Debug, Subcommand)]
@@ -51,6 +51,7 @@ const SETTLE: Duration = Duration::from_secs(3);
 /// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     with_cluster(|signalled| async move {
+        logging::warn_if_unoptimised();
         match command {
             Command::Produce(flags) => produce::run(flags, &signalled).await,
             Command::Consume(flags) => consume::run(flags, &signalled).await,
