@@ -1,7 +1,6 @@
 # Three brokers that form a cluster by themselves.
 #
-#   cargo xtask image                                      build the image tidelog:local
-#   docker-compose up -d                                   in the root of the checkout (or: docker compose up -d)
+#   docker compose up -d        in the root of the checkout; the first run builds the image tidelog:local
 #
 # This cluster has no TLS and no logins; secure.yml has both. So the ports are open to this host alone ("127.0.0.1:…"), and the
 # containers' network lets in only what you put there.
@@ -55,6 +54,11 @@ x-settings: &settings
 services:
   tidelog-1:
     <<: *broker
+    # One service builds the image for all. The context fits this file's link in the root of the checkout.
+    build:
+      context: .
+      dockerfile: deploy/Dockerfile
+      args: [TIDELOG_PROFILE, TIDELOG_BUILD_BASE, TIDELOG_RUNTIME_BASE]
     hostname: tidelog-1
     command: ["server"]
     environment:

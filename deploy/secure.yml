@@ -1,6 +1,5 @@
-# Three brokers that need TLS and a login. Their certificates are made at the first start.
+# Three brokers that need TLS and a login. Their image and certificates are made at the first start.
 #
-#   cargo xtask image
 #   docker-compose -f deploy/secure/compose.yml up -d
 #   docker-compose -f deploy/secure/compose.yml run --rm -T admin topic list       any command, as the super user
 #
@@ -64,6 +63,11 @@ services:
   # Runs at every `up`, and renews the certificates that have less than 30 days left. No broker sees the CA's key.
   certs:
     <<: *confined
+    # One service builds the image for all. The context fits this file's link, deploy/secure/compose.yml.
+    build:
+      context: ../..
+      dockerfile: deploy/Dockerfile
+      args: [TIDELOG_PROFILE, TIDELOG_BUILD_BASE, TIDELOG_RUNTIME_BASE]
     network_mode: none
     # It hands each folder to the user that the other services run as.
     user: "0:0"
