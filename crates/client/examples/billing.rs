@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! tidelog topic create orders && tidelog topic create invoices
-//! cargo run --release -p tidelog-client --example billing -- 127.0.0.1:7171
+//! cargo run -p tidelog-client --example billing -- 127.0.0.1:7171
 //! ```
 
 use std::process::ExitCode;

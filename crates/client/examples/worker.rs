@@ -41,6 +41,7 @@ async fn main() -> Result<()> {
         .group("invoices")
         .topics(["payments"])
         .auto_offset_reset(OffsetReset::Earliest)
+        .enable_auto_commit(true)
         .build()
         .await?;
     println!("waiting for records; a worker that was killed keeps its partitions for 3 s");
@@ -50,8 +51,8 @@ async fn main() -> Result<()> {
             _ = tokio::signal::ctrl_c() => break,
         };
         println!("invoice for {:?}: {:?}", record.key, record.value);
-        // Only marked records are committed, so a record whose processing failed is delivered
-        // again.
+        // Marked records are committed every five seconds. A record whose processing failed is not
+        // marked, so it is delivered again.
         worker.mark(&record);
     }
     println!("committing, and handing the partitions on");

@@ -51,10 +51,6 @@ const BUCKET_PAGE: &str = "docs/operating/bucket.md";
 const ELSEWHERE: &[(&str, &str)] = &[
     ("cargo xtask demo", ".ci/run"),
     ("cargo xtask test", ".ci/run"),
-    (
-        "cargo xtask image",
-        "compose.rs, of which the image is made in the same way",
-    ),
     ("cargo xtask install", ".ci/run"),
     (
         "cargo xtask package",
@@ -150,14 +146,17 @@ fn every_page_with_commands_is_run() -> Result<()> {
 #[test]
 fn readme_program_matches_example() -> Result<()> {
     let root = checkout::root();
-    let page = std::fs::read_to_string(root.join("docs/using/rust-client.md"))?;
-    let example = std::fs::read_to_string(root.join("crates/client/examples/worker.rs"))?;
-    let program = example.find("use std").map(|begin| &example[begin..]);
-    let program = program.context("the example has no program")?;
-    ensure!(
-        page.contains(&format!("```rust\n{program}```\n")),
-        "docs/using/rust-client.md shows another program than crates/client/examples/worker.rs"
-    );
+    for (page, example) in [
+        ("README.md", "crates/client/examples/shipping.rs"),
+        ("docs/using/rust-client.md", "crates/client/examples/worker.rs"),
+    ] {
+        let source = std::fs::read_to_string(root.join(example))?;
+        let (_, program) = source.split_once("\n\n").context("the example has no program")?;
+        ensure!(
+            std::fs::read_to_string(root.join(page))?.contains(&format!("```rust\n{program}```\n")),
+            "{page} shows another program than {example}"
+        );
+    }
     Ok(())
 }
 
@@ -192,8 +191,8 @@ impl Sandbox {
         program(
             &bin.join("cargo"),
             &format!(
-                "if [ \"$1 $2 $3 $4 $5\" = 'run --release -p tidelog-client --example' ]; then\n\
-                 name=$6; shift 7; exec {examples}/$name \"$@\"\nfi\n\
+                "if [ \"$1 $2 $3 $4\" = 'run -p tidelog-client --example' ]; then\n\
+                 name=$5; shift 6; exec {examples}/$name \"$@\"\nfi\n\
                  case \"cargo $*\" in\n{elsewhere}{unknown}",
                 examples = examples.display()
             ),

@@ -11,7 +11,7 @@
 //!
 //! ```text
 //! tidelog dev --brokers 3
-//! cargo run --release -p tidelog-client --example order_service -- 127.0.0.1:7171
+//! cargo run -p tidelog-client --example order_service -- 127.0.0.1:7171
 //! ```
 //!
 //! The program creates the topic `order-service-orders` (or the topic given after the address),
