@@ -4,7 +4,7 @@
 //! fetched after a token had named that key. Until then its error is temporary, because Kafka's
 //! clients give up after a refusal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 const MAX_WAITING: usize = 256;
 /// Time for which fetches may fail before that is a trouble, if there are keys.
 const PATIENCE: Duration = Duration::from_mins(1);
-/// Maximum number of unknown key ids that are remembered.
+/// Maximum number of unknown key ids that one fetch looks for.
 const MAX_WANTED: usize = 256;
 /// Maximum number of keys that are tried for one token.
 const MAX_TRIED: usize = 4;
@@ -53,8 +53,10 @@ struct State {
     discovery: Option<Discovery>,
     /// The unknown key ids that tokens have named since the last fetch began.
     wanted: BTreeSet<String>,
-    /// The key ids that the newest set is known to lack.
-    missing: BTreeSet<String>,
+    /// The key ids that the newest set is known to lack, each with the time of that finding. A
+    /// fetch for other keys keeps them, or a waiting login could miss its refusal. They expire,
+    /// because the provider may still publish such a key.
+    missing: BTreeMap<String, Instant>,
     is_fetching: bool,
     /// The time before which no token causes a fetch.
     rests_until: Option<Instant>,
@@ -123,7 +125,7 @@ impl Provider {
         let id = &token.key_id;
         let (keys, is_missing) = {
             let state = self.state.lock();
-            (Arc::clone(&state.keys), state.missing.contains(id))
+            (Arc::clone(&state.keys), state.missing.contains_key(id))
         };
         let named = keys.iter().filter(|key| id.is_empty() || key.id() == id);
         let signed = |key: &Arc<Key>| Some((token.signed_by(key)?, Arc::clone(key)));
@@ -173,7 +175,10 @@ impl Provider {
     }
 
     async fn demanded(&self) {
-        self.demand.notified().await;
+        // A notification may be left from a token that the last fetch has served.
+        while self.state.lock().wanted.is_empty() {
+            self.demand.notified().await;
+        }
         let rests_until = self.state.lock().rests_until;
         sleep_until(rests_until.unwrap_or_else(Instant::now)).await;
         self.state.lock().rests_until = Some(Instant::now() + MIN_INTERVAL);
@@ -249,14 +254,17 @@ impl State {
             Arc::new(new)
         });
         let keys: Arc<[_]> = keys.collect();
-        self.missing = wanted;
+        let now = Instant::now();
+        self.missing
+            .retain(|_, found_at| now < *found_at + REFRESH_INTERVAL);
+        self.missing.extend(wanted.into_iter().map(|id| (id, now)));
         for old in self
             .keys
             .iter()
             .filter(|old| !keys.iter().any(|key| key.equals(old)))
         {
             old.withdrawal.cancel();
-            self.missing.insert(old.id().to_owned());
+            self.missing.insert(old.id().to_owned(), now);
             has_changed = true;
         }
         (self.keys, self.discovery) = (keys, Some(documents.discovery.clone()));

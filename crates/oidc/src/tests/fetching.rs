@@ -115,6 +115,31 @@ async fn strangers_cause_few_fetches_and_lock_no_new_key_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn refusal_outlasts_fetches_for_other_keys_until_the_next_refresh() {
+    let rig = Rig::with(1).await;
+    let unknown = TokenError::UnknownKey("k9".to_owned());
+    assert_eq!(rig.verify(9).await.unwrap_err(), unknown);
+    sleep(Duration::from_secs(11)).await;
+    assert!(!rig.verify(8).await.unwrap_err().is_temporary());
+    assert_eq!(rig.verify(9).await.unwrap_err(), unknown);
+    sleep(Duration::from_mins(6)).await;
+    rig.remote.lock().keys.push(jwk(9));
+    assert!(rig.verify(9).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn tokens_that_one_fetch_has_served_cause_no_second() {
+    let rig = Rig::with(1).await;
+    // The last two ask while the provider rests.
+    for key in [7, 8, 9] {
+        assert!(rig.verify(key).await.is_err());
+        sleep(Duration::from_secs(1)).await;
+    }
+    sleep(Duration::from_mins(1)).await;
+    assert_eq!(rig.remote.lock().fetches, 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn withdrawn_key_ends_its_logins_within_five_minutes() {
     let rig = Rig::with(1).await;
     let (login, began) = (rig.verify(1).await.unwrap(), Instant::now());
