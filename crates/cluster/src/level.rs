@@ -41,8 +41,10 @@ const THIRD: FeatureLevel = FeatureLevel(3);
 /// their state topic. Adds moves of partitions, the removal of brokers, changes of voters, racks,
 /// and transactions.
 pub const FOURTH: FeatureLevel = FeatureLevel(4);
-/// The level that is not released yet. Every new format and command needs it.
+/// The level of 1.0.0. Adds single sign-on, the bucket, AMQP, and marks of sick brokers.
 pub const FIFTH: FeatureLevel = FeatureLevel(5);
+/// The level that is not released yet. Every new format and command needs it.
+pub const SIXTH: FeatureLevel = FeatureLevel(6);
 
 const REGISTRY: &str = "the schema registry";
 const SIGN_ON: &str = "single sign-on";
@@ -418,6 +420,8 @@ mod tests {
         image
     }
 
+    const NEW: u32 = FeatureLevel::NEWEST.0;
+
     fn supported(levels: &[u32]) -> SupportedLevels {
         let ids = (1..).filter_map(BrokerId::new);
         ids.zip(levels.iter().copied().map(FeatureLevel)).collect()
@@ -432,19 +436,19 @@ mod tests {
             assert_eq!(rise.next_wake(), Some(now + CHECK_INTERVAL));
             level.is_some()
         };
-        assert!(!rises(&[5, 1], 0));
-        assert!(!rises(&[5], 10));
-        assert!(!rises(&[5, 5], 20) && !rises(&[5, 5], 79));
-        assert!(rises(&[5, 5], 80));
+        assert!(!rises(&[NEW, 1], 0));
+        assert!(!rises(&[NEW], 10));
+        assert!(!rises(&[NEW, NEW], 20) && !rises(&[NEW, NEW], 79));
+        assert!(rises(&[NEW, NEW], 80));
         // One broker briefly returns to the old version, which restarts the one-hour trial period.
-        assert!(!rises(&[5, 4], 81) && !rises(&[5, 5], 82));
+        assert!(!rises(&[NEW, NEW - 1], 81) && !rises(&[NEW, NEW], 82));
     }
 
     #[test]
     fn level_rises_immediately_without_user_topics() {
         let rise = |image: &ClusterImage| {
             let mut rise = LevelUpgrade::default();
-            let level = rise.advance(image, &supported(&[5, 5]), Duration::ZERO);
+            let level = rise.advance(image, &supported(&[NEW, NEW]), Duration::ZERO);
             (level, rise.next_wake())
         };
         assert_eq!(rise(&old(false)).0, Some(FeatureLevel::NEWEST));

@@ -6,14 +6,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use tidelog_archive::points::{Notice, Pack, PackName, Piece, Point, Revision, Row};
-use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::bucket::{Lag, PointName};
+use tidelog_cluster::level::FIFTH;
+use tidelog_cluster::{FeatureLevel, MetadataIndex};
 use tidelog_metadata::{SavedMetadata, decode_archive, encode_archive};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_types::archive::Extent;
 use tidelog_types::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-const VERSION: u32 = 1;
+/// Returns the version of a cluster's points. Each feature level has its own, so that an older
+/// program reports a newer point as newer, and not as damaged.
+const fn version_at(level: FeatureLevel) -> u32 {
+    1 + level.0.saturating_sub(FIFTH.0)
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FormatError {
@@ -39,7 +44,7 @@ pub(super) fn encode_point(point: &Point) -> Vec<u8> {
             round: *round,
         });
     pb::RestorePoint {
-        version: VERSION,
+        version: version_at(point.image.feature_level),
         metadata: SavedMetadata::of_image(Arc::clone(&point.image))
             .to_bytes()
             .into(),
@@ -67,7 +72,7 @@ pub(super) fn encode_point(point: &Point) -> Vec<u8> {
 
 pub(super) fn decode_point(bytes: Bytes) -> Result<Point, FormatError> {
     match pb::RestorePoint::decode(bytes) {
-        Ok(point) if point.version > VERSION => Err(FormatError::Newer),
+        Ok(point) if point.version > version_at(FeatureLevel::NEWEST) => Err(FormatError::Newer),
         decoded => decoded.ok().and_then(point_from).ok_or(FormatError::Damaged),
     }
 }

@@ -199,3 +199,14 @@ async fn objects_round_trip_and_adjacent_pieces_share_a_request() {
         FailureKind::Damaged
     );
 }
+
+#[test]
+fn point_has_the_version_of_its_feature_level() {
+    for (level, version) in [(5, 1), (6, 2)] {
+        let mut point = point();
+        Arc::make_mut(&mut point.image).feature_level = tidelog_cluster::FeatureLevel(level);
+        let bytes = codec::encode_point(&point);
+        assert_eq!(bytes[..2], [8, version]);
+        assert_eq!(codec::decode_point(bytes.into()), Ok(point));
+    }
+}
