@@ -183,6 +183,7 @@ async fn open(
         instance_id: instance_id(request.instance_id.as_ref())?,
         subscription: subscription(call, None, request).await?,
         owned: owned.collect(),
+        uses_lease: false,
         max_poll_interval: polled::max_poll_interval(millis(request.rebalance_timeout_ms), groups.config()),
     };
     let stream = groups.new_stream_id();

@@ -4,10 +4,15 @@ use std::time::Duration;
 
 use crate::client::Inner;
 use crate::connection::Channel;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::LeaderHint;
 use crate::wire::RefusalWithHint;
 use crate::wire::groups::find_coordinator;
+
+/// Time after which a member that is about to lose its partitions asks the next broker.
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Pause between two lookups while a coordinator is silent.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Inner {
     /// Returns the coordinator's address and a channel to it. Looks the coordinator up at any
@@ -32,6 +37,28 @@ impl Inner {
 
     /// Looks up the coordinator at any broker, bypassing the cache.
     pub(crate) async fn find_coordinator(&self, group: &str, timeout: Duration) -> Result<LeaderHint> {
+        let hint = self.look_up_coordinator(group, timeout).await?;
+        self.coordinators.lock().insert(group.to_owned(), hint.clone());
+        Ok(hint)
+    }
+
+    /// Asks the brokers in turn, until one names a successor of the coordinator at `address`.
+    pub(crate) async fn until_coordinator_moved(&self, group: &str, address: &str) -> Error {
+        let epoch = self.coordinators.lock().get(group).map(|hint| hint.epoch);
+        loop {
+            if let Ok(hint) = self.look_up_coordinator(group, LOOKUP_TIMEOUT).await
+                && hint.address != address
+                && Some(hint.epoch) >= epoch
+            {
+                self.coordinators.lock().insert(group.to_owned(), hint);
+                let text = format!("the group coordinator at {address} was replaced before it responded");
+                return Error::new(ErrorKind::Unreachable, text);
+            }
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
+        }
+    }
+
+    async fn look_up_coordinator(&self, group: &str, timeout: Duration) -> Result<LeaderHint> {
         let call = |channel| find_coordinator(channel, group, timeout);
         let found = self.metadata.unless_sick(self.any_channel()?, call).await;
         let hint = found.map_err(|refusal| refusal.error)?;
@@ -42,9 +69,7 @@ impl Inner {
         } else {
             hint.address.clone()
         };
-        let hint = LeaderHint { address, ..hint };
-        self.coordinators.lock().insert(group.to_owned(), hint.clone());
-        Ok(hint)
+        Ok(LeaderHint { address, ..hint })
     }
 
     /// Updates the cache after a failed request to the coordinator at `address`. If that broker did

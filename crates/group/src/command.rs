@@ -52,10 +52,11 @@ pub enum Command {
     },
     /// A stream has closed. Its member stays in the group until its session expires.
     Disconnected { stream: StreamId },
-    /// A stream's connection broke. A live member notices and reconnects at once. A member that
-    /// does not reconnect is presumed dead, and its partitions are reassigned before its full
-    /// session timeout.
+    /// A stream's connection broke. A live member notices and reconnects at once. If a member with
+    /// a lease does not, its partitions are reassigned before its full session timeout.
     Broken { stream: StreamId },
+    /// Renews the session of a member whose attempt to resume could not be written.
+    Renew { group: GroupId, member: MemberId },
     /// A polling member joins the group or resumes its session. From now on `stream` identifies the
     /// member's connection.
     PollJoin {
@@ -165,6 +166,8 @@ pub struct Join {
     pub client_host: String,
     /// Maximum time that the member may take to release revoked partitions.
     pub max_poll_interval: Duration,
+    /// True if the member hands out records only while it has a lease.
+    pub uses_lease: bool,
 }
 
 /// A heartbeat of a member that polls for its assignment.
@@ -394,6 +397,8 @@ pub enum Effect {
         /// The member's id from now on.
         member: MemberId,
         epoch: MemberEpoch,
+        /// The term of the member's lease, if it uses one.
+        lease: Option<Duration>,
     },
     /// A new assignment for a member.
     Assign {
@@ -412,6 +417,8 @@ pub enum Effect {
         stream: StreamId,
         /// The member's epoch.
         epoch: MemberEpoch,
+        /// The term of the member's lease, if it uses one.
+        lease: Option<Duration>,
     },
     /// Closes the stream.
     End {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidelog_types::lease;
 use tidelog_types::limits::COORDINATOR_BYTES;
 
 use crate::limits::{MAX_MEMBERS_PER_GROUP, MIN_LOG_BYTES};
@@ -13,9 +14,9 @@ pub struct GroupConfig {
     pub heartbeat_interval: Duration,
     /// Time without a heartbeat after which a member is removed.
     pub session_timeout: Duration,
-    /// Time that a member has to reconnect after its connection broke. A static member gets the
-    /// full session timeout.
-    pub resume_timeout: Duration,
+    /// Term of a lease. It is also the time that a member with a lease has to reconnect after its
+    /// connection broke. All brokers must have the same.
+    pub lease: Duration,
     /// Time that offsets are kept after their group became empty.
     pub offsets_retention: Duration,
     /// Maximum number of members per group.
@@ -32,12 +33,28 @@ pub struct GroupConfig {
     pub min_log_bytes: usize,
 }
 
+impl GroupConfig {
+    pub(crate) fn lease_term(&self) -> Duration {
+        self.lease.min(self.session_timeout)
+    }
+
+    /// Returns the age from which a record no longer confirms that its coordinator leads.
+    pub(crate) fn confirmation_interval(&self) -> Duration {
+        self.lease * 2 / 3
+    }
+
+    /// Returns the time after a coordinator's start for which its predecessors' leases may run.
+    pub(crate) fn inherited_lease(&self) -> Duration {
+        self.confirmation_interval() + self.lease
+    }
+}
+
 impl Default for GroupConfig {
     fn default() -> Self {
         Self {
             heartbeat_interval: Duration::from_secs(5),
             session_timeout: Duration::from_secs(45),
-            resume_timeout: Duration::from_secs(3),
+            lease: lease::TERM,
             offsets_retention: Duration::from_hours(7 * 24),
             max_members: MAX_MEMBERS_PER_GROUP,
             max_bytes: COORDINATOR_BYTES,

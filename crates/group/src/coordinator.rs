@@ -73,6 +73,7 @@ pub struct Coordinator {
     membership: Vec<MembershipChange>,
     markers: Markers,
     run: u64,
+    last_write: Option<Duration>,
     /// Number of refusals for each [`SharedLimit`].
     shortages: [u64; 2],
 }
@@ -112,6 +113,7 @@ impl Coordinator {
             membership: Vec::new(),
             markers: Markers::new(),
             run: 0,
+            last_write: None,
             shortages: [0; 2],
         }
     }
@@ -340,6 +342,7 @@ impl Coordinator {
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
                 max_poll_interval: member.rebalance_timeout,
+                uses_lease: false,
             };
             MemberDescription {
                 member: id.clone(),
@@ -373,6 +376,7 @@ impl Coordinator {
             classic: &self.classic,
             markers: &self.markers,
             run: self.run,
+            last_write: self.last_write,
             now,
         }
     }
@@ -395,16 +399,8 @@ impl Machine for Coordinator {
     fn start(&mut self, end: Offset, now: Now) {
         self.latest = self.committed.clone();
         (self.end, self.high_watermark) = (end, end);
-        let expires = now.monotonic + self.config.session_timeout;
         for (id, group) in self.latest.groups() {
-            for (member, value) in group.members() {
-                self.sessions.grant(id, member, expires);
-                if !group.current(member).revoking.is_empty() {
-                    let by = Some(now.monotonic + value.max_poll_interval);
-                    self.sessions
-                        .apply(id, SessionChange::RevokeBy(member.clone(), by), expires);
-                }
-            }
+            self.sessions.inherit(id, group, &self.config, now.monotonic);
             if let Some(classic) = group.classic() {
                 let restored = ClassicGroup::restored(group.value(), classic, now.monotonic);
                 self.classic.put(id, Arc::new(restored));
@@ -458,7 +454,7 @@ impl Machine for Coordinator {
                 "appended records end at offset {end}, which must be above {}",
                 self.end
             );
-            self.end = end;
+            (self.end, self.last_write) = (end, Some(now.monotonic));
         }
         if let Some(marker) = decision.marker {
             let last = self.markers.entry(marker.producer.id).or_default();
@@ -629,7 +625,8 @@ impl Machine for Coordinator {
             | Command::Leave { stream, .. }
             | Command::Disconnected { stream }
             | Command::Broken { stream } => *stream,
-            Command::Expire { .. }
+            Command::Renew { .. }
+            | Command::Expire { .. }
             | Command::ClassicDue { .. }
             | Command::Assign { .. }
             | Command::TopicsChanged { .. }
@@ -643,9 +640,17 @@ impl Machine for Coordinator {
         // Close the stream. The member will resume and report its owned partitions, which replaces
         // the message that is dropped here.
         let error = Some(error);
+        let then = match command {
+            // The member is alive, and must not be removed as soon as the log takes records again.
+            Command::Join { join, .. } if join.epoch != MemberEpoch::NONE => Command::Renew {
+                group: join.group.clone(),
+                member: join.member.clone(),
+            },
+            _ => Command::Disconnected { stream },
+        };
         RefusalOutcome {
             effects: vec![Effect::End { stream, error }],
-            then: Some(Command::Disconnected { stream }),
+            then: Some(then),
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
 }
 
 pub(crate) fn unreleased_instance(instance: &InstanceId, holder: &MemberId) -> Refusal {
-    let message = format!("instance id {instance} is in use by connected member {holder}");
+    let message = format!("instance id {instance} is in use by member {holder}");
     Refusal::new(ErrorCode::UnreleasedInstanceId, message).with_advice("stop that member first")
 }
 

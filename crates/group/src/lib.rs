@@ -14,6 +14,8 @@
 //!    A member whose partitions are unchanged keeps its epoch and receives no push.
 //! 4. Every commit carries the member epoch. A commit with any epoch other than the member's own is
 //!    refused (G13).
+//! 5. A member with a *lease* pauses soon after it loses contact, so it can be replaced within
+//!    seconds (G45, `decide/lease.rs`). Any other member keeps its whole session.
 //!
 //! `Coordinator::decide` only reads the state. It returns its proposal as data: [`Record`]s for the
 //! log and [`Effect`]s for clients. Only [`State::replay`] changes replicated state. Decisions are

@@ -37,6 +37,8 @@ pub const MAX_CLASSIC_ASSIGNMENT_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum time that a new member of a classic group waits for the others to join, as in Kafka. The
 /// limit is needed because the member's client may have given up without notice.
 pub const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
+/// Time that a member with a lease has to find a new coordinator.
+pub const FAILOVER_SESSION: Duration = Duration::from_secs(7);
 /// Delay before an internally generated decision is retried after its append failed.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval at which empty groups are checked for expired offsets (Kafka's

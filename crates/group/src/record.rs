@@ -173,6 +173,8 @@ pub struct MemberValue {
     pub client_host: String,
     /// Maximum time that the member may take to release revoked partitions.
     pub max_poll_interval: Duration,
+    /// True if the next coordinator can rely on the member to pause without a lease.
+    pub uses_lease: bool,
 }
 
 /// The partitions that a member owns, and the epoch since which it has owned them.

@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use tidelog_types::{GroupId, TopicName};
 
+use crate::config::GroupConfig;
 use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, Partitions, StreamId};
+use crate::limits::FAILOVER_SESSION;
 use crate::polled::PollState;
+use crate::state::Group;
 
 /// The last assignment pushed on a member's stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -39,6 +42,8 @@ pub enum SessionChange {
     ExpireBy(MemberId, Duration),
     /// Renews a member's session.
     Renew(MemberId),
+    /// Sets the end of a member's lease. `None` if the member has stopped reading.
+    Lease(MemberId, Option<Duration>),
     /// Records a push to a member.
     RecordPush(MemberId, LastPush),
     /// A polling member sent a heartbeat. Renews its session.
@@ -64,12 +69,19 @@ pub struct Session {
     pub expires: Duration,
     /// Time at which the member is removed unless it releases its revoked partitions.
     pub revoke_by: Option<Duration>,
+    /// Time until which the member may hand out records. `None` if it uses no lease.
+    pub lease_end: Option<Duration>,
 }
 
 impl Session {
+    pub(crate) fn has_lease(&self, now: Duration) -> bool {
+        self.lease_end.is_some_and(|end| now < end)
+    }
+
     fn deadline(&self) -> Duration {
         self.revoke_by
             .map_or(self.expires, |revoke_by| revoke_by.min(self.expires))
+            .max(self.lease_end.unwrap_or_default())
     }
 }
 
@@ -97,6 +109,11 @@ impl Sessions {
         self.groups.get(group)?.get(member)
     }
 
+    pub(crate) fn uses_lease(&self, group: &GroupId, member: &MemberId) -> bool {
+        self.get(group, member)
+            .is_some_and(|session| session.lease_end.is_some())
+    }
+
     /// Returns the sessions of a group.
     pub fn of_group(&self, group: &GroupId) -> impl Iterator<Item = (&MemberId, &Session)> {
         self.groups.get(group).into_iter().flatten()
@@ -122,9 +139,24 @@ impl Sessions {
         Some((group.clone(), members))
     }
 
-    /// Grants a session to a member that has no stream yet.
-    pub(crate) fn grant(&mut self, group: &GroupId, member: &MemberId, expires: Duration) {
-        self.change(group, member, |session| session.expires = expires);
+    /// Grants sessions to the members that a new coordinator finds in its log. A member with a
+    /// lease gets a short one, because it may have died together with the last coordinator.
+    pub(crate) fn inherit(&mut self, id: &GroupId, group: &Group, config: &GroupConfig, now: Duration) {
+        let lease_end = now + config.inherited_lease();
+        for (member, value) in group.members() {
+            let timeout = if value.uses_lease && value.instance_id.is_none() {
+                config.session_timeout.min(FAILOVER_SESSION)
+            } else {
+                config.session_timeout
+            };
+            let is_revoking = !group.current(member).revoking.is_empty();
+            self.change(id, member, |session| {
+                // Below feature level 6, a member may have a lease that the log does not show.
+                session.expires = lease_end.max(now + timeout);
+                session.revoke_by = is_revoking.then(|| now + value.max_poll_interval);
+                session.lease_end = value.uses_lease.then_some(lease_end);
+            });
+        }
     }
 
     /// Extends the deadlines of an expired member that cannot be removed right now.
@@ -155,6 +187,9 @@ impl Sessions {
                 });
             }
             SessionChange::Renew(member) => self.change(group, &member, |session| session.expires = expires),
+            SessionChange::Lease(member, end) => {
+                self.change(group, &member, |session| session.lease_end = end)
+            }
             SessionChange::RecordPush(member, pushed) => {
                 self.change(group, &member, |session| session.pushed = Some(pushed));
             }
@@ -179,6 +214,8 @@ impl Sessions {
         self.change(group, member, |session| {
             session.stream = Some(stream);
             (session.pushed, session.poll) = (None, None);
+            // The join says whether the member uses a lease, and its response has the next one.
+            session.lease_end = None;
             session.expires = expires;
         });
     }
@@ -206,6 +243,7 @@ impl Sessions {
             poll: None,
             expires: Duration::ZERO,
             revoke_by: None,
+            lease_end: None,
         };
         let members = self.groups.entry(group.clone()).or_default();
         let session = members.entry(member.clone()).or_insert_with(fresh);

@@ -27,6 +27,9 @@ pub struct Topics {
     added: OrdMap<TopicIdPartition, i64>,
     /// True from feature level 5 on, which has more groups and limits their memory.
     pub(crate) has_shares: bool,
+    /// True from feature level 6 on. Below it, a coordinator's predecessor may have responded to
+    /// heartbeats without confirming that it led.
+    pub(crate) stores_leases: bool,
 }
 
 impl Topics {
@@ -63,6 +66,7 @@ impl Topics {
     /// Turns the view of the image `earlier` into the view of `image`.
     pub fn update(&mut self, earlier: &ClusterImage, image: &ClusterImage) {
         self.has_shares = image.feature_level >= level::FIFTH;
+        self.stores_leases = image.feature_level >= level::SIXTH;
         let changed = image.changed_topics(earlier);
         // A name may have passed to another topic, so all removals come first.
         for id in &changed {

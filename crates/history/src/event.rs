@@ -248,9 +248,17 @@ pub enum EventKind {
         group: Name,
         member: Name,
     },
-    /// A record was delivered to a group member.
+    /// A member may be removed without a further event, until its next
+    /// [`EventKind::MemberJoined`]. Recorded by a run that cannot watch the coordinator.
+    MemberCutOff {
+        /// The member's group.
+        group: Name,
+        member: Name,
+    },
+    /// A group member handed a record to its application.
     Delivered {
         group: Name,
+        member: Name,
         partition: TopicIdPartition,
         offset: Offset,
     },

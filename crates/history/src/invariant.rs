@@ -75,6 +75,7 @@ invariants! {
     M42: "at most one broker is marked as sick",
     P43: "a mark never takes an ISR below its minimum",
     L44: "after healing, every mark ends",
+    G45: "a member hands out no record after its removal, or after the partition's next owner has handed out one",
     Q1: "every record of a queue is accepted, open or dead, unless it was deleted",
     Q2: "after an acknowledged accept, a record is not handed out again, unless it is redriven",
     Q3: "a record has one holder, until its lock ends or it is given back",

@@ -32,6 +32,7 @@ mod g12_commits_stay;
 mod g13_fenced_commits;
 mod g14_one_owner;
 mod g15_all_delivered;
+mod g45_one_reader;
 mod l31_lives_when_healed;
 mod l44_marks_end;
 mod m26_one_sequence;
@@ -153,6 +154,7 @@ checks! {
     M42: m42_one_mark::OneMark,
     P43: p43_marks_keep_minimum::MarksKeepMinimum,
     L44: l44_marks_end::MarksEnd,
+    G45: g45_one_reader::OneReader,
     Q1: q01_none_dropped::NoneDropped,
     Q2: q02_accepted_is_done::AcceptedIsDone,
     Q3: q03_one_holder::OneHolder,

@@ -238,11 +238,18 @@ impl EventKind {
             Self::MemberRemoved { group, member } => {
                 write!(f, "member {member:?} of group {group:?} is removed")
             }
+            Self::MemberCutOff { group, member } => {
+                write!(f, "member {member:?} of group {group:?} is cut off")
+            }
             Self::Delivered {
                 group,
+                member,
                 partition,
                 offset,
-            } => write!(f, "group {group:?} is handed offset {offset} of {partition}"),
+            } => write!(
+                f,
+                "member {member:?} of group {group:?} is handed offset {offset} of {partition}"
+            ),
             Self::GroupSettled { group, partitions } => {
                 write!(
                     f,

@@ -204,6 +204,7 @@ pub(crate) fn offset_returned(request: u64, offset: Option<u64>) -> EventKind {
 pub(crate) fn delivered(offset: u64) -> EventKind {
     EventKind::Delivered {
         group: name("g"),
+        member: name("a"),
         partition: p0(),
         offset: Offset(offset),
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use tidelog_types::limits::RESUME_WINDOW;
+
 pub use tidelog_cluster::queue::configs::{MAX_DELAY, MAX_LOCK};
 
 /// Maximum number of records in one hand-out.
@@ -14,8 +16,6 @@ pub const MAX_ACKNOWLEDGED_RECORDS: u64 = 10_000;
 pub const MAX_HELD_RECEIPTS: usize = 4000;
 /// Maximum length of the reason for a rejection, in bytes.
 pub const MAX_REASON_BYTES: usize = 256;
-/// Time for which the records of a broken stream stay with their worker.
-pub const RESUME_WINDOW: Duration = Duration::from_secs(5);
 /// Maximum number of attempts to resume one session.
 pub const MAX_RESUME_ATTEMPTS: u32 = 65_535;
 /// Largest difference between two brokers' clocks that locks allow for (W6), in milliseconds.

@@ -87,10 +87,10 @@ pub const fn has_transactions(seed: u64) -> bool {
     matches!(seed % 64, 13..19 | 22..28 | 33..37)
 }
 
-/// True if the brokers of this seed's run fall sick, and watch each other, as in every second run.
-/// The ranges leave out the seeds that are known to catch mutants.
+/// True if the brokers of this seed's run fall sick, and watch each other, as in three runs of
+/// four. The pattern shifts, so that each workload also has runs without.
 pub const fn has_sickness(seed: u64) -> bool {
-    matches!(seed % 512, 128..208 | 224..304 | 368..464)
+    !(seed % 4 + seed / 4 + seed / 64).is_multiple_of(4)
 }
 
 /// The places in which a step now and then takes a hundred times as long.

@@ -47,6 +47,7 @@ enum Kind {
     CutDials,
     Sever,
     CutClient,
+    CutMember,
     DiskLoss,
     SlowDisk,
     JumpClock,
@@ -82,7 +83,7 @@ enum Kind {
 }
 
 /// Every kind of fault, with its weight.
-const KINDS: [(Kind, u64); 46] = [
+const KINDS: [(Kind, u64); 47] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
     (Kind::CrashLeader, 12),
@@ -97,6 +98,7 @@ const KINDS: [(Kind, u64); 46] = [
     (Kind::CutDials, 8),
     (Kind::Sever, 8),
     (Kind::CutClient, 3),
+    (Kind::CutMember, 8),
     (Kind::DiskLoss, 9),
     (Kind::SlowDisk, 6),
     (Kind::JumpClock, 5),
@@ -218,9 +220,11 @@ impl Nemesis {
             | Kind::AlterScratch
             | Kind::PurgeScratch
             | Kind::ElectUncleanly => config.bucket.is_some(),
-            Kind::CutClient | Kind::StallMember | Kind::DeleteTopic | Kind::AddPartition => {
-                config.amqp.is_none()
-            }
+            Kind::CutClient
+            | Kind::CutMember
+            | Kind::StallMember
+            | Kind::DeleteTopic
+            | Kind::AddPartition => config.amqp.is_none(),
             _ => true,
         };
         let mut kinds = Vec::new();
@@ -456,6 +460,7 @@ impl World {
             Kind::CutDials => self.cut_dials(),
             Kind::Sever => self.sever(),
             Kind::CutClient => self.cut_client(),
+            Kind::CutMember => self.cut_some_member().is_some(),
             Kind::DiskLoss => self.lose_some_disk(),
             Kind::SlowDisk => self.slow_disk(),
             Kind::JumpClock => self.jump_clock(),

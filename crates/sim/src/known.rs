@@ -13,7 +13,7 @@ use crate::recorder::FailureKind::Invariant as By;
 
 /// A seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, FailureKind); 107] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 108] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 1, By(Invariant::P20)),
@@ -31,6 +31,7 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 107] = [
     (Mutant::StaleMinInsyncReplicas, 5, By(Invariant::P18)),
     (Mutant::AcceptOldMemberEpoch, 3, By(Invariant::G13)),
     (Mutant::AssignBeforeRevoked, 3, By(Invariant::G14)),
+    (Mutant::DeliverWithoutLease, 0, By(Invariant::G45)),
     (Mutant::ServeBeforeReplayed, 0, By(Invariant::G12)),
     (Mutant::DropEligibleLeader, 1, By(Invariant::L31)),
     (Mutant::ElectOutsideIsr, 1, By(Invariant::M29)),
@@ -133,9 +134,10 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 107] = [
 /// - Bugs with purged topics, with the clean-up and the rate of moves, or with a disk that loses
 ///   entries which only one other voter has, are caught by scripted scenarios.
 /// - Bugs with sick brokers and replacements mostly cost time or redundancy, which scenarios check.
-/// - Bugs in the expiry of producers, in an epoch's start, in logins and in rights are caught by
-///   the tests beside those rules.
-pub const ELSEWHERE: [(Mutant, &str, &str); 49] = [
+/// - Bugs in the expiry of producers, in an epoch's start, in leases, in logins and in rights are
+///   caught by the tests beside those rules.
+pub const ELSEWHERE: [(Mutant, &str, &str); 50] = [
+    (Mutant::RenewUnconfirmed, "unit test", Invariant::G45.name()),
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,

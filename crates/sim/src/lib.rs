@@ -64,7 +64,7 @@
 //!   Objects are plain values, and the store loses only packs. There are no limits on memory and no
 //!   seeks by time. No cluster starts from a restore. Unclean elections hit a topic of their own.
 //! - **Moves**: fifteen seeds in 64 move partitions ([`has_moves`]), also the cluster's own.
-//! - **Sickness**: in half of the seeds ([`has_sickness`]) brokers probe each other, and followers
+//! - **Sickness**: in 3 of 4 seeds ([`has_sickness`]) brokers probe each other, and followers
 //!   confirm offset fetches. Producers leave a silent leader early, and other clients only after
 //!   their timeouts. No client gives up its position on OFFSET_OUT_OF_RANGE, so that error is not
 //!   confirmed.

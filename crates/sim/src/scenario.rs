@@ -174,7 +174,8 @@ impl Scenario {
             sends: BTreeMap::new(),
             has_ended: false,
         };
-        cluster.until(Cluster::is_healthy);
+        // A broker without replicas may register last.
+        cluster.until(|now| now.is_healthy() && now.brokers().into_iter().all(|id| !now.is_fenced(id)));
         cluster
     }
 }

@@ -26,6 +26,7 @@
 //! - [`Network`]: the unit of limits per client address
 //! - [`HindranceKind`]: the reasons why a queue is held up
 //! - [`GroupLag`]: the rule for a consumer group's lag
+//! - [`lease`]: the time for which a group's member may hand out records
 //! - [`message_id()`]: the id by which a record counts as a duplicate
 //! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
@@ -48,6 +49,7 @@ mod hindrance_kind;
 pub mod host_port;
 pub mod ids;
 mod lag;
+pub mod lease;
 mod limit_use;
 pub mod limits;
 pub mod log_state;

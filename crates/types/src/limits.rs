@@ -1,5 +1,7 @@
 //! Limits shared by several crates. A limit that only one crate uses is defined in that crate.
 
+use std::time::Duration;
+
 /// Highest allowed value of max.message.bytes, in bytes. A batch must fit in a gRPC message with
 /// room to spare.
 pub const MAX_MAX_MESSAGE_BYTES: u32 = 16 * 1024 * 1024;
@@ -37,3 +39,5 @@ pub const MAX_COMMIT_METADATA_BYTES: usize = 256 * 1024;
 /// Memory that users divide at each coordinator of groups or transactions, in bytes. A large
 /// memory budget raises it.
 pub const COORDINATOR_BYTES: usize = 16 * 1024 * 1024;
+/// Time that a queue's worker has to resume a broken stream before its messages are released.
+pub const RESUME_WINDOW: Duration = Duration::from_secs(5);

@@ -52,6 +52,10 @@ pub enum Mutant {
     AcceptOldMemberEpoch,
     /// G14: a partition goes to its new owner before the old owner has released it.
     AssignBeforeRevoked,
+    /// G45: a member hands out records for its whole session, although its lease has ended.
+    DeliverWithoutLease,
+    /// G45: a coordinator renews leases without checking that it still leads.
+    RenewUnconfirmed,
     /// G12: a coordinator serves before it has replayed its partition to the end.
     ServeBeforeReplayed,
     /// R8, P18: a fenced leader is dropped and does not become an eligible leader replica.
@@ -385,7 +389,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 156] = [
+        pub const ALL: [Self; 158] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -405,6 +409,8 @@ mod switched {
             Self::PurgeBeforeSnapshotSync,
             Self::AcceptOldMemberEpoch,
             Self::AssignBeforeRevoked,
+            Self::DeliverWithoutLease,
+            Self::RenewUnconfirmed,
             Self::ServeBeforeReplayed,
             Self::DropEligibleLeader,
             Self::ElectOutsideIsr,
@@ -567,6 +573,8 @@ mod switched {
                 Self::PurgeBeforeSnapshotSync => "mutant:purge-before-snapshot-sync",
                 Self::AcceptOldMemberEpoch => "mutant:accept-old-member-epoch",
                 Self::AssignBeforeRevoked => "mutant:assign-before-revoked",
+                Self::DeliverWithoutLease => "mutant:deliver-without-lease",
+                Self::RenewUnconfirmed => "mutant:renew-unconfirmed",
                 Self::ServeBeforeReplayed => "mutant:serve-before-replayed",
                 Self::DropEligibleLeader => "mutant:drop-eligible-leader",
                 Self::ElectOutsideIsr => "mutant:elect-outside-isr",

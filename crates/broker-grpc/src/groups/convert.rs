@@ -49,6 +49,7 @@ pub(super) fn join(join: v1::Join) -> Result<JoinRequest, Refusal> {
         subscription: subscription(join.subscription.unwrap_or_default())?,
         owned: owned(join.owned)?,
         max_poll_interval: Duration::from_millis(join.max_poll_interval_ms.into()),
+        uses_lease: join.uses_lease,
     })
 }
 

@@ -10,6 +10,7 @@ use tidelog_group::{AssignmentVersion, Command, Effect, MemberEpoch, Subscriptio
 use tidelog_proto::keys::LOGIN_ENDED;
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
+use tidelog_types::lease::RENEWAL_INTERVAL;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -27,8 +28,7 @@ pub(super) type Events = Pin<Box<dyn Stream<Item = Result<v1::SessionEvent, Stat
 /// The reason why a member's messages ended.
 enum End {
     Closed,
-    /// The member is alive, and other brokers may already take its next token. It keeps its whole
-    /// session, because it goes on reading there.
+    /// The member is alive, and may need a while for its next token. It keeps its whole session.
     TokenEnded,
 }
 
@@ -165,13 +165,20 @@ impl<L: StateLog> Member<L> {
     /// Converts a coordinator effect to an event for the member.
     fn event(&self, effect: Effect) -> Option<v1::SessionEvent> {
         let event = match effect {
-            Effect::Joined { member, epoch, .. } => {
+            Effect::Joined {
+                member, epoch, lease, ..
+            } => {
                 let config = self.service.config();
+                let interval = match lease {
+                    Some(_) => config.heartbeat_interval.min(RENEWAL_INTERVAL),
+                    None => config.heartbeat_interval,
+                };
                 Event::Joined(v1::Joined {
                     member_id: member.to_string(),
                     member_epoch: epoch.0,
-                    heartbeat_interval_ms: config.heartbeat_interval.as_millis() as u32,
+                    heartbeat_interval_ms: interval.as_millis() as u32,
                     session_timeout_ms: config.session_timeout.as_millis() as u32,
+                    lease_ms: lease.map(|term| term.as_millis() as u32),
                 })
             }
             Effect::Assign {
@@ -192,8 +199,9 @@ impl<L: StateLog> Member<L> {
                     unknown_topics: unknown.map(ToString::to_string).collect(),
                 })
             }
-            Effect::HeartbeatResponse { epoch, .. } => Event::Heartbeat(v1::HeartbeatAnswer {
+            Effect::HeartbeatResponse { epoch, lease, .. } => Event::Heartbeat(v1::HeartbeatAnswer {
                 member_epoch: epoch.0,
+                lease_ms: lease.map(|term| term.as_millis() as u32),
             }),
             // If there is no error, the member left cleanly, and the stream ends without a final
             // event.

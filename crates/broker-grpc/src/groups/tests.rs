@@ -447,7 +447,10 @@ async fn broken_stream_is_resumed() {
         .await;
     assert_eq!(
         resumed.next().await,
-        Some(Event::Heartbeat(v1::HeartbeatAnswer { member_epoch: epoch }))
+        Some(Event::Heartbeat(v1::HeartbeatAnswer {
+            member_epoch: epoch,
+            lease_ms: None
+        }))
     );
 }
 

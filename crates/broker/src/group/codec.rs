@@ -239,6 +239,7 @@ fn member_value(value: &Arc<MemberValue>) -> stored::OffsetsMember {
         client_id: value.client_id.clone(),
         client_host: value.client_host.clone(),
         max_poll_interval_ms: value.max_poll_interval.as_millis() as u64,
+        uses_lease: value.uses_lease,
     }
 }
 
@@ -258,6 +259,7 @@ fn read_member(value: stored::OffsetsMember) -> Result<MemberValue, CodecError> 
         client_id: value.client_id,
         client_host: value.client_host,
         max_poll_interval: Duration::from_millis(value.max_poll_interval_ms),
+        uses_lease: value.uses_lease,
     })
 }
 

@@ -104,6 +104,7 @@ impl Rig {
             client_id: "test".to_owned(),
             client_host: String::new(),
             max_poll_interval: Duration::ZERO,
+            uses_lease: true,
         };
         let mut session = self.groups.join(join, None).await.unwrap();
         let events = session.take_events().unwrap();
@@ -352,7 +353,7 @@ async fn disconnected_stream_keeps_its_member() {
 #[tokio::test]
 async fn member_dying_during_push_is_removed_soon() {
     let rig = Rig::with(GroupConfig {
-        resume_timeout: Duration::ZERO,
+        lease: Duration::ZERO,
         ..GroupConfig::default()
     });
     rig.elect(1);

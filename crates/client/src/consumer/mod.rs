@@ -80,8 +80,11 @@ const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
 /// If the application does not poll for a record within `max_poll_interval`, the member leaves its
 /// group, and rejoins with the next poll. Heartbeats do not depend on the application.
 ///
+/// A member that cannot reach its coordinator pauses within 3 s, before its partitions can go to
+/// another member. It continues in place if it still owns them when it reconnects.
+///
 /// Dropping a consumer without closing it neither commits nor leaves the group. Its partitions go
-/// to other members when its session expires, 45 s later by default.
+/// to other members 3 s later, and those of a static member when its session expires.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {

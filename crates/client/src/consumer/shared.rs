@@ -4,6 +4,8 @@
 //! The lock is held briefly and never across an await. A record is taken from its buffer only under
 //! the lock, so a pending `recv` call never returns a record of a partition that was just revoked.
 
+use std::time::SystemTime;
+
 use parking_lot::Mutex;
 use tidelog_types::{Isolation, Offset, TopicPartition};
 use tokio::sync::{Notify, futures::Notified, watch};
@@ -13,7 +15,7 @@ use super::Ends;
 use super::broker_stream::sleep_until;
 use super::options::{FetchOptions, StartAt};
 use super::slot::{Slot, Start};
-use super::slots::Slots;
+use super::slots::{NextRecord, Slots};
 use super::throttled_error::ThrottledError;
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
@@ -61,6 +63,16 @@ struct State {
     is_watched: bool,
     /// True if a static member releases its instance id when it leaves.
     leaves_permanently: bool,
+    /// The end of a member's lease; `None` without a group. The wall clock counts too, because the
+    /// monotonic clock stands still while the machine sleeps.
+    lease_end: Option<(Instant, SystemTime)>,
+}
+
+impl State {
+    fn may_deliver(&self, now: Instant) -> bool {
+        self.lease_end
+            .is_none_or(|(end, wall_end)| now < end && SystemTime::now() < wall_end)
+    }
 }
 
 impl Shared {
@@ -80,6 +92,7 @@ impl Shared {
                 polls: 0,
                 is_watched: false,
                 leaves_permanently: false,
+                lease_end: None,
             }),
             ready: Notify::new(),
             work: Notify::new(),
@@ -110,6 +123,14 @@ impl Shared {
         let value = change(&mut self.state.lock().slots);
         self.ready.notify_one();
         value
+    }
+
+    /// Lets a member hand out records until `end`, or none for now.
+    pub(super) fn deliver_until(&self, end: Option<Instant>) {
+        let (wall, now) = (SystemTime::now(), Instant::now());
+        let end = end.unwrap_or(now);
+        self.state.lock().lease_end = Some((end, wall + end.saturating_duration_since(now)));
+        self.ready.notify_one();
     }
 
     /// Ends the consumer: every later poll gets this error. If called again, the first error is
@@ -187,8 +208,8 @@ impl Shared {
     }
 
     fn poll(&self, ends: Option<&Ends>, wait: bool) -> PollResult {
-        let now = Instant::now();
         let mut state = self.state.lock();
+        let now = Instant::now();
         if let Some(end) = &mut state.end {
             return match end.report(now) {
                 Some(error) => PollResult::Now(Err(error)),
@@ -196,7 +217,11 @@ impl Shared {
             };
         }
         state.polls += 1;
-        let taken = state.slots.hand_out(ends, now);
+        let taken = if state.may_deliver(now) {
+            state.slots.hand_out(ends, now)
+        } else {
+            NextRecord::default()
+        };
         if taken.should_fetch {
             self.work.notify_one();
         }
@@ -223,10 +248,10 @@ impl Shared {
     ) -> Vec<ConsumedRecord> {
         let mut records = vec![first];
         let mut state = self.state.lock();
+        let now = Instant::now();
         if state.end.is_none()
-            && state
-                .slots
-                .hand_out_more(&mut records, limit, ends, Instant::now())
+            && state.may_deliver(now)
+            && state.slots.hand_out_more(&mut records, limit, ends, now)
         {
             self.work.notify_one();
         }

@@ -12,6 +12,8 @@ use super::records::topic_id;
 use super::{TOPIC, within};
 
 const HEARTBEAT_INTERVAL_MS: u32 = 20;
+/// Long enough for a test that responds to no heartbeat.
+const LEASE_MS: u32 = 45_000;
 
 /// A fake coordinator session. Dropping it ends the stream.
 #[derive(Debug)]
@@ -34,6 +36,7 @@ impl FakeSession {
             member_epoch: epoch,
             heartbeat_interval_ms: HEARTBEAT_INTERVAL_MS,
             session_timeout_ms,
+            lease_ms: Some(session_timeout_ms),
         }));
     }
 
@@ -52,6 +55,16 @@ impl FakeSession {
         }));
     }
 
+    /// Responds to the next heartbeat with this lease.
+    pub(crate) async fn renew(&mut self, member_epoch: u32, lease_ms: Option<u32>) {
+        let request = within(self.requests.recv()).await;
+        assert!(matches!(request, Some(Request::Heartbeat(_))), "{request:?}");
+        self.send(Event::Heartbeat(v1::HeartbeatAnswer {
+            member_epoch,
+            lease_ms,
+        }));
+    }
+
     pub(crate) fn end(self, code: ErrorCode) {
         self.send(Event::Ended(refusal(code)));
     }
@@ -66,6 +79,7 @@ impl FakeSession {
             match self.requests.recv().await? {
                 Request::Heartbeat(heartbeat) => self.send(Event::Heartbeat(v1::HeartbeatAnswer {
                     member_epoch: self.join.member_epoch.max(heartbeat.member_epoch),
+                    lease_ms: Some(LEASE_MS),
                 })),
                 other => return Some(other),
             }

@@ -69,6 +69,8 @@ pub(crate) enum CoordinatorEvent {
         epoch: u32,
         heartbeat_interval: Duration,
         session_timeout: Duration,
+        /// `None` from a broker of 1.0.0.
+        lease: Option<Duration>,
     },
     Assignment {
         version: u64,
@@ -78,6 +80,7 @@ pub(crate) enum CoordinatorEvent {
     },
     Heartbeat {
         epoch: u32,
+        lease: Option<Duration>,
     },
     Ended(RefusalWithHint),
 }
@@ -149,6 +152,7 @@ fn join_request(join: JoinRequest) -> v1::Join {
         owned: by_topic(&join.owned),
         client_id: join.client_id,
         max_poll_interval_ms: u32::try_from(join.max_poll_interval.as_millis()).unwrap_or(u32::MAX),
+        uses_lease: true,
     }
 }
 
@@ -160,6 +164,7 @@ fn parse_event(event: v1::session_event::Event) -> Result<CoordinatorEvent> {
             epoch: joined.member_epoch,
             heartbeat_interval: Duration::from_millis(joined.heartbeat_interval_ms.max(1).into()),
             session_timeout: Duration::from_millis(joined.session_timeout_ms.max(1).into()),
+            lease: joined.lease_ms.map(u64::from).map(Duration::from_millis),
         },
         Event::Assignment(assignment) => CoordinatorEvent::Assignment {
             version: assignment.version,
@@ -169,6 +174,7 @@ fn parse_event(event: v1::session_event::Event) -> Result<CoordinatorEvent> {
         },
         Event::Heartbeat(answer) => CoordinatorEvent::Heartbeat {
             epoch: answer.member_epoch,
+            lease: answer.lease_ms.map(u64::from).map(Duration::from_millis),
         },
         Event::Ended(error) => CoordinatorEvent::Ended(error.into()),
     })

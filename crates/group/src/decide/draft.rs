@@ -96,6 +96,7 @@ impl<'a> Draft<'a> {
             return;
         }
         self.note(SessionChange::Renew(member.clone()));
+        self.note(SessionChange::Lease(member.clone(), None));
         if let Some(stream) = self.session(member).and_then(|session| session.stream) {
             self.note(SessionChange::Detach(stream));
             self.end(stream, error);
@@ -363,6 +364,7 @@ impl<'a> Draft<'a> {
                 stream,
                 member,
                 epoch,
+                lease: None,
             });
         }
         let is_concerned = |member: &MemberId| {

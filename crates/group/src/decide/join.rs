@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use tidelog_types::{Refusal, TopicIdPartition};
 
-use super::Context;
 use super::draft::Draft;
+use super::{Context, lease};
 use crate::command::{Decision, Effect, Join};
 use crate::errors;
 use crate::ids::{InstanceId, MemberEpoch, MemberId, StreamId};
@@ -17,7 +17,11 @@ pub(super) fn decide(context: Context<'_>, stream: StreamId, join: &Join) -> Dec
     match draft(context, join, &join.owned) {
         Ok(mut draft) => {
             draft.attach(&join.member, stream);
-            draft.finish()
+            let mut decision = draft.finish();
+            if join.uses_lease {
+                lease::grant(context, &join.member, &mut decision);
+            }
+            decision
         }
         Err(error) => Decision {
             effects: vec![Effect::End {
@@ -53,12 +57,13 @@ fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     let mut draft = Draft::new(context, &join.group);
     draft.clear_classic_state();
     let holder = released_holder(context, &draft.group, join)?;
+    let value = member_value(context, join);
     if draft.group.member(&join.member).is_some() {
-        start_over(&mut draft, join, holder.as_ref());
+        start_over(&mut draft, join, value, holder.as_ref());
         return Ok(draft);
     }
     if let Some(holder) = holder {
-        take_over(&mut draft, join, &holder);
+        take_over(&mut draft, join, value, &holder);
         return Ok(draft);
     }
     let max = context.config.max_members;
@@ -69,12 +74,12 @@ fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     if context.state.group(&join.group).is_none() && context.state.group_count() >= capacity {
         return Err(errors::coordinator_full(capacity));
     }
-    draft.admit(&join.member, member_value(join));
+    draft.admit(&join.member, value);
     Ok(draft)
 }
 
 /// Returns the other member that holds the requested instance id, if any. Fails if that member is
-/// still connected.
+/// still connected, or may still be reading under its lease.
 fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<Option<MemberId>, Refusal> {
     let Some(instance) = &join.instance_id else {
         return Ok(None);
@@ -83,7 +88,7 @@ fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<O
         return Ok(None);
     };
     let session = context.sessions.get(&join.group, holder);
-    if session.is_some_and(|session| session.stream.is_some()) {
+    if session.is_some_and(|session| session.stream.is_some() || session.has_lease(context.now.monotonic)) {
         return Err(errors::unreleased_instance(instance, holder));
     }
     Ok(Some(holder.clone()))
@@ -91,18 +96,17 @@ fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<O
 
 /// Readmits a member that has dropped all its partitions. Frees those partitions, and removes
 /// `holder`, the previous holder of the member's instance id, if there is one.
-fn start_over(draft: &mut Draft<'_>, join: &Join, holder: Option<&MemberId>) {
+fn start_over(draft: &mut Draft<'_>, join: &Join, value: MemberValue, holder: Option<&MemberId>) {
     if let Some(holder) = holder {
         draft.remove(holder, None);
     }
-    draft.admit(&join.member, member_value(join));
+    draft.admit(&join.member, value);
 }
 
 /// Gives a restarted static member its predecessor's partitions, without affecting other members
 /// (KIP-345).
-fn take_over(draft: &mut Draft<'_>, join: &Join, holder: &MemberId) {
+fn take_over(draft: &mut Draft<'_>, join: &Join, value: MemberValue, holder: &MemberId) {
     let target = draft.group.target(holder);
-    let value = member_value(join);
     let same_subscription = draft
         .group
         .member(holder)
@@ -129,7 +133,7 @@ fn resume<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
         return Err(errors::fenced_epoch(&join.member, join.epoch, current.epoch));
     }
 
-    let value = member_value(join);
+    let value = member_value(context, join);
     let before = draft.group.member(&join.member).cloned();
     if before.as_deref() != Some(&value) {
         let same_subscription = before.is_some_and(|before| before.subscription == value.subscription);
@@ -159,7 +163,7 @@ fn check_identity(group: &Group, join: &Join) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn member_value(join: &Join) -> MemberValue {
+fn member_value(context: Context<'_>, join: &Join) -> MemberValue {
     let (shortest, longest) = MAX_POLL_INTERVAL_BOUNDS;
     let max_poll_interval = if join.max_poll_interval.is_zero() {
         DEFAULT_MAX_POLL_INTERVAL
@@ -172,6 +176,7 @@ fn member_value(join: &Join) -> MemberValue {
         client_id: cut(&join.client_id),
         client_host: cut(&join.client_host),
         max_poll_interval,
+        uses_lease: join.uses_lease && context.topics.stores_leases,
     }
 }
 

@@ -6,6 +6,7 @@ mod classic;
 mod commit;
 mod draft;
 mod join;
+mod lease;
 mod poll;
 mod stream;
 mod transaction;
@@ -40,6 +41,8 @@ pub(crate) struct Context<'a> {
     pub(crate) classic: &'a ClassicGroups,
     pub(crate) markers: &'a Markers,
     pub(crate) run: u64,
+    /// The time of the last decision that had records.
+    pub(crate) last_write: Option<Duration>,
     pub(crate) now: Now,
 }
 
@@ -61,6 +64,7 @@ pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
         } => stream::leave(context, *stream, *keep_instance),
         Command::Disconnected { stream } => stream::disconnected(context, *stream),
         Command::Broken { stream } => stream::broken(context, *stream),
+        Command::Renew { group, member } => stream::renew(context, group, member),
         Command::PollJoin {
             request,
             stream,

@@ -84,7 +84,17 @@ pub(super) fn remove(
         return done;
     }
     let mut draft = Draft::new(context, group);
-    draft.leave(member, keep_instance, Some(errors::unknown_member(group, member)));
+    let (error, now) = (Some(errors::unknown_member(group, member)), context.now.monotonic);
+    if session.has_lease(now) {
+        // The member may not receive the error, so its partitions move only when its lease ends.
+        draft.note(SessionChange::ExpireBy(member.clone(), now));
+        if let Some(stream) = session.stream {
+            draft.note(SessionChange::Detach(stream));
+            draft.end(stream, error);
+        }
+    } else {
+        draft.leave(member, keep_instance, error);
+    }
     merge(draft.finish(), done)
 }
 

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_types::TopicIdPartition;
+use tidelog_types::{GroupId, TopicIdPartition};
 
-use super::Context;
 use super::draft::Draft;
+use super::{Context, lease};
 use crate::command::{Decision, Effect};
 use crate::errors;
-use crate::ids::{AssignmentVersion, MemberEpoch, StreamId};
+use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, StreamId};
 use crate::sessions::SessionChange;
 use crate::state::Group;
 use crate::subscription::Subscription;
@@ -28,16 +28,24 @@ pub(super) fn heartbeat(context: Context<'_>, stream: StreamId, epoch: MemberEpo
     } else {
         // An older epoch only means that the latest push is still in flight.
         (
-            Effect::HeartbeatResponse { stream, epoch: held },
+            Effect::HeartbeatResponse {
+                stream,
+                epoch: held,
+                lease: None,
+            },
             SessionChange::Renew(member.clone()),
         )
     };
-    Decision {
+    let mut decision = Decision {
         effects: vec![effect],
         sessions: vec![change],
         group: Some(group.clone()),
         ..Decision::default()
+    };
+    if epoch <= held && context.sessions.uses_lease(group, member) {
+        lease::grant(context, member, &mut decision);
     }
+    decision
 }
 
 pub(super) fn revoked(
@@ -98,6 +106,15 @@ pub(super) fn leave(context: Context<'_>, stream: StreamId, keep_instance: bool)
     draft.finish()
 }
 
+pub(super) fn renew(context: Context<'_>, group: &GroupId, member: &MemberId) -> Decision {
+    let session = context.sessions.get(group, member);
+    Decision {
+        sessions: Vec::from_iter(session.map(|_| SessionChange::Renew(member.clone()))),
+        group: Some(group.clone()),
+        ..Decision::default()
+    }
+}
+
 pub(super) fn disconnected(context: Context<'_>, stream: StreamId) -> Decision {
     let Some((group, _)) = context.sessions.stream(stream) else {
         return Decision::default();
@@ -110,16 +127,17 @@ pub(super) fn disconnected(context: Context<'_>, stream: StreamId) -> Decision {
     }
 }
 
-/// Shortens the session of a member whose connection broke. A static member keeps its full session,
-/// because static membership exists to allow short absences (KIP-345).
+/// Shortens the session of a member whose connection broke. A member without a lease keeps its full
+/// session, because it may go on reading. So does a static member, because static membership exists
+/// to allow short absences (KIP-345).
 pub(super) fn broken(context: Context<'_>, stream: StreamId) -> Decision {
     let Some((group, member)) = context.sessions.stream(stream) else {
         return Decision::default();
     };
     let mut decision = disconnected(context, stream);
     let known = context.state.group(group).and_then(|group| group.member(member));
-    if known.is_some_and(|value| value.instance_id.is_none()) {
-        let by = context.now.monotonic + context.config.resume_timeout;
+    if known.is_some_and(|value| value.instance_id.is_none()) && context.sessions.uses_lease(group, member) {
+        let by = context.now.monotonic + context.config.lease;
         decision
             .sessions
             .push(SessionChange::ExpireBy(member.clone(), by));

@@ -12,6 +12,7 @@ fn group_is_found_until_its_last_subscriber_has_left() {
             client_id: String::new(),
             client_host: String::new(),
             max_poll_interval: Duration::ZERO,
+            uses_lease: false,
         });
         state.replay(&Record::Member {
             group: group_id(),

@@ -120,50 +120,6 @@ fn a_broken_stream_is_resumed_with_the_same_assignment() {
 }
 
 #[test]
-fn broken_connection_shortens_session() {
-    let mut bench = Bench::new(&[2]);
-    bench.join(1, join(1));
-    bench.join(2, join(2));
-    bench.revoked(1, 2, &[p(1, 0)]);
-    bench.run(Command::Broken { stream: StreamId(1) });
-    let resume_timeout = GroupConfig::default().resume_timeout;
-    assert_eq!(bench.pass(resume_timeout / 2), []);
-    assert_eq!(
-        bench.pass(resume_timeout / 2),
-        [assign(2, 3, 3, &[p(1, 0), p(1, 1)])]
-    );
-}
-
-#[test]
-fn resumed_and_static_members_keep_full_session() {
-    let mut bench = Bench::new(&[2]);
-    bench.join(1, join(1));
-    bench.run(Command::Broken { stream: StreamId(1) });
-    let back = Join {
-        epoch: MemberEpoch(1),
-        owned: set(&[p(1, 0), p(1, 1)]),
-        ..join(1)
-    };
-    bench.join(2, back);
-    let longer = GroupConfig::default().resume_timeout * 2;
-    assert_eq!(bench.pass(longer), []);
-
-    let mut bench = Bench::new(&[2]);
-    bench.join(1, static_join(1));
-    bench.run(Command::Broken { stream: StreamId(1) });
-    assert_eq!(bench.pass(longer), []);
-    assert_eq!(
-        bench
-            .coordinator
-            .latest()
-            .group(&group_id())
-            .unwrap()
-            .member_count(),
-        1
-    );
-}
-
-#[test]
 fn a_newer_stream_replaces_the_older() {
     let mut bench = Bench::new(&[1]);
     bench.join(1, join(1));

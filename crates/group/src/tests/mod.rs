@@ -5,6 +5,7 @@ mod classic_misbehavior;
 mod classic_random;
 mod commits;
 mod interests;
+mod leases;
 mod members;
 #[cfg(feature = "mutants")]
 mod mutants;
@@ -82,6 +83,7 @@ pub(crate) fn join(member: u8) -> Join {
         client_id: "test".to_owned(),
         client_host: "127.0.0.1".to_owned(),
         max_poll_interval: Duration::from_mins(1),
+        uses_lease: false,
     }
 }
 
@@ -279,6 +281,7 @@ pub(crate) fn joined(stream: u64, member: u8, epoch: u32) -> Effect {
         stream: StreamId(stream),
         member: member_id(member),
         epoch: MemberEpoch(epoch),
+        lease: None,
     }
 }
 

@@ -4,8 +4,8 @@
 //! current owner.
 //!
 //! A member that was removed after a timeout may not know that yet, and may still act on an old
-//! assignment. This is harmless, because its commits are refused (G13). The check therefore ignores
-//! such a member's `Assigned` events until the member stops or rejoins.
+//! assignment. This is harmless, because its commits are refused (G13) and it hands out no record
+//! (G45). The check therefore ignores its `Assigned` events until it stops or rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +72,7 @@ impl Check for OneOwner {
                     known.removed.remove(member);
                 }
             }
-            EventKind::MemberRemoved { group, member } => {
+            EventKind::MemberRemoved { group, member } | EventKind::MemberCutOff { group, member } => {
                 let known = self.groups.entry(Name::clone(group)).or_default();
                 known.owners.retain(|_, (owner, _)| owner != member);
                 known.removed.insert(Name::clone(member));

@@ -23,6 +23,7 @@ impl Check for AllDelivered {
                 group,
                 partition,
                 offset,
+                ..
             } => {
                 let key = (Name::clone(group), *partition);
                 self.delivered.entry(key).or_default().insert(offset.0, ());

@@ -28,6 +28,7 @@ mod g12_commits_stay;
 mod g13_fenced_commits;
 mod g14_one_owner;
 mod g15_all_delivered;
+mod g45_one_reader;
 mod l31_lives_when_healed;
 mod l44_marks_end;
 mod m26_one_sequence;
@@ -165,6 +166,7 @@ each! {
     m42_one_mark: M42,
     p43_marks_keep_minimum: P43,
     l44_marks_end: L44,
+    g45_one_reader: G45,
     q01_none_dropped: Q1,
     q02_accepted_is_done: Q2,
     q03_one_holder: Q3,

@@ -310,6 +310,7 @@ impl Run {
         for offset in last.map_or(0..0, |entry| entry.base_offset.0..entry.end_offset().0) {
             self.emit(EventKind::Delivered {
                 group: Name::from("readers"),
+                member: Name::from("reader"),
                 partition: self.partitions[at].id,
                 offset: Offset(offset),
             });

@@ -188,7 +188,7 @@ impl Process {
             if let Some(shard) = self.shard_mut::<Groups>(partition) {
                 shard.streams.remove(&stream.0);
             }
-            self.submit_to_shard::<Groups>(partition, Command::Disconnected { stream }, context);
+            self.submit_to_shard::<Groups>(partition, Command::Broken { stream }, context);
         }
     }
 

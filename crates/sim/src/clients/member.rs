@@ -11,6 +11,7 @@ use tidelog_group::{
 };
 use tidelog_history::EventKind;
 use tidelog_history::event::{CommitResult, Name, Request};
+use tidelog_types::lease::Lease;
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use super::leaders::{Leaders, PendingRequest};
@@ -39,8 +40,7 @@ pub(super) struct Member {
     /// An assignment that the member has received but not applied yet, with the time at which it
     /// will be applied.
     directive: Option<Directive>,
-    /// Send time of the last message that the coordinator is known to have received.
-    received: Option<Duration>,
+    lease: Lease<Duration>,
     connect_at: Duration,
     /// True if the member has just resumed from a stall. Its next action is based on its outdated
     /// state.
@@ -62,8 +62,6 @@ struct Stream {
     handle: Handle,
     is_open: bool,
     deadline: Duration,
-    /// Send times of the messages that await a response.
-    unacked: Vec<Duration>,
     beat_at: Duration,
 }
 
@@ -94,7 +92,7 @@ impl Member {
             stream: None,
             owned: BTreeMap::new(),
             directive: None,
-            received: None,
+            lease: Lease::default(),
             connect_at: Duration::from_secs(2),
             was_stalled: false,
             is_calm: context.config.is_directed,
@@ -133,7 +131,8 @@ impl Member {
         }
         let session = context.config.group_session;
         if self
-            .received
+            .lease
+            .last_contact()
             .is_some_and(|received| received + session <= context.now)
         {
             self.lose(context);
@@ -239,7 +238,7 @@ impl Member {
         self.owned.clear();
         self.directive = None;
         self.epoch = MemberEpoch::NONE;
-        self.received = None;
+        self.lease = Lease::default();
         if let Some(stream) = self.stream.take() {
             context.close(stream.handle);
         }
@@ -277,19 +276,22 @@ impl Member {
                     handle: context.open(self.address, leader, Lane::Group),
                     is_open: false,
                     deadline: now + JOIN_TIMEOUT,
-                    unacked: Vec::new(),
                     beat_at: now + context.config.group_heartbeat,
                 });
             }
             return;
         };
         let is_late = !stream.is_open && stream.deadline <= now;
-        let is_silent = stream.unacked.first().is_some_and(|sent| *sent + timeout <= now);
+        let is_silent = stream.is_open
+            && self
+                .lease
+                .unanswered_since()
+                .is_some_and(|sent| sent + timeout <= now);
         if is_late || is_silent {
             self.broken(context);
         } else if stream.is_open && stream.beat_at <= now && self.epoch != MemberEpoch::NONE {
             stream.beat_at = now + context.config.group_heartbeat;
-            stream.unacked.push(now);
+            self.lease.heartbeat_sent(now);
             context.send_on(
                 stream.handle,
                 Message::Member(MemberMessage::Heartbeat(self.epoch)),
@@ -314,23 +316,24 @@ impl Member {
             client_id: String::new(),
             client_host: String::new(),
             max_poll_interval: Duration::from_secs(20),
+            uses_lease: true,
         };
         let Some(stream) = self.stream.as_mut().filter(|stream| stream.handle == handle) else {
             return;
         };
         stream.is_open = true;
-        stream.unacked.push(context.now);
+        self.lease.join_sent(context.now);
         context.send_on(handle, Message::Member(MemberMessage::Join(Box::new(join))));
     }
 
     fn on_effect(&mut self, effect: Effect, context: &mut Context) {
         match effect {
-            Effect::Joined { epoch, .. } => {
-                self.note_response();
+            Effect::Joined { epoch, lease, .. } => {
+                self.lease.renew(lease.unwrap_or_default());
                 self.epoch = epoch;
             }
-            Effect::HeartbeatResponse { epoch, .. } => {
-                self.note_response();
+            Effect::HeartbeatResponse { epoch, lease, .. } => {
+                self.lease.renew(lease.unwrap_or_default());
                 self.epoch = self.epoch.max(epoch);
             }
             Effect::Assign {
@@ -364,14 +367,6 @@ impl Member {
                 }
             }
             Effect::Reply { .. } => {}
-        }
-    }
-
-    fn note_response(&mut self) {
-        if let Some(stream) = &mut self.stream
-            && !stream.unacked.is_empty()
-        {
-            self.received = Some(stream.unacked.remove(0));
         }
     }
 
@@ -599,11 +594,14 @@ impl Member {
 
     fn fetched(&mut self, id: TopicIdPartition, response: ClientResponse, context: &mut Context) {
         let pause = context.random.millis(1, 80);
+        let member = self.name();
         let Some(owned) = self.owned.get_mut(&id) else {
             return;
         };
         owned.read_at = context.now + pause;
         match response {
+            // The records are fetched again, which stands for keeping them in a buffer.
+            ClientResponse::Fetched { .. } if !self.lease.holds(context.now) => {}
             ClientResponse::Fetched {
                 batches,
                 leader_epoch,
@@ -615,6 +613,7 @@ impl Member {
                 for record in records_of(&batches).filter(|record| record.offset >= from) {
                     context.record(EventKind::Delivered {
                         group: Self::group(),
+                        member: member.clone(),
                         partition: id,
                         offset: record.offset,
                     });

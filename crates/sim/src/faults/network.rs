@@ -1,8 +1,10 @@
 //! Network faults: cuts between brokers or clients, and broken connections.
 
-use tidelog_types::BrokerId;
+use tidelog_types::{BrokerId, TopicIdPartition};
 
 use super::FaultStep;
+use crate::broker::partition_of;
+use crate::config::MEMBERS_GROUP;
 use crate::context::SimEvent;
 use crate::message::Site;
 use crate::network::NetworkCut;
@@ -110,6 +112,25 @@ impl World {
             NetworkCut::Path(broker, client),
         ]);
         true
+    }
+
+    /// Cuts only the link between a member and its coordinator.
+    pub(super) fn cut_some_member(&mut self) -> Option<()> {
+        let topic = self.context.config.offsets_topic;
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition: partition_of(&MEMBERS_GROUP.parse().ok()?, topic.partitions),
+        };
+        let coordinator = self.newest_image()?.partition(id)?.leader?;
+        let member = self.context.random.pick(&self.clients.members())?;
+        let (member, broker) = (Site::Client(member), Site::Broker(coordinator));
+        let events = self.context.sever_between(broker, member);
+        self.deliver_all(events);
+        self.cut_for_a_while(vec![
+            NetworkCut::Path(member, broker),
+            NetworkCut::Path(broker, member),
+        ]);
+        Some(())
     }
 
     pub(super) fn sever(&mut self) -> bool {

@@ -75,10 +75,11 @@ impl Group {
     }
 
     /// Records that a member received a record.
-    pub(super) fn read(&self, kind: Kind, partition: u32, offset: u64) {
+    pub(super) fn read(&self, member: &Name, kind: Kind, partition: u32, offset: u64) {
         self.delivered.lock().note(kind, partition, offset);
         self.recorder.note(EventKind::Delivered {
             group: GROUP.into(),
+            member: member.clone(),
             partition: self.topic.named(partition),
             offset: Offset(offset),
         });

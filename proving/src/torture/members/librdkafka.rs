@@ -38,7 +38,7 @@ pub(super) async fn read(
         match what {
             "read" => {
                 let [partition, offset] = numbers(of)?;
-                group.read(Kind::Librdkafka, u32::try_from(partition)?, offset);
+                group.read(&name, Kind::Librdkafka, u32::try_from(partition)?, offset);
             }
             "assigned" => group.assigned(&name, partitions(of)?),
             "gave-up" => {

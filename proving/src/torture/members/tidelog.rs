@@ -46,7 +46,7 @@ pub(super) async fn read(
             _ = commits.tick() => commit_all(&group, &consumer, &positions).await,
             record = consumer.recv() => {
                 let record = record.context("a member's reading")?;
-                group.read(Kind::Tidelog, record.partition, record.offset);
+                group.read(&name, Kind::Tidelog, record.partition, record.offset);
                 // Do not commit a partition that was revoked in the meantime.
                 if let Some(position) = positions.lock().get_mut(&record.topic_partition()) {
                     *position = record.offset + 1;

@@ -36,6 +36,7 @@ fn samples() -> Vec<(&'static str, Record)> {
         client_id: "billing".to_owned(),
         client_host: "10.0.0.7".to_owned(),
         max_poll_interval: Duration::from_mins(5),
+        uses_lease: false,
     };
     let current = CurrentAssignment {
         epoch: MemberEpoch(3),
@@ -203,6 +204,24 @@ fn assignment_due_flag_round_trips() {
         }),
     };
     let (key, value) = encode(&record);
+    assert_eq!(decode(&key, value.as_deref()), Ok(Some(record)));
+}
+
+#[test]
+fn lease_flag_round_trips() {
+    let with_lease = |(_, mut record)| {
+        let Record::Member {
+            value: Some(value), ..
+        } = &mut record
+        else {
+            return None;
+        };
+        Arc::make_mut(value).uses_lease = true;
+        Some(record)
+    };
+    let record = samples().into_iter().find_map(with_lease).unwrap();
+    let (key, value) = encode(&record);
+    assert!(value.as_ref().unwrap().ends_with(&[8 << 3, 1]), "field 8");
     assert_eq!(decode(&key, value.as_deref()), Ok(Some(record)));
 }
 

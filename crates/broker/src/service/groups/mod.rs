@@ -135,6 +135,8 @@ pub struct JoinRequest {
     /// Maximum time that the member may spend processing records between polls. Zero means no
     /// limit.
     pub max_poll_interval: Duration,
+    /// True if the member hands out records only while it has a lease.
+    pub uses_lease: bool,
 }
 
 /// Refuses a new id that contains control characters or bidirectional text marks, which could be
@@ -361,6 +363,7 @@ impl<L: StateLog> GroupService<L> {
             client_id: caller.client_id.to_string(),
             client_host: caller.host(),
             max_poll_interval: request.max_poll_interval,
+            uses_lease: request.uses_lease,
         })
     }
 

@@ -10,7 +10,8 @@
 //!    heartbeats, and after a reconnect resumes with the partitions that the member still owns. It
 //!    passes each assignment to the reconciler as a `Directive`. If the member is fenced or gets no
 //!    response for the session timeout, the session stops record delivery at once and joins again
-//!    as a new *incarnation* of the member.
+//!    as a new *incarnation* of the member. Each response renews the member's *lease*. Without a
+//!    lease, delivery pauses, but the member keeps its partitions and buffers.
 //! 2. The *reconciler* applies each assignment. It stops fetching the revoked partitions, runs the
 //!    application's hook, commits the marked records and drops those partitions. Only then does it
 //!    pass a `Command` to the session, which sends Revoked to the coordinator. Finally it starts
@@ -49,7 +50,7 @@ pub(super) struct Directive {
     /// Sequence number of the session stream.
     pub(super) stream: u64,
     pub(super) version: u64,
-    /// The target assignment. `None` if no assignment has arrived since the member last joined.
+    /// The target assignment. `None` if no assignment has arrived on the present stream.
     pub(super) target: Option<BTreeSet<AssignedPartition>>,
 }
 

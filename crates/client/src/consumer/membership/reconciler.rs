@@ -166,10 +166,16 @@ impl Reconciler {
         }
         let incarnation = self.incarnation;
         let add = |slots: &mut crate::consumer::slots::Slots| {
+            // A newer directive may have taken these partitions back, and is applied next.
+            if self.directives.has_changed().unwrap_or(true) {
+                return None;
+            }
             let add = |assigned: AssignedPartition| slots.add(assigned, Some(incarnation));
-            partitions.into_iter().map(add).collect::<BTreeSet<SlotId>>()
+            Some(partitions.into_iter().map(add).collect::<BTreeSet<SlotId>>())
         };
-        let ids = self.shared.change(add);
+        let Some(ids) = self.shared.change(add) else {
+            return;
+        };
         // Restart the `max_poll_interval` timer. If it were about to expire, the member would leave
         // the group right after receiving these partitions.
         self.shared.reset_poll_timer();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_types::ErrorCode;
+use tidelog_types::lease::{self, Lease};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -14,6 +15,7 @@ use super::{Command, Directive, Membership};
 use crate::client::Client;
 use crate::consumer::broker_stream::sleep_until;
 use crate::consumer::shared::Shared;
+use crate::coordinators::LOOKUP_TIMEOUT;
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::Outage;
 use crate::wire::RefusalWithHint;
@@ -25,6 +27,10 @@ const INSTANCE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// If the coordinator does not respond within the session timeout divided by this number, the
 /// member looks up its coordinator again.
 const RESPONSE_TIMEOUT_DIVISOR: u32 = 3;
+/// Time without a response after which a member asks whether its coordinator has a successor.
+const OVERDUE: Duration = Duration::from_millis(500);
+/// A member has only seconds to resume, so its pauses between attempts are divided by this number.
+const RESUME_PAUSE_DIVISOR: u32 = 4;
 
 /// The reason why the stream to the coordinator ended. In some of these cases, the member also
 /// loses its partitions and must join again.
@@ -51,9 +57,11 @@ pub(crate) struct Session {
     directives: watch::Sender<Directive>,
     commands: mpsc::UnboundedReceiver<Command>,
     stream: u64,
-    /// The last time at which the coordinator is known to have received a message from this member,
-    /// and the session timeout. `None` while the consumer is not a member of the group.
-    last_contact: Option<(Instant, Duration)>,
+    /// Has no last contact while the consumer is not a member of the group.
+    lease: Lease<Instant>,
+    timeout: Duration,
+    /// True if the log has reported the end of the lease.
+    is_paused: bool,
     leaving: bool,
     /// The time at which joining began to wait for the instance id to be released.
     unreleased: Option<Instant>,
@@ -77,7 +85,9 @@ impl Session {
             directives,
             commands,
             stream: 0,
-            last_contact: None,
+            lease: Lease::default(),
+            timeout: JOIN_TIMEOUT,
+            is_paused: false,
             leaving: false,
             unreleased: None,
             outage: None,
@@ -88,7 +98,7 @@ impl Session {
     pub(crate) async fn run(mut self) {
         let mut pauses = crate::backoff::delays();
         loop {
-            let contact_before = self.last_contact;
+            let contact_before = self.lease.last_contact();
             match self.run_stream().await {
                 StreamEnd::Left => return,
                 StreamEnd::Fatal(error) => {
@@ -114,14 +124,15 @@ impl Session {
             }
             // The consumer is closing and is not a member of the group, so there is no need to send
             // Leave.
-            if self.leaving && self.last_contact.is_none() {
+            if self.leaving && self.lease.last_contact().is_none() {
                 return;
             }
-            if self.last_contact != contact_before {
+            if self.lease.last_contact() != contact_before {
                 pauses = crate::backoff::delays();
             }
             let pause = pauses.next().unwrap_or(crate::backoff::LONGEST);
-            tokio::time::sleep(pause).await;
+            let divisor = self.lease.last_contact().map_or(1, |_| RESUME_PAUSE_DIVISOR);
+            tokio::time::sleep(pause / divisor).await;
         }
     }
 
@@ -129,6 +140,7 @@ impl Session {
     /// once a minute while the outage lasts.
     fn no_stream(&mut self, error: &Error) {
         self.shared.set_join_error(Some(error.clone()));
+        self.warn_of_pause();
         let now = Instant::now();
         if let Some(lasts) = self.outage.get_or_insert_with(|| Outage::new(now)).is_due(now) {
             let group = &self.membership.group;
@@ -141,7 +153,7 @@ impl Session {
 
     /// Returns the time at which the session expires unless the coordinator responds first.
     fn session_deadline(&self) -> Option<Instant> {
-        self.last_contact.map(|(at, timeout)| at + timeout)
+        self.lease.last_contact().map(|at| at + self.timeout)
     }
 
     /// Opens a stream and serves it until it ends.
@@ -176,14 +188,18 @@ impl Session {
         let stream_closed = of(ErrorKind::Unreachable, "closed the stream");
         let (metadata, address) = (Arc::clone(&self.client.inner.metadata), stream.address.clone());
         let mut sickness = std::pin::pin!(metadata.until_sick(&address, stream.began));
+        let (inner, group) = (Arc::clone(&self.client.inner), Arc::clone(&self.membership.group));
+        let mut succession = std::pin::pin!(inner.until_coordinator_moved(&group, &address));
         loop {
-            let timeout = self
-                .last_contact
-                .map_or(JOIN_TIMEOUT, |(_, session)| session / RESPONSE_TIMEOUT_DIVISOR);
-            let answer_by = stream.unanswered_since().map(|sent| sent + timeout);
-            let look_at = stream
-                .unanswered_since()
-                .map(|sent| metadata.look_if_late(sent, Instant::now()));
+            let timeout =
+                (self.lease.last_contact()).map_or(JOIN_TIMEOUT, |_| self.timeout / RESPONSE_TIMEOUT_DIVISOR);
+            let unanswered_since = self.lease.unanswered_since();
+            let answer_by = unanswered_since.map(|sent| sent + timeout);
+            let look_at = unanswered_since.map(|sent| metadata.look_if_late(sent, Instant::now()));
+            let is_overdue = unanswered_since.is_some_and(|sent| sent.elapsed() >= OVERDUE);
+            if is_overdue {
+                self.warn_of_pause();
+            }
             let idle_by = self.idle_by();
             let session_deadline = self.session_deadline();
             let end = tokio::select! {
@@ -196,6 +212,7 @@ impl Session {
                 Some(command) = self.commands.recv() => self.on_command(command, stream),
                 () = stream.heartbeat.is_due() => self.beat(stream),
                 error = &mut sickness => ControlFlow::Break(StreamEnd::Broken(error)),
+                error = &mut succession, if is_overdue => ControlFlow::Break(StreamEnd::Broken(error)),
                 () = sleep_until(look_at) => ControlFlow::Continue(()),
                 () = sleep_until(answer_by) => ControlFlow::Break(StreamEnd::Broken(no_answer.clone())),
                 () = sleep_until(idle_by) => self.leave_if_idle(stream).await,
@@ -209,8 +226,12 @@ impl Session {
 
     async fn open(&mut self) -> Result<MemberStream, StreamEnd> {
         let inner = &self.client.inner;
-        let found = inner.coordinator_channel(&self.membership.group, JOIN_TIMEOUT);
+        let timeout = self.lease.last_contact().map_or(JOIN_TIMEOUT, |_| LOOKUP_TIMEOUT);
+        let found = inner.coordinator_channel(&self.membership.group, timeout);
         let (address, channel) = found.await.map_err(broken_or_fatal)?;
+        // The join gives up every partition that it does not list, so none may be added meanwhile.
+        self.directives
+            .send_if_modified(|directive| directive.target.take().is_some());
         let identity = self.shared.identity();
         let owned = match identity.epoch {
             0 => BTreeSet::new(),
@@ -228,10 +249,20 @@ impl Session {
         };
         let leave_message = self.leaving.then(|| self.leave_message());
         let call = |channel| MemberStream::open(address.clone(), channel, join, leave_message);
-        let opened = inner.metadata.unless_sick(channel, call).await;
+        let succession = async {
+            tokio::time::sleep(OVERDUE).await;
+            inner
+                .until_coordinator_moved(&self.membership.group, &address)
+                .await
+        };
+        let opened = tokio::select! {
+            opened = inner.metadata.unless_sick(channel, call) => opened,
+            error = succession => Err(error),
+        };
         match opened {
             Ok(stream) => {
                 self.stream += 1;
+                self.lease.join_sent(stream.began);
                 Ok(stream)
             }
             Err(error) => {
@@ -262,13 +293,15 @@ impl Session {
                 epoch,
                 heartbeat_interval,
                 session_timeout,
+                lease,
             } => {
-                self.answered(stream, session_timeout);
+                self.timeout = session_timeout;
+                self.answered(lease);
                 self.unreleased = None;
                 self.outage = None;
                 self.shared.set_join_error(None);
                 tracing::info!(group = %self.membership.group, coordinator = %stream.address, epoch, "connected to the group coordinator");
-                stream.heartbeat = Heartbeat::every(heartbeat_interval);
+                stream.heartbeat = Heartbeat::every(heartbeat_interval.min(lease::RENEWAL_INTERVAL));
                 self.shared.set_identity(|identity| {
                     identity.member_id = member_id;
                     identity.epoch = epoch;
@@ -293,9 +326,8 @@ impl Session {
                 self.raise_epoch(epoch);
                 self.publish_assignment(version, partitions);
             }
-            CoordinatorEvent::Heartbeat { epoch } => {
-                let timeout = self.last_contact.map_or(JOIN_TIMEOUT, |(_, timeout)| timeout);
-                self.answered(stream, timeout);
+            CoordinatorEvent::Heartbeat { epoch, lease } => {
+                self.answered(lease);
                 self.raise_epoch(epoch);
             }
             CoordinatorEvent::Ended(refusal) => return ControlFlow::Break(self.ended(refusal, stream)),
@@ -303,11 +335,24 @@ impl Session {
         ControlFlow::Continue(())
     }
 
-    /// Updates `last_contact` after a response. It uses the time at which the request was sent,
-    /// which is safe because the coordinator renewed the session no earlier than that.
-    fn answered(&mut self, stream: &mut MemberStream, timeout: Duration) {
-        if let Some(sent) = stream.answered() {
-            self.last_contact = Some((sent, timeout));
+    /// Renews the lease after a response.
+    fn answered(&mut self, term: Option<Duration>) {
+        self.lease.renew(term.unwrap_or(lease::TERM.min(self.timeout)));
+        self.shared.deliver_until(self.lease.end());
+        if self.lease.holds(Instant::now()) && std::mem::take(&mut self.is_paused) {
+            tracing::info!(group = %self.membership.group, "the consumer still owns its partitions, and continues");
+        }
+    }
+
+    /// Warns once if the lease has ended while the coordinator does not respond.
+    fn warn_of_pause(&mut self) {
+        let has_ended = self.lease.end().is_some_and(|end| end <= Instant::now());
+        if has_ended && !self.leaving && !std::mem::replace(&mut self.is_paused, true) {
+            tracing::warn!(
+                "the consumer pauses until the coordinator of group {} responds, because its partitions may \
+                 go to another member; check the connection and the cluster's health",
+                self.membership.group
+            );
         }
     }
 
@@ -374,12 +419,14 @@ impl Session {
         if self.leaving {
             return ControlFlow::Continue(());
         }
-        broken_if_failed(stream.beat(self.shared.identity().epoch))
+        self.lease.heartbeat_sent(Instant::now());
+        let epoch = self.shared.identity().epoch;
+        broken_if_failed(stream.send(MemberMessage::Heartbeat { epoch }))
     }
 
     /// Returns the time at which `max_poll_interval` expires unless the application polls first.
     fn idle_by(&self) -> Option<Instant> {
-        self.last_contact?;
+        self.lease.last_contact()?;
         let since = self.shared.idle_since().unwrap_or_else(Instant::now);
         Some(since + self.membership.max_poll_interval)
     }
@@ -402,7 +449,8 @@ impl Session {
     ///
     /// `next` says in the log what the consumer does next.
     fn lose(&mut self, why: &Error, next: &str) {
-        self.last_contact = None;
+        (self.lease, self.is_paused) = (Lease::default(), false);
+        self.shared.deliver_until(None);
         let mut incarnation = 0;
         self.shared.set_identity(|identity| {
             identity.incarnation += 1;

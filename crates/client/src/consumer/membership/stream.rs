@@ -1,6 +1,5 @@
 //! One stream between a member and its coordinator.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -24,8 +23,6 @@ pub(super) struct MemberStream {
     pub(super) events: Events,
     unsent: mpsc::Sender<MemberMessage>,
     pub(super) revocations: RevocationTracker,
-    /// Send times of the messages that await a response: the Join, then heartbeats.
-    unanswered: VecDeque<Instant>,
     pub(super) heartbeat: Heartbeat,
 }
 
@@ -64,7 +61,6 @@ impl MemberStream {
             events,
             unsent,
             revocations,
-            unanswered: VecDeque::from([sent_at]),
             heartbeat: Heartbeat::default(),
         })
     }
@@ -78,21 +74,6 @@ impl MemberStream {
             );
             Error::new(ErrorKind::TimedOut, message)
         })
-    }
-
-    pub(super) fn beat(&mut self, epoch: u32) -> Result<()> {
-        self.unanswered.push_back(Instant::now());
-        self.send(MemberMessage::Heartbeat { epoch })
-    }
-
-    /// Returns the send time of the oldest message that awaits a response.
-    pub(super) fn unanswered_since(&self) -> Option<Instant> {
-        self.unanswered.front().copied()
-    }
-
-    /// Marks the oldest pending message as answered, and returns its send time.
-    pub(super) fn answered(&mut self) -> Option<Instant> {
-        self.unanswered.pop_front()
     }
 
     /// Sends Leave and waits until the coordinator ends the stream. Closing the stream from this

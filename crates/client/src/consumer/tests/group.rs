@@ -1,6 +1,7 @@
 //! Tests of group members: assignments, broken streams, leaving.
 
 mod commits;
+mod leases;
 
 use tidelog_types::ErrorCode;
 
