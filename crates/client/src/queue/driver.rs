@@ -256,6 +256,8 @@ impl Driver {
             WorkEvent::Hindrance(hindrance) => self.hindered(hindrance),
             WorkEvent::Start { .. } => {}
         }
+        let released = self.shared.ledger.lock().release_withheld(now);
+        self.shared.arrivals.add_permits(released);
     }
 
     fn sweep(&mut self, now: Instant) {

@@ -7,11 +7,15 @@
 //! 3. Outcomes go out at once. Those that arise while a request is being sent share the next.
 //! 4. A message stays here until its outcome is answered. A resumed stream must name its receipt,
 //!    or the broker would give the record to another worker.
+//! 5. A prefetched message is withheld while another worker may have it: after the end of its lock,
+//!    a broken stream, or a silence in which the stream may have broken. A renewal settles that.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use tidelog_types::ErrorCode;
+use tidelog_types::lease::usable;
+use tidelog_types::limits::RESUME_WINDOW;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -50,6 +54,10 @@ pub(super) struct Ledger {
     next_id: MessageId,
     /// Messages that the application has not seen.
     buffer: VecDeque<(MessageId, QueueMessage)>,
+    /// Number of calls of `take` that got nothing because a message was withheld.
+    withheld: usize,
+    /// The time of the last message or response.
+    last_contact: Option<Instant>,
     /// Number of callers that wait for a message.
     pub(super) waiting: usize,
     /// Credit that the present stream has not used.
@@ -72,6 +80,8 @@ struct Entry {
     receipt: String,
     lock: Duration,
     arrived: Instant,
+    /// Time from which another worker may have the record.
+    locked_until: Instant,
     /// Time of the next renewal, or of the outcome's repetition. `None` while either is under way.
     due: Option<Instant>,
     /// True if the lock is no longer renewed.
@@ -100,6 +110,8 @@ impl Ledger {
             entries: BTreeMap::new(),
             next_id: 0,
             buffer: VecDeque::new(),
+            withheld: 0,
+            last_contact: None,
             waiting: 0,
             credit: 0,
             unsent: VecDeque::new(),
@@ -120,8 +132,10 @@ impl Ledger {
         self.entries.is_empty()
     }
 
-    pub(super) fn is_lost(&self, id: MessageId) -> bool {
-        self.entries.get(&id).is_none_or(|entry| entry.is_lost)
+    pub(super) fn is_lost(&self, id: MessageId, now: Instant) -> bool {
+        self.entries
+            .get(&id)
+            .is_none_or(|entry| entry.is_lost || entry.locked_until <= now)
     }
 
     pub(super) fn receipts(&self) -> Vec<String> {
@@ -142,6 +156,7 @@ impl Ledger {
         if self.stop.is_some() {
             return 0;
         }
+        self.last_contact = Some(now);
         let count = messages.len();
         self.credit = self.credit.saturating_sub(count);
         for message in messages {
@@ -150,6 +165,7 @@ impl Ledger {
                 receipt: message.receipt.clone(),
                 lock: (self.settings.lock.unwrap_or(message.lock)).clamp(MIN_RENEWED_LOCK, MAX_HOLD),
                 arrived: now,
+                locked_until: now + usable(message.lock.min(MAX_HOLD)),
                 due: Some(due),
                 is_lost: false,
                 verdict: None,
@@ -162,8 +178,32 @@ impl Ledger {
         count
     }
 
-    pub(super) fn take(&mut self) -> Option<(MessageId, QueueMessage)> {
-        self.buffer.pop_front()
+    /// Returns the next message. If that is in doubt, renews its lock instead.
+    pub(super) fn take(&mut self, now: Instant) -> Option<(MessageId, QueueMessage)> {
+        let Some(id) = self.next_in_doubt(now) else {
+            return self.buffer.pop_front();
+        };
+        self.withheld += 1;
+        if self.entries.get_mut(&id)?.due.take().is_some() {
+            self.unsent.push_back(Item::Renewal(id));
+        }
+        None
+    }
+
+    fn next_in_doubt(&self, now: Instant) -> Option<MessageId> {
+        let (id, _) = self.buffer.front()?;
+        let is_silent = self
+            .last_contact
+            .is_none_or(|at| at + usable(RESUME_WINDOW) <= now);
+        (is_silent || self.is_lost(*id, now)).then_some(*id)
+    }
+
+    /// Returns the number of calls of `take` to repeat, because the doubt has ended.
+    pub(super) fn release_withheld(&mut self, now: Instant) -> usize {
+        match self.next_in_doubt(now) {
+            Some(_) => 0,
+            None => std::mem::take(&mut self.withheld),
+        }
     }
 
     /// Queues a message's outcome. `reply` gets the result.
@@ -241,6 +281,7 @@ impl Ledger {
 
     /// Handles the response to a request. Returns the failures that no caller waits for.
     pub(super) fn answered(&mut self, request_id: u64, failures: Failures, now: Instant) -> Vec<Error> {
+        self.last_contact = Some(now);
         let items = self.in_flight.remove(&request_id).unwrap_or_default();
         let retriable = failures.iter().filter(|(_, error)| error.is_retriable());
         if retriable.count() < items.len() {
@@ -259,7 +300,10 @@ impl Ledger {
         let due = match (item, failure) {
             (Item::Renewal(_), _) if entry.verdict.is_some() => return None,
             (_, Some(error)) if error.is_retriable() => now + RETRY_PAUSE,
-            (Item::Renewal(_), None) => now + entry.lock / 3,
+            (Item::Renewal(_), None) => {
+                entry.locked_until = now + usable(entry.lock);
+                now + entry.lock / 3
+            }
             (Item::Renewal(_), Some(error)) => {
                 entry.is_lost = true;
                 if self.unbuffer(id) {
@@ -338,6 +382,13 @@ impl Ledger {
         self.unsent.clear();
         for entry in self.entries.values_mut() {
             entry.due = (entry.verdict.is_some() || !entry.is_lost).then_some(now);
+            entry.locked_until = entry.locked_until.min(now + usable(RESUME_WINDOW));
+        }
+        // The broker may have seen the stream's end earlier.
+        for (id, _) in &self.buffer {
+            self.entries
+                .entry(*id)
+                .and_modify(|entry| entry.locked_until = now);
         }
         self.sweep_by(now);
     }

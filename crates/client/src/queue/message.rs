@@ -53,10 +53,11 @@ impl Message {
         &self.content.receipt
     }
 
-    /// Returns true if the lock is no longer renewed, so that another worker may have the record. A
-    /// long job can check this to stop early.
+    /// Returns true if the lock was not renewed in time, so that another worker may have the
+    /// record. A long job can check this to stop early. A late renewal can make it false again.
     pub fn is_lock_lost(&self) -> bool {
-        self.id.is_none_or(|id| self.shared.ledger.lock().is_lost(id))
+        self.id
+            .is_none_or(|id| self.shared.ledger.lock().is_lost(id, Instant::now()))
     }
 
     /// Finishes the record. Once this is confirmed, the queue never delivers it again.

@@ -173,7 +173,7 @@ fn ledger(prefetch: usize, messages: u64, now: Instant) -> Ledger {
 fn locks_are_renewed_for_twelve_hours() {
     let began = Instant::now();
     let mut ledger = ledger(0, 2, began);
-    let (held, _) = ledger.take().unwrap();
+    let (held, _) = ledger.take(began).unwrap();
     let mut sent = Vec::new();
     for hour in 1..=14 {
         let now = began + Duration::from_hours(hour);
@@ -187,14 +187,52 @@ fn locks_are_renewed_for_twelve_hours() {
     let mut expected = vec![vec![Outcome::Renew { lock }; 2]; 11];
     expected.push(vec![Outcome::Unused]);
     assert_eq!(sent, expected);
-    assert!(ledger.is_lost(held));
+    assert!(ledger.is_lost(held, began));
+}
+
+#[test]
+fn prefetched_message_needs_a_renewal_after_a_silence() {
+    let began = Instant::now();
+    let (mut ledger, now) = (ledger(0, 1, began), began + Duration::from_secs(5));
+    assert!(ledger.take(now).is_none());
+    let (id, _) = ledger.next_request(now).unwrap().acknowledge.unwrap();
+    assert_eq!(ledger.release_withheld(now), 0);
+    ledger.answered(id, Vec::new(), now);
+    assert_eq!(ledger.release_withheld(now), 1);
+    assert!(ledger.take(now).is_some());
+}
+
+#[test]
+fn lock_is_lost_once_it_ends_or_the_stream_stays_away() {
+    let began = Instant::now();
+    let (mut ledger, ended) = (ledger(0, 2, began), began + Duration::from_hours(3));
+    let (held, _) = ledger.take(began).unwrap();
+    ledger.arrived(Vec::new(), ended);
+    assert!(ledger.is_lost(held, ended) && ledger.take(ended).is_none());
+    ledger.stream_ended(began);
+    assert!(!ledger.is_lost(held, began + Duration::from_secs(4)));
+    assert!(ledger.is_lost(held, began + Duration::from_secs(5)));
+}
+
+#[tokio::test]
+async fn resumed_worker_withholds_prefetched_messages_until_renewed() {
+    let (mut cluster, worker, stream) = start(2).await;
+    stream.deliver(0..2, HOUR_MS);
+    drop(stream);
+    let mut stream = cluster.work().await.started(2);
+    let broker = async {
+        let request = stream.acknowledgements().await;
+        stream.answer(&request, &[(0, ErrorCode::InvalidRecordState)]);
+    };
+    let (message, ()) = tokio::join!(recv(&worker), broker);
+    assert_eq!(message.offset, 1, "record 0 went to another worker");
 }
 
 #[test]
 fn unanswered_outcome_times_out() {
     let now = Instant::now();
     let mut ledger = ledger(0, 1, now);
-    let (id, _) = ledger.take().unwrap();
+    let (id, _) = ledger.take(now).unwrap();
     let (reply, mut result) = tokio::sync::oneshot::channel();
     ledger.settle(id, Outcome::Accept, Some(reply), now);
     ledger.sweep(now + Duration::from_secs(29));
@@ -211,7 +249,7 @@ fn unanswered_outcome_times_out() {
 fn credit_stops_at_the_receipts_that_can_resume() {
     let now = Instant::now();
     let mut ledger = ledger(100, 3990, now);
-    while ledger.take().is_some() {}
+    while ledger.take(now).is_some() {}
     assert_eq!(ledger.next_request(now).unwrap().credit, 10);
     assert_eq!(ledger.next_request(now), None);
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::message::Message;
 use super::shared::Shared;
@@ -93,8 +94,8 @@ impl Worker {
                 return Err((ledger.stop_reason().cloned()).unwrap_or_else(|| shared.closed_error()));
             };
             permit.forget();
-            // The buffer is empty if the permit's message has lost its lock.
-            if let Some((id, message)) = ledger.take() {
+            // There is none if the permit's message has lost its lock, or may have.
+            if let Some((id, message)) = ledger.take(Instant::now()) {
                 if ledger.missing_credit() > 0 {
                     shared.changed.notify_one();
                 }
