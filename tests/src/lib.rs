@@ -22,7 +22,7 @@
 //! - [`replicas`]: compares the brokers' logs on disk
 //! - [`small_disk`]: small filesystems that fill up quickly
 //! - [`steps`]: steps that several test programs share
-//! - [`stored`]: whole clusters that released versions wrote
+//! - [`stored`]: whole clusters that released versions wrote; [`interfaces`]: their interfaces
 //! - [`streams`]: standard streams that reject or block writes
 //! - [`scenario`]: loads and readers that several tests share
 //! - [`migration`]: makes an open cluster secure under load
@@ -43,6 +43,7 @@ pub mod flights;
 pub mod floods;
 pub mod group;
 pub mod http2;
+pub mod interfaces;
 pub mod issuer;
 pub mod kafka;
 pub mod launcher;

@@ -1,6 +1,6 @@
 //! The programs of released versions, built from this repository's history.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -10,7 +10,7 @@ use crate::prerequisites;
 use crate::run::{Binaries, build_folder, cargo_command, run};
 
 /// The revision of the newest release.
-pub(crate) const NEWEST: &str = "a306656";
+pub(crate) const NEWEST: &str = "9dade1df";
 
 #[derive(Args)]
 pub(crate) struct PinArgs {
@@ -23,9 +23,24 @@ pub(crate) fn pin(args: &PinArgs) -> Result<()> {
     prerequisites::for_build()?;
     let program = program(&args.revision)?;
     let built = Binaries::unoptimised(&["--bin=pin"])?;
+    let sources = tempfile::tempdir()?;
+    export(&args.revision, sources.path())?;
     let mut pin = built.harness("pin")?;
-    pin.arg(&args.revision).arg(program);
-    run(pin, "storing a cluster")
+    pin.env("TIDELOG_BIN", program);
+    pin.arg(&args.revision).arg(sources.path());
+    run(pin, "pinning the release")
+}
+
+/// Writes the sources of a revision into a folder.
+fn export(revision: &str, folder: &Path) -> Result<()> {
+    let mut export = Command::new("git");
+    export
+        .args(["archive", revision, "--output"])
+        .arg(folder.join("source.tar"));
+    run(export, "git archive").context("a shallow clone needs `git fetch --unshallow`")?;
+    let mut unpack = Command::new("tar");
+    unpack.args(["-xf", "source.tar"]).current_dir(folder);
+    run(unpack, "tar")
 }
 
 /// Returns the `tidelog` program of a revision. It is built once, and kept in the build folder.
@@ -37,14 +52,7 @@ pub(crate) fn program(revision: &str) -> Result<PathBuf> {
     }
     eprintln!("building tidelog at {revision}");
     std::fs::create_dir_all(&work).with_context(|| format!("creating {}", work.display()))?;
-    let mut export = Command::new("git");
-    export
-        .args(["archive", revision, "--output"])
-        .arg(work.join("source.tar"));
-    run(export, "git archive").context("a shallow clone needs `git fetch --unshallow`")?;
-    let mut unpack = Command::new("tar");
-    unpack.args(["-xf", "source.tar"]).current_dir(&work);
-    run(unpack, "tar")?;
+    export(revision, &work)?;
     let mut build = cargo_command();
     build
         .args([

@@ -14,7 +14,7 @@ const READ_BYTES: u32 = 1 << 20;
 pub struct Inventory {
     pub topics: BTreeMap<String, StoredTopic>,
     /// One line for the cluster's id, and for each deleted topic, committed offset, user, token,
-    /// rule, quota and revoked certificate, and the lines of `level_4`.
+    /// rule, quota and revoked certificate, and the lines of `level_4` and `level_5`.
     pub facts: Vec<String>,
 }
 
@@ -68,8 +68,34 @@ impl Inventory {
         if level >= 4 {
             facts.extend(super::level_4::facts(admin).await?);
         }
+        if level >= 5 {
+            facts.retain(|fact| !fact.starts_with(&format!("state {} ", super::level_5::HELD)));
+            facts.extend(super::level_5::facts(admin).await?);
+        }
         facts.sort();
         Ok(Self { topics, facts })
+    }
+
+    /// Fails with the topics and facts in which this inventory differs from the `stored` one.
+    pub fn equals(&self, stored: &Self) -> Result<()> {
+        let only_in = |one: &Self, other: &Self| -> Vec<String> {
+            let topics = one
+                .topics
+                .iter()
+                .filter(|(name, topic)| other.topics.get(*name) != Some(topic));
+            let facts = one.facts.iter().filter(|fact| !other.facts.contains(fact));
+            facts
+                .cloned()
+                .chain(topics.map(|topic| format!("{topic:?}")))
+                .collect()
+        };
+        ensure!(
+            self == stored,
+            "the cluster lacks {:#?}, and has {:#?}",
+            only_in(stored, self),
+            only_in(self, stored)
+        );
+        Ok(())
     }
 }
 

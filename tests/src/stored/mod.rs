@@ -1,28 +1,38 @@
 //! Whole clusters that released versions wrote, kept as archives in `data/releases/`.
 //!
-//! An archive holds three data directories and a [`Manifest`]. `write` makes one with the release's
-//! own program, and `inventory` lists everything that a cluster holds.
+//! An archive holds three data directories, a [`Manifest`], and from feature level 5 on a bucket.
+//! `write` makes one with the release's own program, `inventory` lists everything that a cluster
+//! holds, and [`StoredCluster`] runs it again.
 
+mod cluster;
 mod inventory;
 mod level_4;
+mod level_5;
 mod write;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
+pub use cluster::StoredCluster;
 pub use inventory::{Inventory, StoredTopic, topic};
 pub use level_4::ClientSecrets;
+pub use level_5::{SHOP, message, refund};
 pub use write::{PASSWORD, READER, write};
 
-use crate::checkout;
+use crate::bucket::Store;
 use crate::cluster::{Cluster, Layout};
+use crate::issuer::Issuer;
+use crate::{amqp, checkout, schemas};
 
 /// Number of brokers of a stored cluster.
 pub const BROKERS: u32 = 3;
 const MANIFEST: &str = "manifest.json";
+const BUCKET: &str = "bucket";
+const BUCKET_KEY: &str = "bucket.key";
 
 /// The contents of a stored cluster, as the release that wrote it served them.
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,6 +72,24 @@ pub fn unpack_with_spares(revision: &str, spares: u32) -> Result<(Cluster, Manif
     Ok((cluster, serde_json::from_slice(&manifest)?))
 }
 
+/// Returns the bucket in a stored cluster's folder.
+pub fn bucket(cluster: &Cluster) -> Store {
+    let mut store = Store::directory(&cluster.folder().join(BUCKET)).every(Duration::from_secs(5));
+    let key = cluster.folder().join(BUCKET_KEY);
+    store.flags.push(format!("--bucket-key-file={}", key.display()));
+    store
+}
+
+/// Gives the brokers the bucket, the provider, and listeners for AMQP and the registry.
+fn serve_level_5(cluster: &mut Cluster, issuer: &Issuer) {
+    issuer.configure(cluster);
+    for id in 1..=BROKERS {
+        bucket(cluster).attach(cluster.broker(id));
+        let listeners = amqp::LISTEN.into_iter().chain(schemas::LISTEN);
+        cluster.broker(id).add_flags(listeners.map(str::to_owned));
+    }
+}
+
 /// Archives the data directories of a stopped cluster. RocksDB's text logs and the ballast are left
 /// out: they hold no data.
 fn pack(cluster: &Cluster, manifest: &Manifest, to: &Path) -> Result<()> {
@@ -84,6 +112,9 @@ fn pack(cluster: &Cluster, manifest: &Manifest, to: &Path) -> Result<()> {
         .arg(to)
         .arg(MANIFEST)
         .args((1..=BROKERS).map(|id| format!("broker-{id}")));
+    if manifest.feature_level >= 5 {
+        packing.args([BUCKET, BUCKET_KEY]);
+    }
     run_in(cluster.folder(), packing)
 }
 

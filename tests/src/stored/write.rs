@@ -1,7 +1,6 @@
 //! Lets a released program store one of everything that its feature level has.
 
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
@@ -10,10 +9,12 @@ use tidelog_client::{
     TopicPartition,
 };
 
-use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, pack, topic};
+use super::{BROKERS, Inventory, Manifest, StoredTopic, archive, level_4, level_5, pack, topic};
 use crate::cluster::{Cluster, READY};
 use crate::scenario::in_sync;
 use crate::secure::ADMIN;
+use crate::steps::backup::connect;
+use crate::steps::bucket::wait_point;
 
 /// The user who may read only the topic `orders`.
 pub const READER: &str = "billing";
@@ -30,14 +31,12 @@ const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// Runs three brokers of `program`, fills them, and archives their data under the revision's name.
+/// Runs three brokers, fills them, and archives their data under the revision's name.
 /// Every broker is restarted halfway and one is killed at the end, so that the archive has both
 /// flushed files and logs to replay.
-pub async fn write(program: &Path, revision: &str) -> Result<()> {
+pub async fn write(revision: &str) -> Result<()> {
     let mut cluster = Cluster::prepare(BROKERS, false, &[])?;
-    for id in 1..=BROKERS {
-        cluster.broker(id).run_program(Some(program));
-    }
+    cluster.disable_sick_marks();
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
@@ -83,11 +82,20 @@ pub async fn write(program: &Path, revision: &str) -> Result<()> {
     } else {
         (None, None)
     };
+    let _consumer = if level >= 5 {
+        Some(level_5::write(&mut cluster).await?)
+    } else {
+        None
+    };
 
+    let admin = connect(&cluster).await?.admin();
     let inventory = Inventory::of(&admin, level).await?;
     let stored = inventory.topics["orders"].partitions.iter();
     let stored: usize = stored.map(|partition| partition.records.len()).sum();
     ensure!(stored == 2 * 3 * BATCH * CODECS.len() + 1, "{stored} records");
+    if level >= 5 {
+        wait_point(&cluster)?;
+    }
     cluster.broker(3).kill()?;
     for id in 1..BROKERS {
         cluster.broker(id).stop().await?;

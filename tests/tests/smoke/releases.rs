@@ -1,6 +1,8 @@
 //! Clusters that released versions stored open whole, and can be raised to the newest feature
 //! level. The brokers' clocks are set, so the result does not depend on today's date.
 
+mod level_5;
+
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
@@ -10,57 +12,39 @@ use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
-use tidelog_tests::secure::{self, ADMIN, Mode};
+use tidelog_tests::secure::{self, Mode};
 use tidelog_tests::sqs::client::{SqsClient, url};
-use tidelog_tests::stored::{self, BROKERS, Inventory, Manifest, PASSWORD, READER};
-use tidelog_tests::{replicas, sqs, wait};
+use tidelog_tests::stored::{
+    self, BROKERS, Inventory, Manifest, PASSWORD, READER, SHOP, StoredCluster, StoredTopic,
+};
+use tidelog_tests::{issuer, replicas, wait};
 
 /// A time by which everything that can expire has expired.
 const MUCH_LATER: Duration = Duration::from_hours(20 * 365 * 24);
 
-async fn start_at(cluster: &mut Cluster, clocks: &WrongClocks, time: SystemTime) -> Result<()> {
-    for broker in cluster.brokers() {
-        clocks.set(broker, time)?;
-    }
-    cluster.start_all()?;
-    cluster.wait_ready(READY).await
-}
-
 async fn opens_whole(revision: &str, level: u32) -> Result<()> {
-    let (mut cluster, mut manifest) = stored::unpack(revision)?;
-    assert_eq!(manifest.feature_level, level);
+    let mut stored = StoredCluster::prepare(revision).await?;
+    assert_eq!(stored.manifest.feature_level, level);
     // Replication would refill a replica that lost records when it was opened.
     let dump = |cluster: &Cluster| -> Result<Vec<_>> {
         let brokers = cluster.brokers().iter();
         brokers.map(|broker| replicas::dump(broker.data_dir())).collect()
     };
-    let orders = (manifest.inventory.topics["orders"].id.clone(), 0);
-    let offline = dump(&cluster)?;
+    let orders = (stored.manifest.inventory.topics["orders"].id.clone(), 0);
+    let offline = dump(&stored.cluster)?;
     ensure!(offline.iter().all(|all| all[&orders] == offline[0][&orders]));
 
-    let clocks = WrongClocks::under(&mut cluster)?;
-    let stopped = SystemTime::UNIX_EPOCH + Duration::from_secs(manifest.stopped_seconds);
-    let mut builder = Client::builder(cluster.bootstrap());
-    if level >= 3 {
-        // Certificates must be valid by the brokers' clocks. The client does without TLS.
-        clocks.set(cluster.broker(1), stopped)?;
-        secure::certify_with(&cluster, &clocks.program(&cluster))?;
-        for id in 1..=BROKERS {
-            secure::set_mode(&mut cluster, id, Mode::Secure);
-            sqs::serve(cluster.broker(id));
-        }
-        builder = builder.password(ADMIN, PASSWORD);
-    }
-    start_at(&mut cluster, &clocks, stopped + Duration::from_mins(1)).await?;
-    let client = builder.connect().await?;
+    // A sick broker would stay out of the ISR.
+    stored.cluster.disable_sick_marks();
+    let client = stored.start().await?;
     let admin = client.admin();
     assert_eq!(admin.describe_cluster().await?.feature_level, level);
     let found = wait::until("every partition and group", READY, async || {
         Inventory::of(&admin, level).await
     });
-    assert_eq!(found.await?, manifest.inventory);
-    logins_hold(&cluster, &manifest).await?;
-    if let Some(deleted) = &manifest.deleted {
+    found.await?.equals(&stored.manifest.inventory)?;
+    logins_hold(&stored.cluster, &stored.manifest).await?;
+    if let Some(deleted) = &stored.manifest.deleted {
         admin.restore_topic("deleted", None).await?;
         assert_eq!(stored::topic(&admin, "deleted").await?, *deleted);
     }
@@ -69,29 +53,45 @@ async fn opens_whole(revision: &str, level: u32) -> Result<()> {
         Ok(admin.update_features().await?)
     })
     .await?;
-    work_goes_on(&cluster, &admin, &mut manifest).await?;
+    if level >= 5 {
+        level_5::work_goes_on(&stored, &client).await?;
+    }
+    work_goes_on(&stored.cluster, &admin, &mut stored.manifest).await?;
     // A producer id that was handed out before would make this record a duplicate.
     let record = Record::to("orders").partition(0).timestamp_ms(1);
     let appended = client.producer().build().await?.send(record).await?;
-    let orders = manifest.inventory.topics.get_mut("orders").context("orders")?;
+    let orders = stored
+        .manifest
+        .inventory
+        .topics
+        .get_mut("orders")
+        .context("orders")?;
     let first = &mut orders.partitions[0];
     assert_eq!(appended.offset, first.end);
     first.records.push(format!("{} 1 null null ", first.end));
     first.end += 1;
     in_sync(&client, "orders", BROKERS, READY).await?;
+    records_outlast_the_years(stored).await
+}
 
-    cluster.kill_all()?;
+async fn records_outlast_the_years(mut stored: StoredCluster) -> Result<()> {
+    stored.cluster.kill_all()?;
+    stored.set_clocks(MUCH_LATER)?;
+    let StoredCluster {
+        cluster, manifest, ..
+    } = &mut stored;
     for id in 1..=BROKERS {
-        secure::set_mode(&mut cluster, id, Mode::Open);
+        secure::set_mode(cluster, id, Mode::Open);
+        cluster.broker(id).remove_env(issuer::VARIABLE);
     }
-    start_at(&mut cluster, &clocks, stopped + MUCH_LATER).await?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
-    for (name, topic) in manifest
-        .inventory
-        .topics
-        .iter()
-        .filter(|(name, _)| !["weekly", "mail.fifo"].contains(&name.as_str()))
-    {
+    for (name, topic) in manifest.inventory.topics.iter().filter(|(name, _)| {
+        !["weekly", "mail.fifo", SHOP]
+            .iter()
+            .any(|expiring| name.starts_with(expiring))
+    }) {
         let found = wait::until("a topic", READY, async || stored::topic(&admin, name).await);
         assert_eq!(found.await?, *topic, "{name}");
     }
@@ -151,7 +151,13 @@ async fn work_goes_on(cluster: &Cluster, admin: &Admin, manifest: &mut Manifest)
     }
 
     admin.abort_transaction("booking").await?;
-    let ledger = wait::until("the record behind the transaction", READY, async || {
+    let ledger = ledger_after_abort(admin).await?;
+    manifest.inventory.topics.insert("ledger".to_owned(), ledger);
+    Ok(())
+}
+
+async fn ledger_after_abort(admin: &Admin) -> Result<StoredTopic> {
+    wait::until("the record behind the transaction", READY, async || {
         let ledger = stored::topic(admin, "ledger").await?;
         let values = ledger.partitions[0]
             .records
@@ -159,12 +165,8 @@ async fn work_goes_on(cluster: &Cluster, admin: &Admin, manifest: &mut Manifest)
             .filter_map(|line| line.split('\'').nth(1));
         ensure!(values.eq(["committed", "committed", "behind"]), "{ledger:?}");
         Ok(ledger)
-    });
-    manifest
-        .inventory
-        .topics
-        .insert("ledger".to_owned(), ledger.await?);
-    Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -185,6 +187,49 @@ async fn cluster_of_6babdd0_opens_whole() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_of_a306656_opens_whole() -> Result<()> {
     opens_whole("a306656", 4).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_9dade1df_opens_whole() -> Result<()> {
+    opens_whole("9dade1df", 5).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bucket_of_9dade1df_alone_restores_its_cluster() -> Result<()> {
+    let mut stored = StoredCluster::prepare("9dade1df").await?;
+    stored.cluster.destroy()?;
+    let (bucket, folder) = (
+        stored::bucket(&stored.cluster),
+        stored.cluster.folder().display().to_string(),
+    );
+    let report = stored.program().json(&[
+        "recover",
+        &folder,
+        "--from",
+        &bucket.url,
+        &bucket.flags[0],
+        "-o",
+        "json",
+    ])?;
+    let client = stored.start().await?;
+    let admin = client.admin();
+    // A restore gives the cluster a new id, and aborts the open transaction.
+    let expected = &mut stored.manifest.inventory;
+    expected
+        .topics
+        .insert("ledger".to_owned(), ledger_after_abort(&admin).await?);
+    let old_id = report["old_cluster_id"].as_str().context("the old id")?;
+    assert!(expected.facts.contains(&format!("cluster {old_id}")));
+    let mut found = wait::until("every partition and group", READY, async || {
+        Inventory::of(&admin, 5).await
+    })
+    .await?;
+    for facts in [&mut found.facts, &mut expected.facts] {
+        facts.retain(|fact| !fact.starts_with("cluster ") && !fact.starts_with("transaction booking "));
+    }
+    found.equals(expected)?;
+    logins_hold(&stored.cluster, &stored.manifest).await?;
+    level_5::work_goes_on(&stored, &client).await
 }
 
 /// Follows the recipe of `docs/operating/upgrades.md`.
