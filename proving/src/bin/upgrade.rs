@@ -1,9 +1,9 @@
-//! Tests a rolling upgrade under load. Three brokers of the previous feature level are upgraded one
-//! at a time, rolled back, and upgraded again. After each step a transaction must commit, and its
-//! record must die in a queue and be redriven. Once the cluster has moved to the new level, the old
-//! program must refuse to start. In the end every record must be stored exactly once, and a queue
-//! must work off all of them. Run by `cargo xtask upgrade`. With `--secure`, an open cluster is
-//! made secure instead.
+//! Tests a rolling upgrade under load. Three brokers of an earlier release are upgraded one at a
+//! time, rolled back, and upgraded again. After each step a transaction must commit, and its record
+//! must die in a queue and be redriven. Then the upgrade is finalized. If that raises the feature
+//! level, the old program must refuse to start, and otherwise it must still serve. In the end every
+//! record must be stored exactly once, and a queue must work off all of them. Run by
+//! `cargo xtask upgrade`. With `--secure`, an open cluster is made secure instead.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ const PREFETCH: usize = 500;
 
 #[derive(Parser)]
 struct Args {
-    /// The `tidelog` program that the brokers ran before, of the previous feature level
+    /// The `tidelog` program that the brokers ran before, of this feature level or the previous
     #[arg(long, value_name = "PROGRAM", required_unless_present = "secure")]
     from: Option<PathBuf>,
     /// Make an open cluster secure, one broker at a time
@@ -117,13 +117,19 @@ async fn run() -> Result<()> {
 
     let level = run.client.admin().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
-    ensure!(level > before, "the feature level stays at {before}");
+    let address = run.cluster.broker(1).client_address();
+    let newest = run.client.admin().describe_broker(&address).await?.feature_level;
+    ensure!(level == newest, "the brokers support feature level {newest}");
     // This waits until every broker has applied the new level.
     run.client
         .admin()
         .create_queue(NewQueue::new("later", [EVENTS]))
         .await?;
-    is_refused(run.cluster.broker(1), old).await?;
+    if level > before {
+        is_refused(run.cluster.broker(1), old).await?;
+    } else {
+        replace(&mut run, 1, old).await?;
+    }
     replace(&mut run, 1, new).await?;
     let retention_after = retention(&run).await?;
     ensure!(
