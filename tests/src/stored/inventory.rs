@@ -140,11 +140,12 @@ pub async fn topic(admin: &Admin, name: &str) -> Result<StoredTopic> {
             let found = admin.list_offsets([(partition.clone(), at)]).await?;
             anyhow::Ok(found[&partition].offset)
         };
-        let (start, end) = (offset(OffsetAt::Earliest).await?, offset(OffsetAt::Latest).await?);
         let stable = admin
             .list_committed_offsets([(partition.clone(), OffsetAt::Latest)])
             .await?[&partition]
             .offset;
+        // The end is read last, so that it includes the marker that has moved the stable offset.
+        let (start, end) = (offset(OffsetAt::Earliest).await?, offset(OffsetAt::Latest).await?);
         let mut records = read(admin, &partition, described.topic_id, start..stable).await?;
         if is_compacted {
             let last: BTreeMap<_, _> = records.into_iter().map(|one| (one.key.clone(), one)).collect();
