@@ -95,9 +95,10 @@ struct ShimmedCluster {
 }
 
 impl ShimmedCluster {
-    async fn begin(settings: &[(&str, &str)]) -> Result<Self> {
+    async fn begin(settings: &[(&str, &str)], configure: fn(&mut Cluster)) -> Result<Self> {
         let shim = Shim::build()?;
         let mut cluster = Cluster::prepare(3, false, &[])?;
+        configure(&mut cluster);
         let folder = cluster.folder().to_owned();
         for id in 1..=3 {
             let state = state_of(&cluster, id);
@@ -262,7 +263,7 @@ fn value(number: u64) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_data_survives_power_loss_on_all_brokers() -> Result<()> {
-    let mut shimmed = ShimmedCluster::begin(&[("POWER_LOSS_SYNC_US", SYNC_US)]).await?;
+    let mut shimmed = ShimmedCluster::begin(&[("POWER_LOSS_SYNC_US", SYNC_US)], |_| ()).await?;
     shimmed.wait_in_sync().await?;
     let mut lost_in_all = 0;
     for round in 0..ROUNDS {
@@ -300,7 +301,7 @@ async fn acknowledged_data_survives_power_loss_on_all_brokers() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disk_faking_syncs_is_detected() -> Result<()> {
-    let mut shimmed = ShimmedCluster::begin(&[NO_FLUSH]).await?;
+    let mut shimmed = ShimmedCluster::begin(&[NO_FLUSH], Cluster::disable_sick_marks).await?;
     shimmed.fake_syncs()?;
     let marks: Vec<PathBuf> = shimmed
         .cluster
@@ -346,7 +347,7 @@ async fn disk_faking_syncs_is_detected() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn successor_keeps_metadata_lost_by_leaders_disk() -> Result<()> {
     let every_file = ("POWER_LOSS_LIE_ABOUT", "");
-    let mut shimmed = ShimmedCluster::begin(&[every_file]).await?;
+    let mut shimmed = ShimmedCluster::begin(&[every_file], Cluster::disable_sick_marks).await?;
     shimmed.wait_in_sync().await?;
     let leader = shimmed
         .client()?
@@ -376,7 +377,7 @@ async fn successor_keeps_metadata_lost_by_leaders_disk() -> Result<()> {
 /// test must detect that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledgement_before_sync_is_detected() -> Result<()> {
-    let mut shimmed = ShimmedCluster::begin(&[NO_FLUSH]).await?;
+    let mut shimmed = ShimmedCluster::begin(&[NO_FLUSH], Cluster::disable_sick_marks).await?;
     shimmed.wait_in_sync().await?;
     let honest = shimmed.load().await?;
     shimmed.wait_acknowledged(200).await?;

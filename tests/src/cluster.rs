@@ -97,10 +97,31 @@ pub fn binary() -> Result<PathBuf> {
 impl Cluster {
     /// Starts brokers on fresh data, and waits until they serve.
     pub async fn start(brokers: u32) -> Result<Self> {
+        Self::prepare(brokers, false, &[])?.started().await
+    }
+
+    /// Like [`Self::start`], with [`Self::disable_sick_marks`].
+    pub async fn start_without_sick_marks(brokers: u32) -> Result<Self> {
         let mut cluster = Self::prepare(brokers, false, &[])?;
-        cluster.start_all()?;
-        cluster.wait_ready(READY).await?;
-        Ok(cluster)
+        cluster.disable_sick_marks();
+        cluster.started().await
+    }
+
+    /// Starts a cluster that is laid out, and waits until it serves.
+    pub async fn started(mut self) -> Result<Self> {
+        self.start_all()?;
+        self.wait_ready(READY).await?;
+        Ok(self)
+    }
+
+    /// Sets `replication.slow_replica = "stay"` for the brokers' next starts.
+    ///
+    /// On a busy machine, one of three or more brokers may be marked as sick at any time. Call this
+    /// only if a test needs fixed leaders, whole ISRs or even placement, and cannot wait for them.
+    pub fn disable_sick_marks(&mut self) {
+        for broker in &mut self.brokers {
+            broker.set_env("TIDELOG__REPLICATION__SLOW_REPLICA", "stay");
+        }
     }
 
     /// Lays out a cluster without starting it. With `keep` the data stays when the cluster is
@@ -359,9 +380,6 @@ impl Broker {
             ))
             .args(["--http-listen", &self.http_address()])
             .args(&self.extra)
-            .envs(
-                std::env::var_os("TESTS_SLOW_REPLICA").map(|way| ("TIDELOG__REPLICATION__SLOW_REPLICA", way)),
-            )
             .envs(self.environment.iter().map(|(name, value)| (name, value)));
         Ok(launcher::through(self.launcher.as_deref(), &command))
     }

@@ -76,7 +76,9 @@ pub async fn run(from: Option<&Path>) -> Result<MigrationReport> {
         (sums.acknowledged, sums.lost, sums.stored_twice) == (records, 0, 0),
         "{records} were sent: {sums:?}"
     );
-    in_sync(&operator, TOPIC, BROKERS, TIMEOUT).await?;
+    for topic in [TOPIC, "__consumer_offsets"] {
+        in_sync(&operator, topic, BROKERS, TIMEOUT).await?;
+    }
     for id in 1..=BROKERS {
         cluster.broker(id).stop().await?;
     }

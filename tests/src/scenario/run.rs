@@ -103,6 +103,10 @@ impl Run {
             self.total
         );
 
+        // A broker that is marked as sick may lack the last records and commits.
+        for topic in [Self::TOPIC, "__consumer_offsets"] {
+            in_sync(&self.client, topic, 3, TIMEOUT).await?;
+        }
         for id in 1..=3 {
             self.cluster.broker(id).stop().await?;
         }

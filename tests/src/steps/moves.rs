@@ -15,10 +15,16 @@ pub const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Starts four brokers, with one partition on the first three.
 pub async fn start() -> Result<(Cluster, Client, Program)> {
+    start_with(|_| ()).await
+}
+
+/// Like [`start`], and configures the brokers first.
+pub async fn start_with(configure: fn(&mut Cluster)) -> Result<(Cluster, Client, Program)> {
     let mut cluster = Cluster::lay_out(&Layout {
         voters: 3,
         ..Layout::of(4)
     })?;
+    configure(&mut cluster);
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;

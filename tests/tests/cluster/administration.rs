@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_and_groups_can_be_managed() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::start_without_sick_marks(3).await?;
     let program = Program::of(&cluster);
     creates_and_alters(&program)?;
     suggests_similar_names(&program)?;

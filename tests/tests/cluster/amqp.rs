@@ -8,11 +8,14 @@ mod seams;
 use anyhow::{Context, Result};
 use futures::FutureExt as _;
 use tidelog_tests::amqp;
+use tidelog_tests::cluster::Cluster;
 use tidelog_tests::steps::queues::run_all;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_brokers_act_as_one_through_kills_and_stops() -> Result<()> {
-    let mut cluster = amqp::start(3, &[]).await?;
+    let mut cluster = Cluster::prepare(3, false, &amqp::LISTEN)?;
+    cluster.disable_sick_marks();
+    let mut cluster = cluster.started().await?;
     across::concurrent_declares(&cluster)
         .await
         .context("concurrent declares")?;

@@ -38,7 +38,10 @@ fn copy(from: &Path, to: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_under_load_founds_a_cluster_on_empty_machines() -> Result<()> {
-    let mut old = secure::start(3, &[]).await?;
+    let mut old = Cluster::prepare(3, false, &[])?;
+    old.disable_sick_marks();
+    secure::configure(&mut old)?;
+    let mut old = old.started().await?;
     let client = connect(&old).await?;
     create(&old, &client, "orders", "1,2,3").await?;
     send(&client, "orders", 0..20).await?;
@@ -168,7 +171,7 @@ async fn later_backup_copies_only_what_differs_and_refuses_damage() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn survivor_joins_with_its_partitions_and_others_are_refused() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let client = connect(&cluster).await?;
     create(&cluster, &client, "audit", "2").await?;
     send(&client, "audit", 0..10).await?;

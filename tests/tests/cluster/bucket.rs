@@ -34,10 +34,15 @@ struct Site {
 impl Site {
     /// Starts a cluster whose orders 0 to 29 are only in the bucket.
     async fn start(brokers: u32) -> Result<Self> {
+        Self::start_with(brokers, |_| ()).await
+    }
+
+    async fn start_with(brokers: u32, configure: fn(&mut Cluster)) -> Result<Self> {
         let bucket = tempfile::tempdir()?;
         let store = Store::directory(bucket.path());
-        let cluster = store.start(brokers, &[]).await?;
-        let client = connect(&cluster).await?;
+        let mut cluster = store.prepare(brokers, &[])?;
+        configure(&mut cluster);
+        let client = start(&mut cluster).await?;
         let orders = create_evicting(&client, ORDERS).await?;
         send(&client, ORDERS, 0..30).await?;
         wait_evicted(&cluster, ORDERS).await?;

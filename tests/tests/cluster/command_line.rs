@@ -59,7 +59,11 @@ fn dev_runs_cluster_in_one_process_keeping_data() -> Result<()> {
         ensure!(dev.wait()?.success(), "dev did not end in order");
         let said = std::fs::read_to_string(&log)?;
         let (_, since) = said.split_once("to stop").context("no word of how to stop it")?;
-        ensure!(!since.contains("WARN") && !since.contains("ERROR"), "{said}");
+        // On a busy machine, brokers rightly warn of each other's delays.
+        let is_delay =
+            |line: &str| line.contains("the request timed out after") || line.contains("is marked as sick");
+        let warns = since.lines().any(|line| line.contains("WARN") && !is_delay(line));
+        ensure!(!warns && !since.contains("ERROR"), "{said}");
     }
     dev_survives_unwritable_stderr(folder.path(), &port)
 }

@@ -73,14 +73,14 @@ async fn key_deleted_during_broker_downtime_stays_deleted() -> Result<()> {
         ("delete.retention.ms", "1000"),
     ];
     let (mut cluster, client) = start(&configs).await?;
+    let producer = client.producer().build().await?;
+    producer.send(Record::to(TOPIC).key("gone").value("1")).await?;
     let isr = wait::until("all to be in sync", TIMEOUT, async || {
         let isr = described(&client).await?.isr;
         ensure!(isr.len() == 3, "{isr:?}");
         Ok(isr)
     })
     .await?;
-    let producer = client.producer().build().await?;
-    producer.send(Record::to(TOPIC).key("gone").value("1")).await?;
     let leader = described(&client).await?.leader.context("a leader")?;
     let away = isr
         .iter()

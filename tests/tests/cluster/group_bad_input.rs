@@ -114,6 +114,11 @@ impl RawMember {
         }
     }
 
+    async fn heartbeat(&self, member_epoch: u32) -> Result<()> {
+        let request = Some(Request::Heartbeat(v1::Heartbeat { member_epoch }));
+        Ok(self.sender.send(v1::SessionRequest { request }).await?)
+    }
+
     async fn assigned(&mut self) -> Result<v1::Assignment> {
         loop {
             if let Event::Assignment(assignment) = self.next().await? {
@@ -356,8 +361,13 @@ async fn crash_looping_member_does_not_block_others() -> Result<()> {
     let joined = steady.joined().await?;
     steady.assigned().await?;
     let mut resident = bench.join("churned", topics(&[TOPIC])).await?;
-    resident.joined().await?;
+    let resident_joined = resident.joined().await?;
     for number in 0..DEATHS {
+        // On a busy machine, this loop outlasts a session.
+        if number.is_multiple_of(20) {
+            steady.heartbeat(joined.member_epoch).await?;
+            resident.heartbeat(resident_joined.member_epoch).await?;
+        }
         let mut passing = bench.join("churned", topics(&[TOPIC])).await?;
         passing.joined().await?;
         drop(passing);

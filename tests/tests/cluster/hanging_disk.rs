@@ -35,14 +35,14 @@ struct Bench {
 
 impl Bench {
     /// With "stay" no mark comes before the broker notices a hang itself.
-    async fn start(slow_replica: &str) -> Result<Self> {
+    async fn start(configure: fn(&mut Cluster)) -> Result<Self> {
         let mut cluster = Cluster::prepare(3, false, &[])?;
         let disks = SlowDisks::under(&mut cluster)?;
         for id in 1..=3 {
             let broker = cluster.broker(id);
             broker.set_env("TIDELOG__STORAGE__STALL_MS", STALL_MS);
-            broker.set_env("TIDELOG__REPLICATION__SLOW_REPLICA", slow_replica);
         }
+        configure(&mut cluster);
         cluster.start_all()?;
         cluster.wait_ready(READY).await?;
         let client = Client::builder(cluster.bootstrap()).connect().await?;
@@ -116,7 +116,7 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broker_with_hanging_disk_steps_down_and_recovers() -> Result<()> {
-    let mut bench = Bench::start("stay").await?;
+    let mut bench = Bench::start(Cluster::disable_sick_marks).await?;
     let leader = bench.metadata_leader().await?;
     let victim = 1 + leader % 3;
     bench.hang(victim).await?;
@@ -132,7 +132,7 @@ async fn broker_with_hanging_disk_steps_down_and_recovers() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_disk_broker_loses_leaderships_and_leaves_isrs() -> Result<()> {
-    let bench = Bench::start("leave").await?;
+    let bench = Bench::start(|_| ()).await?;
     let victim = bench.metadata_leader().await?;
     let broker = bench.cluster.brokers().iter().find(|broker| broker.id == victim);
     bench.disks.slow_down(broker.context("a broker")?, SLOW_SYNC)?;
@@ -155,7 +155,7 @@ async fn slow_disk_broker_loses_leaderships_and_leaves_isrs() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hanging_metadata_leader_is_replaced_and_exits() -> Result<()> {
-    let mut bench = Bench::start("stay").await?;
+    let mut bench = Bench::start(Cluster::disable_sick_marks).await?;
     let victim = bench.metadata_leader().await?;
     let began = Instant::now();
     bench.hang(victim).await?;
@@ -179,7 +179,7 @@ async fn hanging_metadata_leader_is_replaced_and_exits() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_with_slow_syncs_elect_leader() -> Result<()> {
-    let mut bench = Bench::start("stay").await?;
+    let mut bench = Bench::start(Cluster::disable_sick_marks).await?;
     let old = wait::until("a leader", TIMEOUT, async || bench.metadata_leader().await).await?;
     for id in 1..=3 {
         bench

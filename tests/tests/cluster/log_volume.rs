@@ -47,7 +47,7 @@ fn is_plain(lines: &[Value]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_of_many_partitions_logs_few_lines() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
     client.admin().create_topic(topic).await?;
@@ -91,7 +91,7 @@ async fn failover_of_many_partitions_logs_few_lines() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_broker_does_not_wait_for_stopped_peers() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     for id in 1..=3 {
         let starting = cluster.broker(id);
         wait::until("the log to say that the broker is ready", READY, async || {

@@ -5,10 +5,10 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tidelog_client::{Client, ErrorCode, OffsetAt, PartitionMove, Record};
-use tidelog_tests::cluster::READY;
+use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::program::Program;
 use tidelog_tests::scenario::in_sync;
-use tidelog_tests::steps::moves::{MARK, TIMEOUT, TOPIC, fill, move_to, start};
+use tidelog_tests::steps::moves::{MARK, TIMEOUT, TOPIC, fill, move_to, start, start_with};
 use tidelog_tests::wait;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +27,9 @@ async fn replicas(client: &Client) -> Result<Vec<u32>> {
 }
 
 fn has_records(folder: &Path) -> bool {
-    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    // The ballast only holds space, and takes many seconds to search.
+    let mut entries = entries.filter(|entry| entry.file_name() != "ballast");
     entries.any(|entry| match std::fs::read(entry.path()) {
         Ok(bytes) => bytes.windows(MARK.len()).any(|window| window == MARK.as_bytes()),
         Err(_) => has_records(&entry.path()),
@@ -48,7 +50,7 @@ async fn produce(client: Client, stop: CancellationToken) -> Result<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partition_moves_under_load_while_each_broker_is_killed() -> Result<()> {
-    let (mut cluster, client, tidelog) = start().await?;
+    let (mut cluster, client, tidelog) = start_with(Cluster::disable_sick_marks).await?;
     fill(&client).await?;
     ensure!(has_records(cluster.broker(1).data_dir()));
     let stop = CancellationToken::new();

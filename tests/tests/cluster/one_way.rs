@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::{Cluster, Layout, READY, http_get};
-use tidelog_tests::links::start_cluster;
+use tidelog_tests::links::start_prepared;
 use tidelog_tests::scenario::{Probes, in_sync};
 use tidelog_tests::{ports, wait};
 
@@ -59,7 +59,11 @@ async fn led_by(client: &Client, broker: u32) -> Result<(Vec<u32>, Vec<u32>)> {
 }
 
 async fn survives_unreachable_broker(leads_the_metadata: bool) -> Result<()> {
-    let (mut cluster, links) = start_cluster(3, false).await?;
+    let prepare = |cluster: &mut Cluster| {
+        cluster.disable_sick_marks();
+        Ok(())
+    };
+    let (mut cluster, links, ()) = start_prepared(3, false, prepare).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
     client.admin().create_topic(topic).await?;

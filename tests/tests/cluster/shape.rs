@@ -132,6 +132,7 @@ async fn check_racks(client: &Client, address: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_broker_becomes_six_and_the_first_three_go() -> Result<()> {
     let (mut cluster, tidelog) = in_racks(6, 1)?;
+    cluster.disable_sick_marks();
     start(&mut cluster, [1]).await?;
     let client = Client::builder([cluster.broker(1).client_address()])
         .connect()
@@ -180,6 +181,7 @@ async fn one_broker_becomes_six_and_the_first_three_go() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_outlive_the_first_broker_of_a_grown_cluster() -> Result<()> {
     let (mut cluster, tidelog) = in_racks(3, 1)?;
+    cluster.disable_sick_marks();
     start(&mut cluster, [1]).await?;
     let client = Client::builder([cluster.broker(1).client_address()])
         .connect()
@@ -203,6 +205,7 @@ async fn groups_outlive_the_first_broker_of_a_grown_cluster() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racks_keep_every_partition_writable_when_one_is_lost() -> Result<()> {
     let (mut cluster, tidelog) = in_racks(6, 3)?;
+    cluster.disable_sick_marks();
     start(&mut cluster, 1..=6).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let (producer, first) = (

@@ -20,7 +20,6 @@ async fn start() -> Result<(Cluster, Client)> {
     let mut cluster = Cluster::prepare(3, false, &[])?;
     for id in 1..=3 {
         let broker = cluster.broker(id);
-        broker.set_env("TIDELOG__REPLICATION__SLOW_REPLICA", "leave");
         broker.set_env("TIDELOG__REPLICATION__SESSION_MS", "300000");
         broker.set_env("TIDELOG__REPLICATION__LAG_TIME_MAX_MS", "300000");
     }

@@ -309,7 +309,8 @@ async fn group_starting_at_end_reads_added_partitions_completely() -> Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn change_while_broker_is_down_is_reported_done() -> Result<()> {
-    let (mut cluster, client) = start().await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
     let topic = NewTopic::new(TOPIC).partitions(6).replication_factor(1);
     client.admin().create_topic(topic).await?;
     // Some partitions have their only replica on this broker.

@@ -215,7 +215,7 @@ async fn long_list_is_paged_and_every_change_is_logged() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn change_returns_when_applied_or_names_lagging_broker() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
     let created = admin.create_user("ada", Password::Random).await?;
     let password = created.password.as_ref().context("a password")?.expose();

@@ -73,7 +73,7 @@ async fn records_with_a_schema_are_shown_found_and_published_as_json() -> Result
 
 #[tokio::test]
 async fn overview_names_a_dead_broker_and_a_slow_member() -> Result<()> {
-    run("overview", Cluster::start(3).await?).await
+    run("overview", Cluster::start_without_sick_marks(3).await?).await
 }
 
 #[tokio::test]
@@ -109,6 +109,7 @@ async fn moves_and_a_retiring_broker_are_followed_and_steered() -> Result<()> {
         voters: 3,
         ..Layout::of(4)
     })?;
+    cluster.disable_sick_marks();
     for id in 1..=4 {
         cluster
             .broker(id)

@@ -50,6 +50,7 @@ impl FullDiskCluster {
     /// reserve is a twentieth of the disk.
     async fn begin(sizes_mib: [u32; 3], reserve: Option<&str>) -> Result<Self> {
         let mut cluster = Cluster::prepare(3, false, &[])?;
+        cluster.disable_sick_marks();
         let disks = cluster
             .brokers()
             .iter()

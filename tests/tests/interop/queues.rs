@@ -25,6 +25,7 @@ async fn workers_of_every_protocol_share_a_queue_beside_a_group() -> Result<()> 
     let classes = ClassPath::clients(scratch)?
         .with_compiled(&java::programs().join("worker"), &scratch.join("worker-java"))?;
     let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster.disable_sick_marks();
     (1..=3).try_for_each(|id| cluster.broker(id).serve_kafka())?;
     cluster.start_all()?;
     cluster.wait_ready(TIMEOUT).await?;

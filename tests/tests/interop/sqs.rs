@@ -37,6 +37,7 @@ async fn boto3_uses_every_action_and_survives_a_dead_leader() -> Result<()> {
         ("query", "query-filtered", program(sqs::QUERY, "stories.py")?),
     ];
     let mut cluster = Cluster::prepare(3, false, &[sqs::LISTEN, kafka::LISTEN].concat())?;
+    cluster.disable_sick_marks();
     for id in 1..=3 {
         cluster
             .broker(id)

@@ -313,6 +313,7 @@ async fn partition_lists_producers_with_last_sequence() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_broker_elects_leaders_and_lists_producers() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    cluster.disable_sick_marks();
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     Program::of(&cluster).ok(&["topic", "create", "t", "-p", "1"])?;
@@ -334,6 +335,7 @@ async fn every_broker_elects_leaders_and_lists_producers() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn election_of_one_partition_reports_and_moves_it() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    cluster.disable_sick_marks();
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     Program::of(&cluster).ok(&["topic", "create", "t", "-p", "6"])?;

@@ -10,7 +10,7 @@ use tidelog_tests::steps::backup::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_directory_gives_all_it_had_and_readers_miss_nothing_new() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let client = connect(&cluster).await?;
     for (topic, brokers) in [("orders", "1,2,3"), ("audit", "1,2")] {
         create(&cluster, &client, topic, brokers).await?;

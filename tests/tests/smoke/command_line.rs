@@ -25,7 +25,7 @@ fn lines() -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn week_of_flights_round_trips() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let program = Program::of(&cluster);
     program.ok(&[
         "topic",

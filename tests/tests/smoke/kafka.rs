@@ -161,6 +161,7 @@ async fn kafka_w20_last_five_batches_are_deduplicated() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kafka_w18_producer_unknown_to_leader_continues() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    cluster.disable_sick_marks();
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     let program = Program::of(&cluster);

@@ -56,7 +56,7 @@ fn read_all(program: &Program, count: usize) -> Result<()> {
 }
 
 async fn loses_its_disk(led_the_metadata: bool) -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let program = Program::of(&cluster);
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let topic = NewTopic::new(TOPIC).partitions(3).replication_factor(3);

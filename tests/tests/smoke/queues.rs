@@ -29,7 +29,7 @@ fn code<T>(result: tidelog_client::Result<T>) -> Option<ErrorCode> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_are_retried_delayed_and_put_aside() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::start_without_sick_marks(3).await?;
     let client = &connect(&cluster).await?;
     let stories = [
         ("life cycle", life_cycle(client).boxed_local()),

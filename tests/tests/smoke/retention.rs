@@ -103,6 +103,7 @@ async fn leader_clock_jump_deletes_nothing_and_is_reported() -> Result<()> {
     /// Deadline for the jump to become visible to operators.
     const ALARM: Duration = Duration::from_secs(10);
     let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster.disable_sick_marks();
     let clocks = WrongClocks::under(&mut cluster)?;
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;

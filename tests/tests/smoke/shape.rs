@@ -9,6 +9,7 @@ use tidelog_tests::wait;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_broker_is_removed_and_returns_only_empty() -> Result<()> {
     let (mut cluster, tidelog) = in_racks(4, 3)?;
+    cluster.disable_sick_marks();
     start(&mut cluster, 1..=3).await?;
     run(&tidelog, "topic create orders")?;
     let attempt = |line: &str| tidelog.run(&line.split(' ').collect::<Vec<_>>());

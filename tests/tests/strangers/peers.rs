@@ -58,7 +58,7 @@ fn code<T>(answer: &Result<T, Status>) -> Code {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broker_cannot_act_on_behalf_of_another() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::start_without_sick_marks(3).await?;
     let honest = HonestClient::first(&cluster).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let before = client.admin().describe_cluster().await?;

@@ -8,9 +8,6 @@ use super::tiers::Tier;
 use crate::run::Binaries;
 use crate::{image, package, prerequisites};
 
-/// Gives the brokers their `replication.slow_replica`, unless a test sets it.
-const SLOW_REPLICA: &str = "TESTS_SLOW_REPLICA";
-
 /// The image of the program under test.
 const TEST_IMAGE: &str = "tidelog:test";
 /// A system without Tidelog, to install its packages on.
@@ -38,20 +35,19 @@ pub(super) fn environment(tests: &[Test], built: Option<&Binaries>) -> Result<En
     let mut environment = vec![
         ("TIDELOG_BIN", built.binary("tidelog")?.into()),
         ("TIDELOG_EXAMPLES", built.folder().into()),
-        // Unoptimised brokers that share their cores with other tests do fall sick, and many tests
-        // rely on leaders that stay in place.
-        (
-            SLOW_REPLICA,
-            std::env::var_os(SLOW_REPLICA).unwrap_or_else(|| "stay".into()),
-        ),
     ];
     if needs(Tier::Docker) {
-        let packages = built.folder().join("packages");
         image::make(built, TEST_IMAGE)?;
+        environment.push(("TIDELOG_IMAGE", TEST_IMAGE.into()));
+    }
+    if tests
+        .iter()
+        .any(|test| test.name.starts_with("docker::packages::"))
+    {
+        let packages = built.folder().join("packages");
         image::make_base(BASE_IMAGE)?;
         package::make(built, &packages)?;
         environment.extend([
-            ("TIDELOG_IMAGE", TEST_IMAGE.into()),
             ("TIDELOG_BASE_IMAGE", BASE_IMAGE.into()),
             ("TIDELOG_PACKAGES", packages.into()),
         ]);

@@ -20,6 +20,7 @@ fn machines(voters: u32) -> Result<Cluster> {
         voters,
         ..Layout::of(4)
     })?;
+    cluster.disable_sick_marks();
     for id in BROKERS {
         cluster
             .broker(id)

@@ -14,7 +14,7 @@ async fn is_refused(broker: &mut Broker, words: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restore_waits_for_a_late_broker_and_never_forms_an_empty_cluster() -> Result<()> {
-    let mut site = Site::start(3).await?;
+    let mut site = Site::start_with(3, Cluster::disable_sick_marks).await?;
     let lost = wait_point(&site.cluster)?;
     site.cluster.kill_all()?;
     let mut new = site.store.prepare(3, &["--recover", &lost])?;

@@ -58,7 +58,7 @@ async fn transactions_seeks_and_queues_are_served_from_the_bucket() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn moved_and_emptied_replicas_copy_only_the_tail() -> Result<()> {
-    let mut site = Site::start(3).await?;
+    let mut site = Site::start_with(3, Cluster::disable_sick_marks).await?;
     let (cluster, client) = (&mut site.cluster, &site.client);
     let move_to = |cluster: &Cluster, brokers| {
         run(

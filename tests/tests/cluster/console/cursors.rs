@@ -97,7 +97,7 @@ async fn added_partition_is_read_at_once_and_its_gap_is_reported() -> Result<()>
 
 #[tokio::test]
 async fn gaps_in_what_a_cursor_reads_are_reported() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let (api, program) = (Api::of(&cluster.brokers()[0]), Program::of(&cluster));
     api.post("topics", &json!({"name": "t", "partitions": 1}))?;
     publish(&api, "t", 0, "old", 100)?;

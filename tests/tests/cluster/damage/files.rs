@@ -71,6 +71,7 @@ async fn clean_up_job_stops_broker_and_loses_nothing() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_cannot_read_hands_over_and_is_named() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &[])?;
+    cluster.disable_sick_marks();
     let disks = SlowDisks::under(&mut cluster)?;
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;

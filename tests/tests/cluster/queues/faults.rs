@@ -10,7 +10,7 @@ use tidelog_tests::wait;
 /// worker's stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams_locks_and_counts_survive_each_broker() -> Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
     let client = connect(&cluster).await?;
     let queue = Queue::create(&client, "jobs", &[("share.delivery.count.limit", "10")]).await?;
     queue.send(&["polled", "streamed"]).await?;

@@ -14,7 +14,7 @@ const SUBJECT: &str = "tidelog.subject";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queues_pick_and_order_their_records() -> Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::start_without_sick_marks(3).await?;
     let client = &connect(&cluster).await?;
     tokio::try_join!(
         async { subjects(client).await.context("subjects") },

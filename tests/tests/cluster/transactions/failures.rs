@@ -109,7 +109,8 @@ async fn backup_amid_transactions_leaves_none_hanging() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operator_ends_a_transaction_whose_marker_was_lost() -> Result<()> {
-    let (mut cluster, client) = start(3, &[]).await?;
+    let mut cluster = Cluster::start_without_sick_marks(3).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
     let program = Program::of(&cluster);
     let topic = NewTopic::new("risky").partitions(1).replication_factor(2);
     let topic = topic
