@@ -29,7 +29,7 @@ pub(crate) fn release(args: &ReleaseArgs) -> Result<()> {
     // These checks come before the long build.
     check_sources(Path::new("."), VERSION)?;
     package::require_dpkg()?;
-    image::require_engine()?;
+    image::require_host()?;
     if output_of("git", &["status", "--porcelain"]).is_ok_and(|changes| !changes.is_empty()) {
         eprintln!("warning: the checkout has changes that are not committed, and the release gets them");
     }

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
 use crate::run::{Binaries, ProgramArgs, run};
@@ -37,11 +37,21 @@ const CHANGES: &[&str] = &[
 ];
 
 pub(crate) fn image(args: &ImageArgs) -> Result<()> {
-    require_engine()?;
+    require_host()?;
     make(&args.program.binaries()?, &args.tag)
 }
 
-pub(crate) fn require_engine() -> Result<()> {
+/// Fails unless this host can make an image. Call it before a long build.
+pub(crate) fn require_host() -> Result<()> {
+    const INSTEAD: &str = "`docker compose build` makes the image with only Docker";
+    ensure!(
+        prerequisites::runs("apt-get") && os_release("VERSION_CODENAME").is_ok(),
+        "making an image without a registry needs Debian or Ubuntu; {INSTEAD}"
+    );
+    ensure!(
+        prerequisites::is_root(),
+        "making an image without a registry needs root; {INSTEAD}"
+    );
     if !has_engine() {
         bail!(
             "no Docker engine answers: install one (on Debian: sudo apt-get install -y docker.io docker-compose), or start it"

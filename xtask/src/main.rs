@@ -5,6 +5,7 @@
 
 mod artifacts;
 mod check;
+mod compose;
 mod cycles;
 mod deny;
 mod features;

@@ -9,9 +9,10 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
+use crate::prerequisites::is_root;
 use crate::progress::timed;
-use crate::run::{ProgramArgs, absolute, build_folder, cargo_command, output_of, run, workspace_root};
-use crate::{image, package, prerequisites, tools};
+use crate::run::{ProgramArgs, absolute, build_folder, cargo_command, run, workspace_root};
+use crate::{compose, image, package, prerequisites, tools};
 
 const SCRIPT: &str = include_str!("../scripts/outside.sh");
 /// Timeout for one run of the script, in seconds.
@@ -27,7 +28,7 @@ pub(crate) struct OutsideArgs {
     proofs: Vec<Proof>,
     #[command(flatten)]
     program: ProgramArgs,
-    /// Pass --debug to `cargo install`, which saves a release build
+    /// Let `cargo install` and Docker build the unoptimised program, which saves release builds
     #[arg(long)]
     unoptimised: bool,
     /// Let `cargo install` link the librocksdb.a of this folder instead of compiling RocksDB
@@ -43,6 +44,9 @@ enum Proof {
     Client,
     /// Run `cargo install --git`, which builds a program of its own
     Git,
+    /// Run README's `docker compose` commands in a fresh clone without cargo, which needs root and
+    /// a Docker engine
+    Compose,
 }
 
 pub(crate) fn outside(args: &OutsideArgs) -> Result<()> {
@@ -57,6 +61,7 @@ pub(crate) fn outside(args: &OutsideArgs) -> Result<()> {
             Proof::Package => ("the Debian package", from_package),
             Proof::Client => ("the client as a git dependency", with_client),
             Proof::Git => ("cargo install --git", from_git),
+            Proof::Compose => ("docker compose in a fresh clone", with_compose),
         };
         timed(name, || prove(args, folder.path())).with_context(|| format!("the proof of {name} failed"))?;
         eprintln!("outside: {name} works");
@@ -65,7 +70,7 @@ pub(crate) fn outside(args: &OutsideArgs) -> Result<()> {
 }
 
 fn from_package(args: &OutsideArgs, folder: &Path) -> Result<()> {
-    ensure!(is_root()?, "installing the package needs root");
+    ensure!(is_root(), "installing the package needs root");
     package::require_dpkg()?;
     let built = args.program.binaries()?;
     let [deb, _] = package::make(&built, folder)?;
@@ -86,6 +91,10 @@ fn from_git(args: &OutsideArgs, folder: &Path) -> Result<()> {
     }
     run(install, "cargo install")?;
     run_script(folder, Some(&folder.join("bin")), &["installed"])
+}
+
+fn with_compose(args: &OutsideArgs, folder: &Path) -> Result<()> {
+    compose::from_clone(&url(), folder, args.unoptimised)
 }
 
 fn with_client(args: &OutsideArgs, folder: &Path) -> Result<()> {
@@ -155,7 +164,7 @@ fn run_script(folder: &Path, programs: Option<&Path>, words: &[&str]) -> Result<
     let path = programs.map_or(PATH.to_owned(), |first| format!("{}:{PATH}", first.display()));
     let mut command = Command::new("unshare");
     command
-        .args((!is_root()?).then_some("--map-root-user"))
+        .args((!is_root()).then_some("--map-root-user"))
         .args(["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"])
         .args(["unshare", "--pid", "--kill-child", "--mount-proc"])
         .args(programs.is_none().then_some("--root=."))
@@ -166,10 +175,6 @@ fn run_script(folder: &Path, programs: Option<&Path>, words: &[&str]) -> Result<
         .env("PATH", path)
         .stdin(Stdio::null());
     run(command, "xtask/scripts/outside.sh")
-}
-
-fn is_root() -> Result<bool> {
-    Ok(output_of("id", &["-u"])?.trim() == "0")
 }
 
 #[cfg(test)]

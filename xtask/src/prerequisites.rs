@@ -153,7 +153,22 @@ const KUBERNETES: &[Need] = &[
 
 /// Ensures that the workspace can be built.
 pub(crate) fn for_build() -> Result<()> {
+    check_system(std::env::consts::OS)?;
+    if !runs("apt-get") && runs("dnf") && !BUILD.iter().all(|need| (need.present)()) {
+        bail!(
+            "this system lacks a C++ compiler or libclang; run: sudo dnf install -y gcc-c++ clang clang-devel"
+        );
+    }
     ensure(BUILD)
+}
+
+fn check_system(system: &str) -> Result<()> {
+    if system != "linux" {
+        bail!(
+            "brokers need Linux, and this system is {system}; run them in containers: docker compose up -d"
+        );
+    }
+    Ok(())
 }
 
 /// Ensures that the third-party tools that tests run are installed.
@@ -257,10 +272,14 @@ fn ensure(needs: &[Need]) -> Result<()> {
     Ok(())
 }
 
+pub(crate) fn is_root() -> bool {
+    let uid = Command::new("id").arg("-u").output();
+    uid.is_ok_and(|uid| uid.stdout.trim_ascii() == b"0")
+}
+
 /// Returns the prefix for `apt-get`: nothing for root, or `sudo -n` if it needs no password.
 fn privilege() -> Option<&'static [&'static str]> {
-    let uid = Command::new("id").arg("-u").output().ok()?;
-    if uid.stdout.trim_ascii() == b"0" {
+    if is_root() {
         return Some(&[]);
     }
     let sudo = Command::new("sudo")
@@ -341,6 +360,13 @@ fn is_libclang(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn macos_is_sent_to_the_containers() {
+        let error = check_system("macos").unwrap_err().to_string();
+        assert!(error.ends_with("docker compose up -d"), "{error}");
+        check_system("linux").unwrap();
+    }
 
     #[test]
     fn libclang_cpp_is_not_taken_for_libclang() {
