@@ -1,10 +1,12 @@
-//! Inspects the bytes of the shipped binary.
+//! Checks how the program was built.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tidelog_tests::cluster::binary;
+use tidelog_tests::cluster::{Cluster, READY, binary};
+use tidelog_tests::program::{Program, stderr};
+use tidelog_tests::wait;
 
 /// Searches with grep, because unoptimised code takes most of a minute for so many bytes.
 fn holds(program: &Path, text: &str) -> Result<bool> {
@@ -32,4 +34,18 @@ fn shipped_binary_has_no_mutants_or_crash_points() -> Result<()> {
         "the program was built with the feature `failpoints`"
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn unoptimised_broker_and_benchmark_warn_of_their_speed() -> Result<()> {
+    const WARNING: &str = "this program is unoptimised";
+    let cluster = Cluster::start(1).await?;
+    let errors = stderr(&Program::of(&cluster).run(&["bench", "produce", "-n", "1"])?);
+    ensure!(errors.contains(WARNING), "{errors}");
+    wait::until("the broker's warning", READY, async || {
+        let log = serde_json::to_string(&cluster.brokers()[0].log_lines()?)?;
+        ensure!(log.contains(WARNING), "{log}");
+        Ok(())
+    })
+    .await
 }
