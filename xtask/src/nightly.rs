@@ -108,7 +108,7 @@ impl Step {
                 long_test("queues::orders", ("TIDELOG_QUEUE_ORDERS", "100000"))?;
                 long_test("transactions::expected_offset", ("TIDELOG_LONG_RACE", "1"))
             }
-            Self::Demo => demo(&DemoArgs::default()),
+            Self::Demo => demo(&DemoArgs::release()),
             Self::Judges => proving::judges(&JudgesArgs {
                 release: true,
                 rest: Vec::new(),

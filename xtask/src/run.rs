@@ -1,6 +1,7 @@
 //! Builds the product once, and runs the demo and the measurements against a private copy of it.
 
 use std::io::IsTerminal as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -10,8 +11,10 @@ use serde_json::Value;
 
 use crate::{prerequisites, progress};
 
-/// Notice about the duration of a first build. The README states it too.
+/// Notice about the duration of a first build.
 const FIRST_BUILD: &str = "the first build compiles RocksDB too: up to an hour of CPU time";
+/// Default duration of the demo's load.
+const DEMO_SECONDS: u32 = 20;
 /// A variable that tests must not inherit: Python would compile its packages at every start.
 pub(crate) const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 /// Cargo arguments that select the demo. With the program beside it, nearly all of its dependencies
@@ -37,18 +40,27 @@ pub(crate) struct DemoArgs {
     #[arg(long)]
     keep: bool,
     /// Duration of the load in seconds
-    #[arg(long, default_value_t = DemoArgs::default().seconds)]
+    #[arg(long, default_value_t = DEMO_SECONDS)]
     seconds: u32,
-    /// Use the build of the tests, which saves a release build and is many times slower
+    /// Leave the cluster and its console running at the end, until Ctrl-C
     #[arg(long)]
+    stay: bool,
+    /// Use the optimised program of `install`, which takes much longer to build
+    #[arg(long)]
+    release: bool,
+    /// Use the build of the tests, which is the default
+    #[arg(long, hide = true, conflicts_with = "release")]
     unoptimised: bool,
 }
 
-impl Default for DemoArgs {
-    fn default() -> Self {
+impl DemoArgs {
+    /// Returns the arguments of `demo --release`.
+    pub(crate) fn release() -> Self {
         Self {
             keep: false,
-            seconds: 20,
+            seconds: DEMO_SECONDS,
+            stay: false,
+            release: true,
             unoptimised: false,
         }
     }
@@ -106,7 +118,10 @@ pub(crate) fn absolute(path: &str) -> std::io::Result<PathBuf> {
 /// `cargo xtask demo`.
 pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = if args.unoptimised {
+    let built = if args.unoptimised || !args.release {
+        eprintln!(
+            "building tidelog unoptimised, as the tests do; `cargo xtask install` builds the fast program"
+        );
         Binaries::unoptimised(&["--bin=demo"])?
     } else {
         let built = Binaries::product()?;
@@ -117,8 +132,11 @@ pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
     let seconds = args.seconds.to_string();
     let mut demo = built.harness("demo")?;
     demo.args(["--seconds", &seconds]);
-    if args.keep {
-        demo.arg("--keep");
+    demo.args(args.keep.then_some("--keep"));
+    if args.stay {
+        // Ctrl-C would end xtask before it removes its copies, so the demo takes its place.
+        demo.arg("--stay").arg("--remove").arg(built.folder());
+        return Err(demo.exec()).context("starting the demo");
     }
     run(demo, "the demo")
 }

@@ -1,6 +1,7 @@
 //! Demo: sends a week of real flights through three brokers while a group grows and a broker is
 //! killed, then counts every record. Run by `cargo xtask demo`.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,10 +12,11 @@ use comfy_table::{Table, presets};
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use tidelog_client::{Client, NewTopic};
-use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::cluster::{Cluster, READY, binary};
 use tidelog_tests::ledger::{Ledger, Sums};
 use tidelog_tests::scenario::{Disturbance, Load, LoadReport, Member, MemberReport, SharedLedger, in_sync};
 use tidelog_tests::{flights, wait};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
 const TOPIC: &str = "flights";
@@ -42,15 +44,26 @@ struct Args {
     /// Duration of the load, in seconds
     #[arg(long, default_value_t = 20)]
     seconds: u64,
+    /// Leave the cluster running at the end, until Ctrl-C
+    #[arg(long)]
+    stay: bool,
+    /// The folder with xtask's copies of the programs, which is deleted at the end
+    #[arg(long, hide = true)]
+    remove: Option<PathBuf>,
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    tidelog_tests::report(run().await)
+    let args = Args::parse();
+    let result = run(&args).await;
+    if let Some(copies) = &args.remove {
+        // Leftovers are in the temporary folder, which the system cleans up.
+        let _ = std::fs::remove_dir_all(copies);
+    }
+    tidelog_tests::report(result)
 }
 
-async fn run() -> Result<()> {
-    let args = Args::parse();
+async fn run(args: &Args) -> Result<()> {
     let mut cluster = Cluster::prepare(3, args.keep, &[])?;
     eprintln!("starting three brokers, data in {}", cluster.folder().display());
     let began = Instant::now();
@@ -64,7 +77,7 @@ async fn run() -> Result<()> {
         .await?;
     println!("{}", outcome.table());
     if args.keep {
-        println!("data and logs: {}", outcome.folder.display());
+        println!("data and logs: {}", outcome.cluster.folder().display());
     }
     let sums = outcome.sums;
     ensure!(sums.lost == 0, "{} acknowledged records were lost", sums.lost);
@@ -77,7 +90,28 @@ async fn run() -> Result<()> {
         sums.acknowledged == outcome.load.produced,
         "not every record was acknowledged"
     );
+    if args.stay {
+        return stay(&outcome.cluster).await;
+    }
+    eprintln!("with --stay, the demo leaves its cluster and console running");
     Ok(())
+}
+
+/// Prints how to reach the cluster, and waits for a signal to end.
+async fn stay(cluster: &Cluster) -> Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    eprintln!("the cluster runs until Ctrl-C, with the topic {TOPIC} and the group {GROUP}");
+    eprintln!("  console   http://{}", cluster.brokers()[0].http_address());
+    eprintln!(
+        "  commands  export TIDELOG_BOOTSTRAP={}",
+        cluster.bootstrap().join(",")
+    );
+    eprintln!("            {} topic describe {TOPIC}", binary()?.display());
+    tokio::select! {
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    }
 }
 
 struct Demo {
@@ -95,7 +129,7 @@ struct Outcome {
     members: Vec<MemberReport>,
     sums: Sums,
     caught_up_in: Duration,
-    folder: std::path::PathBuf,
+    cluster: Cluster,
 }
 
 impl Demo {
@@ -168,7 +202,7 @@ impl Demo {
             members,
             sums,
             caught_up_in,
-            folder: self.cluster.folder().to_owned(),
+            cluster: self.cluster,
         })
     }
 
@@ -311,6 +345,13 @@ impl Outcome {
             self.load.bytes as f64 / seconds / 1e6
         );
         row("throughput", throughput);
+        // xtask builds the demo with the profile of its brokers.
+        if cfg!(debug_assertions) {
+            row(
+                "these brokers are unoptimised; for fast ones run",
+                "cargo xtask install".to_owned(),
+            );
+        }
         table
     }
 }
