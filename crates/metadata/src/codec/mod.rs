@@ -26,19 +26,20 @@ mod tests;
 
 use prost::Message;
 use thiserror::Error;
-use tidelog_cluster::level::{FIFTH, FOURTH};
+use tidelog_cluster::level::{FOURTH, FeatureLevel};
 use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_record::Record;
 use tidelog_types::BrokerId;
 
 /// Format version of most values.
 const VERSION: u32 = 1;
-/// Format versions of the feature level record: at levels 2 and 3, at level 4, and from level 5 on.
-/// They make an older Tidelog version refuse the data, which may contain records that it does not
-/// know.
-const LEVEL_2_VERSION: u32 = 2;
-const LEVEL_4_VERSION: u32 = 3;
-const NEWEST_VERSION: u32 = 4;
+const NEWEST_VERSION: u32 = version_at(FeatureLevel::NEWEST.0);
+
+/// Returns the format version of the feature level record. It rises with each level from 4 on, so
+/// that an older Tidelog version refuses data with records that it may not know.
+const fn version_at(level: u32) -> u32 {
+    if level < FOURTH.0 { 2 } else { level - 1 }
+}
 
 /// Error for bytes that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -64,15 +65,7 @@ pub(crate) fn encode(value: Value) -> Vec<u8> {
     let version = match &value {
         Value::Record(pb::ClusterRecord {
             record: Some(Record::FeatureLevel(level)),
-        }) => {
-            if *level < FOURTH.0 {
-                LEVEL_2_VERSION
-            } else if *level < FIFTH.0 {
-                LEVEL_4_VERSION
-            } else {
-                NEWEST_VERSION
-            }
-        }
+        }) => version_at(*level),
         _ => VERSION,
     };
     pb::Versioned {

@@ -339,8 +339,8 @@ fn several_isr_changes_are_stored_as_single_ones_are() {
 fn damaged_values_and_later_versions_are_refused() {
     let corrupt = from_hex(include_str!("../../fixtures/value-corrupt.hex").trim());
     assert!(matches!(decode(&corrupt), Err(DecodeError::Damaged(_))));
-    let later = from_hex(include_str!("../../fixtures/value-version-5.hex").trim());
-    assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(5));
+    let later = from_hex(include_str!("../../fixtures/value-version-127.hex").trim());
+    assert_eq!(decode(&later).unwrap_err(), DecodeError::Version(127));
     assert_eq!(decode(&[]).unwrap_err(), DecodeError::Version(0));
     let v1 = from_hex(include_str!("../../fixtures/value-v1.hex").trim());
     assert_eq!(
@@ -371,5 +371,5 @@ fn level_record_has_version_that_only_its_programs_read() {
         decode(&bytes).unwrap();
         pb::Versioned::decode(&bytes[..]).unwrap().version
     };
-    assert_eq!([2, 3, 4].map(version), [2, 2, 3]);
+    assert_eq!([2, 3, 4, 5, 6].map(version), [2, 2, 3, 4, 5]);
 }
