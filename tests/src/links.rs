@@ -6,6 +6,7 @@
 //! which a connection arrives identifies the broker that opened it. A broker that was removed and
 //! has returned is dialled at its advertised address instead, so there the dialler is looked up.
 
+mod clients;
 mod dialler;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+pub use self::clients::{ClientLinks, Outage};
 use self::dialler::Dialler;
 use crate::cluster::{Cluster, Layout, READY, proxies_of};
 use crate::ports::{self, ReservedPort};

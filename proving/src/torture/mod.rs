@@ -16,7 +16,8 @@
 //!    brokers, fills one broker's disk, makes disks hang, deletes and cuts log files or makes them
 //!    unreadable, flips bits in them, and rolls back the metadata leader's disk. It also kills
 //!    brokers while partitions move, the voters change, or a broker is removed. It makes brokers
-//!    stutter, slows their links and disks, and loses one of five.
+//!    stutter, slows their links and disks, and loses one of five. It cuts a member off from its
+//!    coordinator.
 //! 4. [`settle`] heals all faults, waits until the cluster recovers, reads every partition to its
 //!    end, lets the group finish, and compares the replicas byte by byte.
 //!
@@ -70,7 +71,7 @@ use tidelog_tests::cluster::{Broker, Cluster};
 use tidelog_tests::copiers::{Copiers, CopyCounts, Library};
 use tidelog_tests::disks::SlowDisks;
 use tidelog_tests::issuer::Issuer;
-use tidelog_tests::links::start_prepared;
+use tidelog_tests::links::{ClientLinks, start_prepared};
 use tidelog_tests::ports::{self, ReservedPort};
 use tidelog_tests::python;
 use tidelog_types::{PartitionIndex, TopicIdPartition};
@@ -118,6 +119,8 @@ pub struct Plan {
 #[derive(Debug, Clone)]
 pub struct Clients {
     pub tidelog: Client,
+    /// Reaches the brokers through links that the nemesis cuts.
+    pub far: Client,
     pub librdkafka: Librdkafka,
 }
 
@@ -213,7 +216,9 @@ pub async fn run(plan: Plan) -> Result<Report> {
         None
     };
     let issuer = Issuer::start().await?;
+    let mut client_links = ClientLinks::default();
     let prepare = |cluster: &mut Cluster| {
+        (1..=BROKERS).try_for_each(|id| client_links.attach(cluster.broker(id)))?;
         (1..=BROKERS).try_for_each(|id| configure(cluster.broker(id), bucket.as_ref()))?;
         plan.security.prepare(cluster, &issuer)?;
         let syncs = SlowDisks::under(cluster)?;
@@ -221,7 +226,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         Ok((nemesis::give_a_small_disk(cluster)?, syncs, ports))
     };
     let (cluster, links, (disk, syncs, _ports)) = start_prepared(BROKERS, plan.keep, prepare).await?;
-    let (client, clients) = plan.security.connect(&cluster, &issuer).await?;
+    let (client, clients) = plan.security.connect(&cluster, &client_links, &issuer).await?;
     let topic = create_topic(&client).await?;
     let recorder = Recorder::new();
     let stop = CancellationToken::new();
@@ -242,7 +247,14 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let mut churn = Churn::start(plan.security, &cluster, (&client, &issuer), &stop).await?;
     let recovery = Arc::clone(senders.recovery());
     let pause = Arc::clone(&changes.pause);
-    let mut nemesis = Nemesis::new(cluster, links, (disk, syncs), recovery, plan.security, pause);
+    let mut nemesis = Nemesis::new(
+        cluster,
+        (links, client_links),
+        (disk, syncs),
+        recovery,
+        plan.security,
+        pause,
+    );
     if let Some(bucket) = &mut bucket {
         bucket::evict_early(&client).await?;
         bucket.begin_faults(plan.seed);

@@ -13,7 +13,8 @@ use rustix::process::Signal;
 use tidelog_client::Client;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::disks::SlowDisks;
-use tidelog_tests::links::{Direction, Links};
+use tidelog_tests::links::{ClientLinks, Direction, Links, Outage};
+use tidelog_tests::retry::insist;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::stalls::Stalls;
 use tokio_util::task::AbortOnDropHandle;
@@ -22,6 +23,7 @@ use super::BROKERS;
 use super::bucket::FaultyBucket;
 use super::changes::Pause;
 use super::log_files::{self, Harm};
+use super::members::GROUP;
 use super::reshape;
 use super::rollback::Rollback;
 use super::security::Security;
@@ -92,6 +94,8 @@ pub enum Fault {
     Deafen,
     /// Cuts every connection that others open to one broker; its own connections work.
     CutInbound,
+    /// Cuts only the link between one member and its group's coordinator.
+    CutMember,
     /// A pause of one broker while another is killed.
     PauseAndKill,
     /// Fills one broker's disk to a random point within its reserve.
@@ -133,7 +137,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 28] = [
+    const ALL: [(Self, u32); 29] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
@@ -145,6 +149,7 @@ impl Fault {
         (Self::Isolate, 3),
         (Self::Deafen, 2),
         (Self::CutInbound, 4),
+        (Self::CutMember, 5),
         (Self::PauseAndKill, 2),
         (Self::FillDisk, 3),
         (Self::HangDisk, 3),
@@ -177,6 +182,7 @@ impl Fault {
             Self::Isolate => "isolate",
             Self::Deafen => "deafen",
             Self::CutInbound => "cut what others open",
+            Self::CutMember => "cut a member off",
             Self::PauseAndKill => "pause and kill",
             Self::FillDisk => "fill the disk",
             Self::HangDisk => "hang the disk",
@@ -223,6 +229,7 @@ pub struct Nemesis {
     disk: SmallDisk,
     cluster: Cluster,
     links: Links,
+    client_links: ClientLinks,
     recovery: Arc<Recovery>,
     counts: BTreeMap<Fault, usize>,
     syncs: SlowDisks,
@@ -236,7 +243,7 @@ impl Nemesis {
     /// `syncs` controls the syncs of all brokers.
     pub fn new(
         cluster: Cluster,
-        links: Links,
+        (links, client_links): (Links, ClientLinks),
         (disk, syncs): (SmallDisk, SlowDisks),
         recovery: Arc<Recovery>,
         security: Security,
@@ -245,6 +252,7 @@ impl Nemesis {
         Self {
             cluster,
             links,
+            client_links,
             recovery,
             counts: BTreeMap::new(),
             stalls: None,
@@ -287,6 +295,7 @@ impl Nemesis {
         match fault {
             Fault::Retire => reshape::retire(client, retired).await?,
             Fault::LoseBroker => self.lose_broker(client, random).await?,
+            Fault::CutMember => self.cut_member(client, random).await?,
             Fault::KillUploader => self.kill_uploader(client, random).await?,
             Fault::FlipBits => log_files::flip_bits(&self.cluster, client, random).await?,
             Fault::Move => reshape::move_away_and_back(client, random.random_range(1..=BROKERS)).await?,
@@ -391,6 +400,7 @@ impl Nemesis {
             Fault::FillDisk
             | Fault::UnreadableFile
             | Fault::FlipBits
+            | Fault::CutMember
             | Fault::LoseBroker
             | Fault::KillUploader => Ok(()),
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
@@ -439,6 +449,19 @@ impl Nemesis {
         self.cluster.destroy()
     }
 
+    async fn cut_member(&self, client: &Client, random: &mut StdRng) -> Result<()> {
+        let admin = client.admin();
+        let coordinator = insist("finding the coordinator", || admin.group_coordinator(GROUP)).await?;
+        let coordinator = coordinator.context("the group has no coordinator")?;
+        let outage = if random.random() {
+            Outage::Reset
+        } else {
+            Outage::Silence
+        };
+        self.client_links.cut(coordinator.broker_id, outage);
+        Ok(())
+    }
+
     fn stutter(&mut self, broker: u32) -> Result<()> {
         let pid = self.cluster.broker(broker).pid().context("a running broker")?;
         self.stalls = Some(Stalls::stutter(pid)?);
@@ -447,7 +470,14 @@ impl Nemesis {
 
     /// Once the lost broker's replicas are replaced, an empty broker takes its id.
     async fn lose_broker(&mut self, client: &Client, random: &mut StdRng) -> Result<()> {
-        spares::add(&mut self.cluster, client, self.security, self.bucket.as_ref()).await?;
+        spares::add(
+            &mut self.cluster,
+            &mut self.client_links,
+            client,
+            self.security,
+            self.bucket.as_ref(),
+        )
+        .await?;
         let lost = random.random_range(1..=spares::ALL_BROKERS);
         self.kill(&[lost])?;
         spares::wait_replaced(client, lost).await?;
@@ -518,6 +548,7 @@ impl Nemesis {
     pub async fn heal(&mut self) -> Result<()> {
         self.stalls = None;
         self.links.heal();
+        self.client_links.heal();
         self.disk.make_room()?;
         for id in 1..=BROKERS {
             let broker = self.cluster.broker(id);

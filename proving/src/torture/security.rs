@@ -12,6 +12,7 @@ use serde_json::json;
 use tidelog_client::{AclOperation, AclRule, Admin, Client};
 use tidelog_tests::cluster::{Cluster, http_get_with};
 use tidelog_tests::issuer::{Condition, Issuer, VARIABLE};
+use tidelog_tests::links::ClientLinks;
 use tidelog_tests::retry::{TIMEOUT, insist};
 use tidelog_tests::secure::{self, ADMIN, Mode};
 use tidelog_tests::wait;
@@ -107,10 +108,26 @@ impl Security {
     }
 
     /// Returns the operator's client, and the clients of the load.
-    pub(super) async fn connect(self, cluster: &Cluster, issuer: &Issuer) -> Result<(Client, Clients)> {
-        let builder = || Client::builder(cluster.bootstrap()).client_id("torture");
+    pub(super) async fn connect(
+        self,
+        cluster: &Cluster,
+        links: &ClientLinks,
+        issuer: &Issuer,
+    ) -> Result<(Client, Clients)> {
+        let certs = secure::certs(cluster);
+        let builder = |bootstrap| Client::builder(bootstrap).client_id("torture");
+        let load = |bootstrap| match self {
+            Self::Secure => {
+                let issuer = issuer.clone();
+                let token = move || Ok::<_, Infallible>(issuer.token(USER, &[USER], TOKEN_LIFETIME));
+                builder(bootstrap)
+                    .ca(&certs)
+                    .token_with(move || std::future::ready(token()))
+            }
+            _ if self.has_logins() => builder(bootstrap).certs(certs.join(USER)),
+            _ => builder(bootstrap),
+        };
         let (operator, tidelog, login) = if self.has_logins() {
-            let certs = secure::certs(cluster);
             secure::cert(cluster, &["--user", USER])?;
             let rules = [
                 ("all", "topic:torture"),
@@ -121,16 +138,10 @@ impl Security {
                 ("write", "transactional-id:copies*"),
             ];
             let password = secure::create_user(cluster, USER, &rules)?;
-            let mut load = builder().certs(certs.join(USER));
             if self == Self::Secure {
                 for (operations, resource) in rules {
                     secure::admin(cluster).ok(&["acl", "add", TEAM, operations, resource])?;
                 }
-                let issuer = issuer.clone();
-                let token = move || Ok::<_, Infallible>(issuer.token(USER, &[USER], TOKEN_LIFETIME));
-                load = builder()
-                    .ca(&certs)
-                    .token_with(move || std::future::ready(token()));
             }
             let login = json!({
                 "security.protocol": "sasl_ssl",
@@ -139,14 +150,25 @@ impl Security {
                 "sasl.username": USER,
                 "sasl.password": password,
             });
-            let operator = builder().certs(certs.join(ADMIN)).connect().await?;
-            (operator, load.connect().await?, login)
+            let operator = builder(cluster.bootstrap())
+                .certs(certs.join(ADMIN))
+                .connect()
+                .await?;
+            (operator, load(cluster.bootstrap()).connect().await?, login)
         } else {
-            let client = builder().connect().await?;
+            let client = load(cluster.bootstrap()).connect().await?;
             (client.clone(), client, json!({}))
         };
         let librdkafka = Librdkafka::with(cluster, login)?;
-        Ok((operator, Clients { tidelog, librdkafka }))
+        let far = load(links.bootstrap()).connect().await?;
+        Ok((
+            operator,
+            Clients {
+                tidelog,
+                far,
+                librdkafka,
+            },
+        ))
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use tidelog_client::{Client, Placement};
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::links::ClientLinks;
 use tidelog_tests::retry::insist;
 use tidelog_tests::wait;
 
@@ -22,12 +23,14 @@ pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(5);
 /// Starts the spare brokers, and spreads the load's partitions over all five.
 pub(super) async fn add(
     cluster: &mut Cluster,
+    links: &mut ClientLinks,
     client: &Client,
     security: Security,
     bucket: Option<&FaultyBucket>,
 ) -> Result<()> {
     for id in SPARES {
         cluster.add_broker()?.serve_kafka()?;
+        links.attach(cluster.broker(id))?;
         if let Some(bucket) = bucket {
             bucket.attach(cluster.broker(id));
         }

@@ -7,7 +7,7 @@
 //! 3. Within one ownership every record is delivered once, in order.
 //! 4. A member that has lost a partition to another member no longer commits it (G13).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -78,6 +78,7 @@ pub fn verify(mut lines: Vec<Line>, silent: &SilentMembers, session_timeout_us: 
     check(&ownerships(&lines, silent, session_timeout_us))?;
     let mut verify = Checker {
         silent,
+        late: BTreeSet::new(),
         partitions: BTreeMap::new(),
         summary: Summary::default(),
     };
@@ -174,6 +175,8 @@ impl Partition {
 
 struct Checker<'a> {
     silent: &'a SilentMembers,
+    /// The members that have logged a record after their replacement.
+    late: BTreeSet<String>,
     partitions: BTreeMap<u32, Partition>,
     summary: Summary,
 }
@@ -222,10 +225,9 @@ impl Checker<'_> {
         self.summary.delivered += 1;
         self.summary.again += usize::from(offset < known.handed);
         if known.owner.as_deref() != Some(member) {
-            // A member that was silent may deliver prefetched records before it learns of its
-            // removal.
+            // A member that was frozen may log the one record that it had received before (G45).
             ensure!(
-                self.silent.contains_key(member),
+                self.silent.contains_key(member) && self.late.insert(member.to_owned()),
                 "{member} is handed {partition}@{offset} without owning the partition"
             );
             return Ok(());

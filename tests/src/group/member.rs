@@ -67,7 +67,11 @@ pub async fn run(order: MemberOptions) -> Result<()> {
     loop {
         tokio::select! {
             _ = stop.recv() => break,
-            _ = commits.tick() => commit(&diary, &consumer, &positions).await,
+            _ = commits.tick() => {
+                commit(&diary, &consumer, &positions).await;
+                // Slow commits must leave time for reading.
+                commits.reset();
+            }
             record = consumer.recv() => {
                 let record = record.context("reading")?;
                 let row = record.headers.last(RowHeader::NAME).flatten();

@@ -46,7 +46,12 @@ struct Bench {
 impl Bench {
     /// Starts one broker, which coordinates every group.
     async fn start() -> Result<Self> {
-        let cluster = Cluster::start(1).await?;
+        let mut cluster = Cluster::prepare(1, false, &[])?;
+        // These members send no heartbeats, however long a busy machine takes.
+        cluster
+            .broker(1)
+            .set_env("TIDELOG__GROUPS__SESSION_MS", "3600000");
+        let cluster = cluster.started().await?;
         let client = Client::builder(cluster.bootstrap()).connect().await?;
         client
             .admin()
@@ -65,6 +70,7 @@ impl Bench {
         let join = v1::Join {
             group_id: group.to_owned(),
             subscription: Some(subscription),
+            uses_lease: true,
             ..v1::Join::default()
         };
         self.join_as(join).await
@@ -112,11 +118,6 @@ impl RawMember {
             Event::Joined(joined) => Ok(joined),
             other => bail!("not taken in: {other:?}"),
         }
-    }
-
-    async fn heartbeat(&self, member_epoch: u32) -> Result<()> {
-        let request = Some(Request::Heartbeat(v1::Heartbeat { member_epoch }));
-        Ok(self.sender.send(v1::SessionRequest { request }).await?)
     }
 
     async fn assigned(&mut self) -> Result<v1::Assignment> {
@@ -361,13 +362,8 @@ async fn crash_looping_member_does_not_block_others() -> Result<()> {
     let joined = steady.joined().await?;
     steady.assigned().await?;
     let mut resident = bench.join("churned", topics(&[TOPIC])).await?;
-    let resident_joined = resident.joined().await?;
+    resident.joined().await?;
     for number in 0..DEATHS {
-        // On a busy machine, this loop outlasts a session.
-        if number.is_multiple_of(20) {
-            steady.heartbeat(joined.member_epoch).await?;
-            resident.heartbeat(resident_joined.member_epoch).await?;
-        }
         let mut passing = bench.join("churned", topics(&[TOPIC])).await?;
         passing.joined().await?;
         drop(passing);

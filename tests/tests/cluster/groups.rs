@@ -2,6 +2,7 @@
 //! no committed record is redelivered, and a removed member can no longer commit.
 
 mod cut_off;
+mod leases;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -427,6 +427,7 @@ async fn join(
     let join = v1::Join {
         group_id: "billing".to_owned(),
         client_id: name.to_owned(),
+        uses_lease: true,
         subscription: Some(v1::Subscribe {
             topics: vec!["orders".to_owned()],
             ..Default::default()

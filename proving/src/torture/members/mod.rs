@@ -25,7 +25,7 @@ pub use group::record_committed_offsets;
 /// The id of the group.
 pub const GROUP: &str = "torture";
 /// Minimum and maximum number of concurrent members.
-const MEMBERS: std::ops::RangeInclusive<usize> = 1..=4;
+const MEMBERS: std::ops::RangeInclusive<usize> = 2..=4;
 /// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(700);
 /// Timeout for leaving the group.
@@ -54,7 +54,7 @@ struct Member {
 }
 
 impl Members {
-    /// Starts with one member.
+    /// Starts with two members. The first stays to the end, and the nemesis cuts its links.
     pub fn start(clients: &Clients, topic: &Topic, recorder: &Recorder) -> Self {
         let mut members = Self {
             clients: clients.clone(),
@@ -63,6 +63,7 @@ impl Members {
             leaving: JoinSet::new(),
             next: 1,
         };
+        members.join();
         members.join();
         members
     }
@@ -81,7 +82,7 @@ impl Members {
         } else if self.running.len() > *MEMBERS.start() {
             let going = self
                 .running
-                .swap_remove(random.random_range(0..self.running.len()));
+                .swap_remove(random.random_range(1..self.running.len()));
             if random.random_bool(DEATH) {
                 going.task.abort();
                 let _ = going.task.await;
@@ -131,7 +132,15 @@ impl Members {
             let starting = self.clients.librdkafka.clone();
             tokio::spawn(async move { librdkafka::read(&starting, group, name, leave_signal).await })
         } else {
-            let client = self.clients.tidelog.clone();
+            let client = if self.running.is_empty() {
+                group.recorder.note(EventKind::MemberCutOff {
+                    group: GROUP.into(),
+                    member: name.clone(),
+                });
+                self.clients.far.clone()
+            } else {
+                self.clients.tidelog.clone()
+            };
             tokio::spawn(async move { tidelog::read(&client, group, name, leave_signal).await })
         };
         self.next += 1;

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
-use tidelog_client::{
-    Client, Committer, Consumer, HookFuture, OffsetReset, RebalanceListener, TopicPartition,
-};
+use tidelog_client::{Client, Committer, HookFuture, OffsetReset, RebalanceListener, TopicPartition};
 use tidelog_history::event::Name;
 use tokio_util::sync::CancellationToken;
 
@@ -39,11 +37,18 @@ pub(super) async fn read(
         .build()
         .await
         .context("joining the group")?;
-    let mut commits = tokio::time::interval(COMMIT_INTERVAL);
+    let committer = consumer.committer()?;
+    // A commit that hangs must not stop the reading, or it would hide a lease that is ignored.
+    let mut committing = Box::pin(async {
+        loop {
+            tokio::time::sleep(COMMIT_INTERVAL).await;
+            commit_all(&group, &committer, &positions).await;
+        }
+    });
     loop {
         tokio::select! {
             () = leave.cancelled() => break,
-            _ = commits.tick() => commit_all(&group, &consumer, &positions).await,
+            () = &mut committing => {}
             record = consumer.recv() => {
                 let record = record.context("a member's reading")?;
                 group.read(&name, Kind::Tidelog, record.partition, record.offset);
@@ -54,6 +59,7 @@ pub(super) async fn read(
             }
         }
     }
+    drop(committing);
     let closed = consumer.close(CLOSE).await;
     group.ended(name);
     match closed {
@@ -62,10 +68,10 @@ pub(super) async fn read(
     }
 }
 
-async fn commit_all(group: &Group, consumer: &Consumer, positions: &Positions) {
+async fn commit_all(group: &Group, committer: &Committer, positions: &Positions) {
     let offsets = read_up_to(&positions.lock());
     commit(group, offsets, async |offsets| {
-        consumer.commit_offsets(offsets).await
+        committer.commit_offsets(offsets).await
     })
     .await;
     group.record_committed_offsets().await;

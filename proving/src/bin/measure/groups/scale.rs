@@ -169,6 +169,7 @@ impl Member {
                 ..v1::Subscribe::default()
             }),
             client_id: "scale".to_owned(),
+            uses_lease: true,
             ..v1::Join::default()
         };
         sender.send(request(Request::Join(join))).await?;

@@ -1,0 +1,105 @@
+//! Proxies in front of a second client listener of each broker. A test can cut the clients of that
+//! listener off from one broker, while all other links keep working.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use anyhow::{Context, Result};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::RUNTIME;
+use crate::cluster::Broker;
+use crate::ports::{self, ReservedPort};
+
+/// The way in which a link fails. The broker always sees its connections end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outage {
+    /// The client sees that too, and its new connections end at once.
+    Reset,
+    /// The client notices nothing, and its new connections hang.
+    Silence,
+}
+
+type Cut = Option<(u32, Outage)>;
+
+#[derive(Default)]
+pub struct ClientLinks {
+    cut: watch::Sender<Cut>,
+    proxies: BTreeMap<u32, Proxy>,
+}
+
+struct Proxy {
+    _task: AbortOnDropHandle<()>,
+    port: ReservedPort,
+    _target: ReservedPort,
+}
+
+impl ClientLinks {
+    /// Gives a broker the listener for its next starts.
+    pub fn attach(&mut self, broker: &mut Broker) -> Result<()> {
+        let (port, target) = (ports::reserve()?, ports::reserve()?);
+        broker.add_flags([format!(
+            "--listen=far=127.0.0.1:{}@127.0.0.1:{}",
+            target.get(),
+            port.get()
+        )]);
+        let _runtime = RUNTIME.as_ref().context("starting the proxies' thread")?.enter();
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port.get()))?;
+        listener.set_nonblocking(true)?;
+        let listener = TcpListener::from_std(listener)?;
+        let (id, to, cut) = (broker.id, target.get(), self.cut.subscribe());
+        let task = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((client, _)) = listener.accept().await {
+                while connections.try_join_next().is_some() {}
+                connections.spawn(forward(client, id, to, cut.clone()));
+            }
+        });
+        self.proxies.insert(
+            id,
+            Proxy {
+                _task: AbortOnDropHandle::new(task),
+                port,
+                _target: target,
+            },
+        );
+        Ok(())
+    }
+
+    pub fn bootstrap(&self) -> Vec<String> {
+        let proxies = self.proxies.values();
+        proxies
+            .map(|proxy| format!("127.0.0.1:{}", proxy.port.get()))
+            .collect()
+    }
+
+    /// Cuts the link to this broker, and heals any other.
+    pub fn cut(&self, broker: u32, outage: Outage) {
+        self.cut.send_replace(Some((broker, outage)));
+    }
+
+    pub fn heal(&self) {
+        self.cut.send_replace(None);
+    }
+}
+
+async fn forward(mut client: TcpStream, broker: u32, port: u16, mut cut: watch::Receiver<Cut>) -> Result<()> {
+    let copying = async {
+        let mut target = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+        client.set_nodelay(true)?;
+        target.set_nodelay(true)?;
+        copy_bidirectional(&mut client, &mut target).await
+    };
+    tokio::select! {
+        biased;
+        _ = cut.wait_for(|cut| cut.is_some_and(|(id, _)| id == broker)) => {}
+        _ = copying => {}
+    }
+    cut.wait_for(|cut| *cut != Some((broker, Outage::Silence)))
+        .await?;
+    Ok(())
+}

@@ -1,0 +1,111 @@
+//! One owner at a time as the application sees it, and a quick hand-over from a dead member.
+
+use anyhow::{Result, ensure};
+use futures::FutureExt as _;
+use rustix::process::Signal;
+use tidelog_client::{Client, Consumer, NewTopic, OffsetReset, Record};
+use tidelog_tests::cluster::{Cluster, Layout};
+use tidelog_tests::links::{ClientLinks, Outage};
+use tidelog_tests::scenario::in_sync;
+use tokio::time::timeout;
+
+use super::{BROKERS, GROUP, TIMEOUT, TOPIC};
+
+/// A partition with three records. Its owner has read the first, and committed nothing.
+struct Scene {
+    cluster: Cluster,
+    links: ClientLinks,
+    /// Reaches the brokers through `links`.
+    owner: Consumer,
+    standby: Consumer,
+    client: Client,
+}
+
+impl Scene {
+    async fn start(brokers: u32) -> Result<Self> {
+        let (mut cluster, mut links) = (Cluster::lay_out(&Layout::of(brokers))?, ClientLinks::default());
+        for id in 1..=brokers {
+            links.attach(cluster.broker(id))?;
+            // No session ends during a test.
+            cluster
+                .broker(id)
+                .set_env("TIDELOG__GROUPS__SESSION_MS", "3600000");
+        }
+        let cluster = cluster.started().await?;
+        let client = Client::builder(cluster.bootstrap()).connect().await?;
+        client
+            .admin()
+            .create_topic(NewTopic::new(TOPIC).partitions(1))
+            .await?;
+        let producer = client.producer().build().await?;
+        for value in ["a", "b", "c"] {
+            producer.send(Record::to(TOPIC).value(value)).await?;
+        }
+        let mut owner = join(&Client::builder(links.bootstrap()).connect().await?).await?;
+        assert_eq!(next(&mut owner).await?, 0);
+        let standby = join(&client).await?;
+        for topic in [TOPIC, "__consumer_offsets"] {
+            in_sync(&client, topic, brokers, TIMEOUT).await?;
+        }
+        Ok(Self {
+            cluster,
+            links,
+            owner,
+            standby,
+            client,
+        })
+    }
+
+    async fn signal_coordinator(&mut self, signal: Signal) -> Result<()> {
+        let coordinator = self.client.admin().group_coordinator(GROUP).await?;
+        self.cluster.broker(coordinator.broker_id).signal(signal)
+    }
+}
+
+async fn join(client: &Client) -> Result<Consumer> {
+    let group = client.group(GROUP).topics([TOPIC]);
+    Ok(group.auto_offset_reset(OffsetReset::Earliest).build().await?)
+}
+
+async fn next(member: &mut Consumer) -> Result<u64> {
+    Ok(timeout(TIMEOUT, member.recv()).await??.offset)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replaced_member_hands_out_no_buffered_record() -> Result<()> {
+    for outage in [Outage::Reset, Outage::Silence] {
+        let mut scene = Scene::start(1).await?;
+        scene.links.cut(1, outage);
+        assert_eq!(next(&mut scene.standby).await?, 0);
+        let late = scene.owner.recv().now_or_never();
+        ensure!(late.is_none(), "after {outage:?}: {late:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_that_dies_with_its_coordinator_is_replaced_early() -> Result<()> {
+    let mut scene = Scene::start(BROKERS).await?;
+    scene.signal_coordinator(Signal::STOP).await?;
+    drop(scene.links);
+    assert_eq!(next(&mut scene.standby).await?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn living_member_keeps_its_place_when_its_coordinator_dies() -> Result<()> {
+    for signal in [Signal::KILL, Signal::STOP] {
+        let mut scene = Scene::start(BROKERS).await?;
+        scene.signal_coordinator(signal).await?;
+        // The next coordinator removes this member at the moment at which it would remove both.
+        drop(scene.standby);
+        tidelog_tests::wait::until("the dead member's removal", TIMEOUT, async || {
+            let group = scene.client.admin().describe_group(GROUP).await?;
+            ensure!(group.members.len() == 1, "{group:?}");
+            Ok(())
+        })
+        .await?;
+        assert_eq!(next(&mut scene.owner).await?, 1);
+    }
+    Ok(())
+}
