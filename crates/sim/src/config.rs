@@ -234,7 +234,7 @@ impl Config {
             } else {
                 random.millis(30_000, 120_000)
             },
-            group_session: random.millis(4_000, 9_000),
+            group_session: random.millis(4_000, 12_000),
             group_heartbeat: Duration::from_secs(1),
             idempotent_producers: random.between(1, 3) as u32,
             plain_producers: random.between(0, 1) as u32,

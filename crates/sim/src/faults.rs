@@ -98,7 +98,7 @@ const KINDS: [(Kind, u64); 47] = [
     (Kind::CutDials, 8),
     (Kind::Sever, 8),
     (Kind::CutClient, 3),
-    (Kind::CutMember, 8),
+    (Kind::CutMember, 16),
     (Kind::DiskLoss, 9),
     (Kind::SlowDisk, 6),
     (Kind::JumpClock, 5),

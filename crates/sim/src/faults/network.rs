@@ -122,7 +122,9 @@ impl World {
             partition: partition_of(&MEMBERS_GROUP.parse().ok()?, topic.partitions),
         };
         let coordinator = self.newest_image()?.partition(id)?.leader?;
-        let member = self.context.random.pick(&self.clients.members())?;
+        let mut owners = self.clients.members();
+        owners.retain(|member| !self.clients.owned_by(*member).is_empty());
+        let member = self.context.random.pick(&owners)?;
         let (member, broker) = (Site::Client(member), Site::Broker(coordinator));
         let events = self.context.sever_between(broker, member);
         self.deliver_all(events);
