@@ -532,7 +532,11 @@ mod tests {
     async fn paged_responses_are_merged() {
         let cluster = paged().await;
         let client = cluster.client().await;
-        let pages = || cluster.received().pages;
+        // The client refreshes its metadata at any time.
+        let pages = || {
+            let received = cluster.received();
+            received.pages - received.metadata
+        };
         let before = pages();
         let admin = client.admin();
         let topic = admin.describe_topic("t").await.unwrap();

@@ -37,10 +37,11 @@ impl Storm {
         }
     }
 
-    /// Adds a member, which leaves after `leaves_after` if that is set.
-    fn join(&mut self, number: usize, leaves_after: Option<Duration>) {
+    /// Adds a member after `delay`. It leaves after `leaves_after` more, if that is set.
+    fn join(&mut self, number: usize, delay: Duration, leaves_after: Option<Duration>) {
         let client = self.clients[number % CONNECTIONS].clone();
         self.members.spawn(async move {
+            tokio::time::sleep(delay).await;
             let join = v1::Join {
                 group_id: GROUP.to_owned(),
                 ..subscribed()
@@ -142,7 +143,7 @@ async fn thousand_members_join_one_group_at_once() {
     let mut storm = Storm::begin().await;
     let began = std::time::Instant::now();
     for number in 0..MEMBERS {
-        storm.join(number, None);
+        storm.join(number, Duration::ZERO, None);
     }
     storm.settled(MEMBERS).await;
     let records = storm.records();
@@ -165,8 +166,12 @@ async fn member_churn_is_cheap_and_delays_no_commits() {
         // Each member joins within five seconds and stays for two to five seconds.
         storm.join(
             number as usize,
+            Duration::from_millis(25) * number,
             Some(Duration::from_millis(2_000 + u64::from(number) * 15)),
         );
+    }
+    // Slow commits must not slow the joins, because a smaller group is assigned more often.
+    for number in 0..MEMBERS {
         let sent_at = std::time::Instant::now();
         let committed = storm.commit_beside(number.into()).await;
         assert_eq!(committed, v1::CommitResponse::default());

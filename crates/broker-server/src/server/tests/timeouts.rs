@@ -64,9 +64,10 @@ async fn slow_client_is_closed_without_blocking_others() {
             b"PRI * HTTP/2.0\r\n\r\n",
             b"GET /livez HTTP/1.1\r\nHos",
         ] {
+            let since = Instant::now();
             let mut io = TcpStream::connect(address).await.unwrap();
             io.write_all(sent).await.unwrap();
-            slow.push((io, Instant::now(), address != &http && sent.starts_with(b"GET")));
+            slow.push((io, since, address != &http && sent.starts_with(b"GET")));
         }
     }
     assert!(get(&http, "/livez").await.starts_with("HTTP/1.1 200"));
@@ -95,9 +96,10 @@ async fn kafka_clients_have_same_timeouts() {
     let server = start_with_short_timeouts(dir.path()).await;
     let kafka = &server.addresses().kafka["kafka"];
     let send = async |sent: &[u8]| {
+        let since = Instant::now();
         let mut io = TcpStream::connect(kafka).await.unwrap();
         io.write_all(sent).await.unwrap();
-        (io, Instant::now())
+        (io, since)
     };
     // Send nothing, a partial length, a partial request, and a whole request.
     for (sent, is_answered, may_stay) in [
