@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The proofs of `cargo xtask outside`. Each runs in an empty folder and a network of its own, and
 # its processes end with it.
 set -euo pipefail
@@ -47,6 +48,7 @@ main_job() {
 package() {
     unit() { sed -n "s/^$1=//p" /lib/systemd/system/tidelog.service; }
     dpkg --install /tidelog.deb
+    # shellcheck disable=SC2046 # The command has several words.
     main_job setpriv --reuid "$(unit User)" --regid "$(unit User)" --init-groups $(unit ExecStart)
 }
 

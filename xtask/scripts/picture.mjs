@@ -15,6 +15,7 @@ const CUSTOMERS = ['ada', 'bob', 'cleo', 'dan', 'eve', 'finn', 'gus'];
 // With this address, no command reaches a cluster that the caller's variables name.
 const env = { PATH: process.env.PATH, TIDELOG_BOOTSTRAP: '127.0.0.1:7171' };
 
+/** @type {import('node:child_process').ChildProcess[]} */
 const children = [];
 process.on('exit', () => {
   // Clients would wait for the cluster, which needs an orderly stop to delete its data.
@@ -23,10 +24,13 @@ process.on('exit', () => {
   cluster.kill();
 });
 
+/** @param {string} words */
 const tidelog = (words) => execFileSync(program, words.split(' '), { env, stdio: 'pipe' });
 
-const start = (words, output = 'ignore') => {
-  const child = spawn(program, words.split(' '), { env, stdio: ['pipe', output, 'inherit'] });
+/** @param {string} words */
+const start = (words) => {
+  const child = spawn(program, words.split(' '), { env, stdio: ['pipe', 'pipe', 'inherit'] });
+  child.stdout.resume();
   child.on('exit', (code) => {
     throw new Error(`tidelog ${words} ended with ${code}`);
   });
@@ -35,7 +39,7 @@ const start = (words, output = 'ignore') => {
 };
 
 // The cluster prints its addresses once it serves. It ends if another one has its ports.
-await once(start('dev --brokers 3', 'pipe').stdout, 'data');
+await once(start('dev --brokers 3').stdout, 'data');
 tidelog('topic create orders --partitions 6');
 tidelog('topic create shipments --partitions 3');
 tidelog('queue create emails');
@@ -49,7 +53,9 @@ const [orders, shipments, emails] = ['produce orders', 'produce shipments', 'que
 
 console.error(`taking orders for ${(RATES.length * STEP_S) / 60} minutes`);
 let id = 1000;
+/** @param {number} rate */
 const secondOfOrders = async (rate) => {
+  /** @type {(event: string, count: number) => string} */
   const lines = (event, count) =>
     Array.from({ length: count }, (_, at) => {
       const order = id + at;
@@ -91,4 +97,4 @@ const photograph = async () => {
 
 // The orders go on meanwhile, so that the page shows current rates.
 photograph();
-for (;;) await secondOfOrders(RATES.at(-1));
+for (;;) await secondOfOrders(RATES[RATES.length - 1]);

@@ -5,7 +5,7 @@ use clap::Args;
 
 use crate::prerequisites;
 use crate::progress::timed;
-use crate::run::{FOR_DEMO, cargo};
+use crate::run::{FOR_DEMO, build_folder, cargo};
 use crate::{
     cycles, deny, features, languages, layering, messages, numbers, places, prose, sharing, sizes, texts,
 };
@@ -34,7 +34,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
     step("error messages for clients", messages::check)?;
     step("numbers of rules and invariants", numbers::check)?;
     prerequisites::for_build()?;
-    let languages = || step("JavaScript, Python, Java and Go", languages::check);
+    let languages = || step("other languages and workspaces", languages::check);
     if args.quick {
         return languages();
     }
@@ -51,19 +51,26 @@ pub(crate) fn check(args: &CheckArgs) -> Result<()> {
 }
 
 fn lints() -> Result<()> {
-    step("lints", || {
-        cargo(
-            &[
-                "clippy",
-                "--workspace",
-                "--all-targets",
-                "--locked",
-                "--",
-                "-Dwarnings",
-            ],
-            &[],
-        )
+    step("lints", || clippy(&["--workspace", "--locked"]))
+}
+
+/// Runs clippy on the code that [`lints`] does not compile.
+pub(crate) fn other_lints() -> Result<()> {
+    step("lints of mutants and crash points", || {
+        clippy(&["--workspace", "--locked", "--features=mutants,failpoints"])
+    })?;
+    let build = format!("--target-dir={}", build_folder().display());
+    languages::OTHER_WORKSPACES.iter().try_for_each(|folder| {
+        let manifest = format!("--manifest-path={folder}/Cargo.toml");
+        step(&format!("lints of {folder}"), || clippy(&[&manifest, &build]))
     })
+}
+
+fn clippy(selection: &[&str]) -> Result<()> {
+    cargo(
+        &[&["clippy", "--all-targets"], selection, &["--", "-Dwarnings"]].concat(),
+        &[],
+    )
 }
 
 /// Runs the checks that cannot reuse the build of the lints.

@@ -1,4 +1,5 @@
-//! Checks the files that are not Rust: JavaScript, Python, Java and Go.
+//! Checks the files that cargo does not: JavaScript, Python, Java, Go, shell scripts, and Rust
+//! outside the workspace.
 //!
 //! Linters read every file, tests too. Type checkers read only source. The files in [`EXEMPT`] are
 //! left out, and findings in them do not count when a checked file imports them.
@@ -8,6 +9,8 @@ mod go;
 mod java;
 mod javascript;
 mod python;
+mod rust;
+mod shell;
 #[cfg(test)]
 mod tests;
 
@@ -18,33 +21,48 @@ use anyhow::{Result, bail};
 use crate::run::workspace_root;
 use crate::{sizes, tools};
 use files::Files;
+pub(crate) use rust::OTHER_WORKSPACES;
 
 /// The list of exempt files, one per line.
 const EXEMPT: &str = "xtask/linters/exempt.txt";
 
 struct Language {
-    extensions: &'static [&'static str],
+    includes: fn(&Path) -> bool,
     check: fn(&Files) -> Result<()>,
 }
 
-const LANGUAGES: [Language; 4] = [
+const LANGUAGES: [Language; 6] = [
     Language {
-        extensions: &["js", "mjs", "cjs"],
+        includes: |file| has_extension(file, &["js", "mjs", "cjs"]),
         check: javascript::check,
     },
     Language {
-        extensions: &["py"],
+        includes: |file| has_extension(file, &["py"]),
         check: python::check,
     },
     Language {
-        extensions: &["java"],
+        includes: |file| has_extension(file, &["java"]),
         check: java::check,
     },
     Language {
-        extensions: &["go"],
+        includes: |file| has_extension(file, &["go"]),
         check: go::check,
     },
+    Language {
+        includes: shell::is_script,
+        check: shell::check,
+    },
+    Language {
+        includes: |file| has_extension(file, &["rs"]),
+        check: rust::check,
+    },
 ];
+
+fn has_extension(file: &Path, extensions: &[&str]) -> bool {
+    extensions
+        .iter()
+        .any(|known| file.extension() == Some(known.as_ref()))
+}
 
 /// Fails with the findings in all languages, or with the exempt files that are gone.
 pub(crate) fn check() -> Result<()> {
@@ -84,11 +102,7 @@ impl Language {
     fn check_among(&self, root: &Path, all: &[PathBuf], exempt: &[PathBuf]) -> Result<()> {
         let checked: Vec<&Path> = all
             .iter()
-            .filter(|file| {
-                self.extensions
-                    .iter()
-                    .any(|known| file.extension() == Some(known.as_ref()))
-            })
+            .filter(|file| (self.includes)(&root.join(file)))
             .filter(|file| !exempt.contains(file))
             .map(PathBuf::as_path)
             .collect();

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::prerequisites;
-use crate::run::{build_folder, run, workspace_root};
+use crate::run::{build_folder, output_of, run, workspace_root};
 
 /// The folder of the files that pin the linters' versions.
 const PINS: &str = "xtask/linters";
@@ -41,9 +41,14 @@ pub(crate) fn installed(
 
 /// Returns the path of a program from npm: `biome` or `tsc`.
 pub(crate) fn from_npm(program: &str) -> Result<PathBuf> {
+    Ok(linter_modules()?.join(".bin").join(program))
+}
+
+/// Returns the folder `node_modules` of the linters.
+pub(crate) fn linter_modules() -> Result<PathBuf> {
     prerequisites::for_javascript()?;
     let pins = read(&workspace_root().join(PINS).join("package.json"))?;
-    Ok(npm_modules("npm", &pins)?.join("node_modules/.bin").join(program))
+    Ok(npm_modules("npm", &pins)?.join("node_modules"))
 }
 
 /// Returns the folder `name` among the tools, with the modules of the `package.json` in `pins`.
@@ -74,6 +79,27 @@ pub(crate) fn from_pypi(program: &str) -> Result<PathBuf> {
         pip_install(Command::new(folder.join("bin/pip")), &requirements)
     })?;
     Ok(folder.join("bin").join(program))
+}
+
+/// Returns a program from `PATH` if it has this version, and otherwise conda-forge's build.
+/// `by_hand` says how to install it without micromamba.
+pub(crate) fn from_conda(program: &str, version: &str, by_hand: &str) -> Result<PathBuf> {
+    let on_path = output_of(program, &["--version"]);
+    if on_path.is_ok_and(|text| text.split_whitespace().any(|word| word == version)) {
+        return Ok(program.into());
+    }
+    let missing = format!("{program} {version} is missing; {by_hand}");
+    let folder = installed(program, version, |folder| {
+        ensure!(prerequisites::runs("micromamba"), "{missing}");
+        let mut micromamba = Command::new("micromamba");
+        micromamba
+            .args(["create", "--yes", "--quiet", "--override-channels"])
+            .args(["--channel", "conda-forge", "--prefix"])
+            .arg(folder.join("conda"))
+            .arg(format!("{program}=={version}"));
+        run(micromamba, "micromamba create").context(missing)
+    })?;
+    Ok(folder.join("conda/bin").join(program))
 }
 
 pub(crate) fn pip_install(mut pip: Command, requirements: &Path) -> Result<()> {

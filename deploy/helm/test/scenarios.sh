@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The scenarios of run.sh. They run on the node, in a folder with `deploy` and my-values.yaml.
 set -euo pipefail
 here=$(dirname "$0")
@@ -13,6 +14,7 @@ load() { python3 "$here/load.py" "$@"; }
 recipe() {
     step "$1"
     local commands
+    # shellcheck disable=SC2016 # The backticks are Markdown.
     commands=$(sed -n "/^## $1\$/,/^## /p" "$here/../../../docs/operating/kubernetes.md" |
         sed -n '/^```sh kubernetes$/,/^```$/p' | sed '/^```/d')
     [ -n "$commands" ] || fail "the manual has no commands under \"$1\""
@@ -61,7 +63,7 @@ start_load() {
 # end_load TOPIC: every record must have been acknowledged, and be there once.
 end_load() {
     touch "$1.stop"
-    wait $producer
+    wait "$producer"
     check_topic "$1"
 }
 
@@ -123,6 +125,7 @@ grow_and_shrink() {
 service_serves() {
     local url=http://tidelog.$domain:9324
     for _ in {1..10}; do
+        # shellcheck disable=SC2016 # The inner shell expands $0.
         [[ $(curl -sS -m 30 "$url" -d 'Action=CreateQueue&QueueName=emails') == *"$url/000000000000/emails"* ]] &&
             [[ $(curl -sS -m 30 "$url/000000000000/emails" -d 'Action=SendMessage&MessageBody=hi') == *"<MessageId>"* ]] &&
             printf 'AMQP\0\0\x09\x01' | timeout 10 bash -c 'exec 3<>"/dev/tcp/$0/5672" && cat >&3 && head -c 1 <&3' "tidelog.$domain" |
@@ -226,9 +229,9 @@ restore() {
     step "a service account logs in"
     shipping() { TIDELOG_TOKEN_FILE=token tidelog "$@" --certs certs; }
     kubectl create serviceaccount shipping
-    kubectl create token shipping >token
+    kubectl create token shipping >./token
     refused audience shipping topic list
-    kubectl create token shipping --audience tidelog >token
+    kubectl create token shipping --audience tidelog >./token
     refused "$user" shipping consume orders --from beginning --until-end
     admin acl add "$user" read,write topic:orders group:shipping </dev/null
     seq 1000 | sed 's/^/a:/' | shipping produce orders --key-delimiter :

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Fetches and builds the suites of run.sh. The downloaded copies are changed only so that they take
 # the server's address and login from AMQP_URL, and do not depend on its name.
 
@@ -5,7 +6,7 @@
 # Runs the command in an empty folder of the cache, unless it has succeeded there with the same
 # definition, arguments and input files.
 once() {
-  local folder=$cache/$1 inputs word
+  local folder=${cache:?}/$1 inputs word
   shift
   inputs=$(
     declare -f "$1" || true
@@ -17,7 +18,7 @@ once() {
     if [[ -f $folder/made-from.txt && $(< "$folder/made-from.txt") == "$inputs" ]]; then exit; fi
     rm -rf "$folder"
     mkdir "$folder"
-    cd "$folder"
+    cd "$folder" || exit
     "$@" >&2 9>&-
     echo "$inputs" > made-from.txt
   ) 9> "$folder.lock"

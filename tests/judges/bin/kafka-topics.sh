@@ -15,8 +15,8 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
+# shellcheck disable=SC2086 # Configs have no blanks: they are to be several words.
 case $what in
-# Configs have no blanks: they are to be several words.
 create) "$TIDELOG_BIN" topic create "$topic" --partitions "$partitions" --replication-factor "$replicas" $configs ;;
 alter) "$TIDELOG_BIN" topic add-partitions "$topic" --to "$partitions" ;;
 delete) "$TIDELOG_BIN" topic delete "$topic" --yes ;;

@@ -1,3 +1,4 @@
+# shellcheck shell=sh disable=SC2154 # The template sets name, namespace and replicas.
 # Fails if a broker above $replicas has a service and is still in the cluster. Kubernetes lists the
 # services in the environment. So this needs no right to its API, and an upgrade that takes no pod
 # away passes even while the cluster is down.

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Copies broker $ID's certificate files to /certs, and again whenever its secret changes.
 trap exit TERM
 umask 077

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Sends and works off orders with the `aws` command. The arguments are the queues.
 set -euo pipefail
 

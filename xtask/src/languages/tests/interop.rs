@@ -1,4 +1,4 @@
-//! Runs the real tools on small checkouts. Each has an exempt file that they would refuse.
+//! Runs the real tools on small checkouts. They would refuse the exempt files.
 
 use super::*;
 
@@ -80,4 +80,50 @@ fn go_finding_counts_unless_its_file_is_exempt() {
     checkout
         .write("app/new.go", &function("return a"))
         .fails_with("gofmt");
+}
+
+#[test]
+fn script_is_type_checked_against_node_and_playwright() {
+    const NEW: &str = "xtask/scripts/new.mjs";
+    let script = |call: &str| format!("import {{ chromium }} from 'playwright-core';\n\nchromium.{call};\n");
+    let mut checkout = Checkout::new("scripts");
+    checkout
+        .write("biome.json", include_str!("../../../../biome.json"))
+        .write(NEW, &script("connect(process.title)"));
+    checkout.check().unwrap();
+    checkout
+        .write(NEW, &script("launch(process.pid)"))
+        .fails_with("new.mjs(3,17): error TS");
+}
+
+#[test]
+fn shell_script_is_found_by_its_name_or_first_line() {
+    let mut checkout = Checkout::new("shell");
+    checkout.write("NOTICE", "sh $1\n");
+    for (file, first) in [
+        ("a/new.sh", "# shellcheck shell=sh"),
+        (".ci/run", "#!/usr/bin/env bash"),
+        ("postinst", "#!/bin/sh -e"),
+    ] {
+        checkout
+            .write(file, &format!("{first}\nls $1\n"))
+            .fails_with(&format!("{file}:2:4"));
+        checkout
+            .write(file, &format!("{first}\nls \"$1\"\n"))
+            .check()
+            .unwrap();
+    }
+}
+
+#[test]
+fn rust_outside_the_workspace_must_be_formatted() {
+    let mut checkout = Checkout::new("rust");
+    checkout.write(
+        "rust-toolchain.toml",
+        include_str!("../../../../rust-toolchain.toml"),
+    );
+    for file in ["fuzz/fuzz_targets/new.rs", "tests/clients/amqp/lapin/main.rs"] {
+        checkout.write(file, "fn main(){}\n").fails_with(file);
+        checkout.write(file, "fn main() {}\n").check().unwrap();
+    }
 }
