@@ -26,6 +26,10 @@ pub(crate) struct NightlyArgs {
 enum Step {
     /// Build the crates' docs, and the client and the demo on their own
     Docs,
+    /// Run clippy with mutants and crash points, and on the fuzz targets and the lapin program
+    Lints,
+    /// Run `test --all`, which includes the slow tests
+    Tests,
     /// Run the tests and scenarios that must catch a mutant
     MutantTests,
     /// Simulate 1,000 seeds, and each mutant with its known seed
@@ -98,6 +102,8 @@ impl Step {
         };
         match self {
             Self::Docs => check::separate_builds(),
+            Self::Lints => check::other_lints(),
+            Self::Tests => testing::all(),
             Self::MutantTests => testing::mutants_within_crates().and_then(|()| mutant_scenarios()),
             Self::Seeds => proving::sim(&SimArgs::default()),
             Self::MutantSearch => proving::simulate(true, &["--all-mutants"]),

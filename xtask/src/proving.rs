@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::run::{Binaries, absolute, run};
-use crate::{prerequisites, releases};
+use crate::{features, prerequisites, releases};
 
 /// The seeds that a plain `cargo xtask sim` runs, as `nightly` does.
 const SEEDS: &str = "0..1000";
@@ -22,6 +22,9 @@ pub(crate) struct SimArgs {
     /// Run a single seed
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
+    /// Use the build of the tests, which saves minutes of compiling and is many times slower
+    #[arg(long)]
+    unoptimised: bool,
     /// Passed on, e.g. --trace, --mutant NAME, --resume FILE
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
@@ -78,6 +81,14 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
     };
     words.extend(args.rest.clone());
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    if args.unoptimised {
+        ensure!(
+            !can_break_rules,
+            "the build of the tests has no mutants; use --unoptimised with --seeds or --seed, and without mutants"
+        );
+        let build = ["--bins", "--package=tidelog-sim", features::OF_TESTS];
+        return run_simulation(&build, &words);
+    }
     simulate(can_break_rules, &words)?;
     if is_plain {
         simulate(true, &["--known-mutants"])?;
@@ -128,7 +139,11 @@ pub(crate) fn simulate(with_mutants: bool, words: &[&str]) -> Result<()> {
     if with_mutants {
         build.extend(["--features", "mutants"]);
     }
-    let built = Binaries::build_programs(&build)?;
+    run_simulation(&build, words)
+}
+
+fn run_simulation(build: &[&str], words: &[&str]) -> Result<()> {
+    let built = Binaries::build_programs(build)?;
     let mut simulation = Command::new(built.binary("tidelog-sim")?);
     simulation.args(words);
     run(simulation, "the simulation")

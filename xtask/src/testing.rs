@@ -9,6 +9,7 @@ mod pool;
 mod programs;
 mod report;
 mod selection;
+mod slow;
 mod tiers;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use crate::{features, image, prerequisites};
 use members::{Members, SIMULATION};
 use programs::Test;
 use selection::Selection;
+use slow::SlowTests;
 use tiers::Tier;
 
 /// The crate that defines mutants and crash points. It has no tests that use them.
@@ -55,9 +57,17 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         return Ok(());
     }
     prerequisites::for_build()?;
-    let mut tests = timed("building the tests", || ordinary_tests(&members, selection))?;
+    let slow = if selection.without_slow {
+        SlowTests::read()?
+    } else {
+        SlowTests::default()
+    };
+    members.retain(|_, member| !slow.has_suite(&member.folder));
+    let mut tests = timed("building the tests", || {
+        ordinary_tests(&members, selection, &slow)
+    })?;
     if args.list {
-        tests.extend(tests_with_own_builds(&members, selection)?);
+        tests.extend(tests_with_own_builds(&members, selection, &slow)?);
         // The reader may stop early, as `head` does.
         let _ = tests
             .iter()
@@ -77,7 +87,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
                 needs::environment(&tests, built.as_ref())
             })
         });
-        let more = tests_with_own_builds(&members, selection);
+        let more = tests_with_own_builds(&members, selection, &slow);
         (environment.join().expect("the preparation does not panic"), more)
     });
     tests.extend(more?);
@@ -117,6 +127,16 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
     Ok(())
 }
 
+/// `cargo xtask test --all`.
+pub(crate) fn all() -> Result<()> {
+    test(&TestArgs {
+        selection: Selection::all(),
+        list: false,
+        show_output: false,
+        jobs: None,
+    })
+}
+
 /// Runs the tests within individual crates that must catch a mutant.
 pub(crate) fn mutants_within_crates() -> Result<()> {
     let mut members = members::read()?;
@@ -126,29 +146,37 @@ pub(crate) fn mutants_within_crates() -> Result<()> {
 }
 
 /// Builds the selected tests that have the common profile and features.
-fn ordinary_tests(members: &Members, selection: &Selection) -> Result<Vec<Test>> {
+fn ordinary_tests(members: &Members, selection: &Selection, slow: &SlowTests) -> Result<Vec<Test>> {
     let mut words = BTreeSet::new();
     for (name, member) in members {
         for target in &member.targets {
-            if selection.builds(target, Tier::of_program(&member.folder, target)) {
+            if selection.builds(target, Tier::of_program(&member.folder, target))
+                && !slow.has_suite(slow::suite(&member.folder, target))
+            {
                 words.extend([format!("--package={name}"), target.clone()]);
             }
         }
     }
     let mut tests = build_together(words)?;
-    tests.retain(|test| selection.runs(test));
+    if selection.is_whole() && selection.has_rest() {
+        slow.check_known(&tests)?;
+    }
+    tests.retain(|test| selection.runs(test) && !slow.has(test));
     Ok(tests)
 }
 
 /// Builds the selected seeds, which are optimised, and the crash points, which the shipped program
 /// must not have.
-fn tests_with_own_builds(members: &Members, selection: &Selection) -> Result<Vec<Test>> {
+fn tests_with_own_builds(members: &Members, selection: &Selection, slow: &SlowTests) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
-    if members.contains_key(SIMULATION) && selection.builds("--test=seeds", Tier::Long) {
+    if members.contains_key(SIMULATION)
+        && selection.builds("--test=seeds", Tier::Long)
+        && !slow.has_suite("seeds")
+    {
         let seeds = ["--profile=sim", "--package", SIMULATION, "--test=seeds"];
         tests.extend(timed("building the seeds", || programs::build(&seeds))?);
     }
-    if selection.builds("--lib", Tier::Long) {
+    if selection.builds("--lib", Tier::Long) && !slow.has_suite("failpoints") {
         tests.extend(timed("building the crash points", || {
             tests_with_feature(members, "failpoints", "crash")
         })?);
@@ -200,12 +228,14 @@ fn build_together(words: BTreeSet<String>) -> Result<Vec<Test>> {
 /// Returns the sentence that names the tests that a run leaves out.
 fn left_out(selection: &Selection, lacks_docker: bool) -> String {
     let rest = format!("{} (--all runs them)", tiers::REST);
+    let slow = format!("the tests in {}", slow::LIST);
     let parts = [
         (
             !selection.is_whole(),
             "the tests that the arguments do not select (--all alone runs every test)",
         ),
         (selection.is_whole() && !selection.has_rest(), &rest),
+        (selection.without_slow, &slow),
         (selection.rest, "the tests of a plain `cargo xtask test`"),
         (
             lacks_docker,

@@ -30,6 +30,9 @@ pub(super) struct Selection {
     /// Only the tests that --all adds
     #[arg(long, conflicts_with = "all")]
     pub(super) rest: bool,
+    /// Leave out the tests in xtask/slow-tests.txt
+    #[arg(long)]
+    pub(super) without_slow: bool,
 }
 
 fn name(text: &str) -> Result<String, &'static str> {
@@ -40,6 +43,13 @@ fn name(text: &str) -> Result<String, &'static str> {
 }
 
 impl Selection {
+    pub(super) fn all() -> Self {
+        Self {
+            all: true,
+            ..Self::default()
+        }
+    }
+
     /// Fails if no test was found, or none for one of the names.
     pub(super) fn check_found(&self, tests: &[Test], members: &Members) -> Result<()> {
         let hint = if self.has_rest() {
