@@ -14,7 +14,7 @@ use tidelog_types::HindranceKind;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::ledger::Settings;
+use super::ledger::{PULSE, Settings};
 use super::shared::Shared;
 use crate::admin::retry::LagAllowance;
 use crate::client::Client;
@@ -186,7 +186,8 @@ impl Driver {
             self.sweep(now);
             let is_full = self.send(&mut stream, now);
             let (next_sweep, stalled_since) = {
-                let ledger = shared.ledger.lock();
+                let mut ledger = shared.ledger.lock();
+                ledger.awake(now);
                 (ledger.next_sweep(), stream.close_sent.or(ledger.stalled_since()))
             };
             let give_up = stalled_since.unwrap_or(now) + STALL_TIMEOUT;
@@ -198,7 +199,10 @@ impl Driver {
                 None => metadata.look_if_quiet(active_at, now),
             };
             // Waking early is harmless, and cheaper than moving the timer for each message.
-            let wake = next_sweep.into_iter().chain(look_at).fold(give_up, Instant::min);
+            let wake = next_sweep
+                .into_iter()
+                .chain(look_at)
+                .fold(give_up.min(now + PULSE), Instant::min);
             if wake < timer.deadline() || timer.deadline() <= now {
                 timer.as_mut().reset(wake);
             }
@@ -207,6 +211,7 @@ impl Driver {
                 event = stream.events.next() => match event? {
                     Some(event) => {
                         active_at = Instant::now();
+                        shared.ledger.lock().awake(active_at);
                         self.handle(event, active_at);
                     }
                     None if stream.close_sent.is_some() => return Ok(()),

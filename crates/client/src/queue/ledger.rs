@@ -9,6 +9,7 @@
 //!    or the broker would give the record to another worker.
 //! 5. A prefetched message is withheld while another worker may have it: after the end of its lock,
 //!    a broken stream, or a silence in which the stream may have broken. A renewal settles that.
+//!    So is a message that may have waited in the socket while this process was frozen.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -34,6 +35,8 @@ const MAX_HOLD: Duration = Duration::from_hours(12);
 const MIN_RENEWED_LOCK: Duration = Duration::from_secs(1);
 /// Pause before an acknowledgement is repeated after a retriable error.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Longest interval between two calls of `awake`. A gap of twice that counts as a freeze.
+pub(super) const PULSE: Duration = Duration::from_secs(1);
 
 /// The number of a message within its worker. Numbers rise in the order of arrival.
 pub(super) type MessageId = u64;
@@ -58,6 +61,10 @@ pub(super) struct Ledger {
     withheld: usize,
     /// The time of the last message or response.
     last_contact: Option<Instant>,
+    /// The last time at which this process was seen to run.
+    awake_at: Option<Instant>,
+    /// The end of its last freeze.
+    thawed_at: Option<Instant>,
     /// Number of callers that wait for a message.
     pub(super) waiting: usize,
     /// Credit that the present stream has not used.
@@ -112,6 +119,8 @@ impl Ledger {
             buffer: VecDeque::new(),
             withheld: 0,
             last_contact: None,
+            awake_at: None,
+            thawed_at: None,
             waiting: 0,
             credit: 0,
             unsent: VecDeque::new(),
@@ -150,6 +159,17 @@ impl Ledger {
         self.stalled_since
     }
 
+    /// Notes that this process runs.
+    pub(super) fn awake(&mut self, now: Instant) {
+        if self
+            .awake_at
+            .replace(now)
+            .is_some_and(|last| last + 2 * PULSE <= now)
+        {
+            self.thawed_at = Some(now);
+        }
+    }
+
     /// Buffers messages, and returns their number. A worker that has stopped ignores them, so that
     /// the end of its stream gives them back.
     pub(super) fn arrived(&mut self, messages: Vec<QueueMessage>, now: Instant) -> usize {
@@ -159,13 +179,19 @@ impl Ledger {
         self.last_contact = Some(now);
         let count = messages.len();
         self.credit = self.credit.saturating_sub(count);
+        let may_be_old = self.thawed_at.is_some_and(|at| now < at + PULSE);
         for message in messages {
-            let due = now + message.lock.min(MAX_HOLD) / 3;
+            let left = if may_be_old {
+                Duration::ZERO
+            } else {
+                message.lock.min(MAX_HOLD)
+            };
+            let due = now + left / 3;
             let entry = Entry {
                 receipt: message.receipt.clone(),
                 lock: (self.settings.lock.unwrap_or(message.lock)).clamp(MIN_RENEWED_LOCK, MAX_HOLD),
                 arrived: now,
-                locked_until: now + usable(message.lock.min(MAX_HOLD)),
+                locked_until: now + usable(left),
                 due: Some(due),
                 is_lost: false,
                 verdict: None,

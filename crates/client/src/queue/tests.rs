@@ -203,6 +203,19 @@ fn prefetched_message_needs_a_renewal_after_a_silence() {
 }
 
 #[test]
+fn message_that_is_read_after_a_freeze_needs_a_renewal() {
+    let began = Instant::now();
+    for (gap_s, is_handed_out) in [(1, true), (60, false)] {
+        let (mut ledger, now) = (ledger(0, 1, began), began + Duration::from_secs(gap_s));
+        let (_, message) = ledger.take(began).unwrap();
+        ledger.awake(began);
+        ledger.awake(now);
+        ledger.arrived(vec![message], now);
+        assert_eq!(ledger.take(now).is_some(), is_handed_out);
+    }
+}
+
+#[test]
 fn lock_is_lost_once_it_ends_or_the_stream_stays_away() {
     let began = Instant::now();
     let (mut ledger, ended) = (ledger(0, 2, began), began + Duration::from_hours(3));
