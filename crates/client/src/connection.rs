@@ -1,5 +1,5 @@
-//! HTTP/2 connections, one for each broker address. A connection is opened on first use, and
-//! reopened automatically after it breaks.
+//! HTTP/2 connections, one for each broker address and [`Lane`]. A connection is opened on first
+//! use, and reopened automatically after it breaks.
 //!
 //! Every call goes through a [`Channel`], which does three things:
 //!
@@ -45,13 +45,23 @@ const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
 /// would cost one write and one read per frame.
 const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 
+/// The purpose of a connection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Lane {
+    Calls,
+    /// The streams of group members. On a slow link, a lease would end while its renewal waits
+    /// behind megabytes of records.
+    Sessions,
+}
+
 /// The connections of one client.
 #[derive(Debug)]
 pub(crate) struct Connections {
     user_agent: String,
     credentials: Credentials,
     cluster: Arc<OnceLock<ClusterId>>,
-    channels: Mutex<HashMap<String, Channel>>,
+    /// The channels of each lane, by address.
+    channels: Mutex<[HashMap<String, Channel>; 2]>,
     reachability: Arc<Mutex<Reachability>>,
 }
 
@@ -103,7 +113,11 @@ impl Connections {
 
     /// Returns the channel to `host:port`. Never waits: the connection is opened by the first call.
     pub(crate) fn to(&self, address: &str) -> Result<Channel> {
-        let mut channels = self.channels.lock();
+        self.in_lane(Lane::Calls, address)
+    }
+
+    pub(crate) fn in_lane(&self, lane: Lane, address: &str) -> Result<Channel> {
+        let channels = &mut self.channels.lock()[lane as usize];
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
@@ -131,7 +145,12 @@ impl Connections {
 
     /// Returns the channels that have been used.
     pub(crate) fn channels(&self) -> Vec<Channel> {
-        self.channels.lock().values().cloned().collect()
+        self.channels
+            .lock()
+            .iter()
+            .flat_map(HashMap::values)
+            .cloned()
+            .collect()
     }
 
     /// Records each broker's advertised address, so that log messages can name the broker.
@@ -380,7 +399,10 @@ mod tests {
         assert_eq!(connections.user_agent.split(' ').next(), Some("billing"));
         connections.to("localhost:7171").unwrap();
         connections.to("localhost:7171").unwrap();
-        assert_eq!(connections.channels.lock().len(), 1);
+        assert_eq!(connections.channels().len(), 1);
+        let address = connections.channels()[0].address();
+        connections.in_lane(Lane::Sessions, &address).unwrap();
+        assert_eq!(connections.channels().len(), 2);
         let error = connections.to("no such host:1").unwrap_err();
         assert!(
             error.is_retriable() && error.message().contains("\"no such host:1\""),

@@ -188,7 +188,7 @@ impl Sessions {
             }
             SessionChange::Renew(member) => self.change(group, &member, |session| session.expires = expires),
             SessionChange::Lease(member, end) => {
-                self.change(group, &member, |session| session.lease_end = end)
+                self.change(group, &member, |session| session.lease_end = end);
             }
             SessionChange::RecordPush(member, pushed) => {
                 self.change(group, &member, |session| session.pushed = Some(pushed));

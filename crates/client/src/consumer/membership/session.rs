@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::stream::{Heartbeat, JOIN_TIMEOUT, MemberStream};
 use super::{Command, Directive, Membership};
 use crate::client::Client;
+use crate::connection::Lane;
 use crate::consumer::broker_stream::sleep_until;
 use crate::consumer::shared::Shared;
 use crate::coordinators::LOOKUP_TIMEOUT;
@@ -22,7 +23,7 @@ use crate::wire::RefusalWithHint;
 use crate::wire::session::{AssignedPartition, CoordinatorEvent, JoinRequest, MemberMessage};
 
 /// Maximum time that a join waits for another process to release the instance id. After a process
-/// is killed, the coordinator needs a moment to notice its broken connection.
+/// is killed, the coordinator must notice its broken connection, and wait for its lease.
 const INSTANCE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// If the coordinator does not respond within the session timeout divided by this number, the
 /// member looks up its coordinator again.
@@ -139,6 +140,10 @@ impl Session {
     /// Records the error that left the member without a stream to its coordinator. Logs a warning
     /// once a minute while the outage lasts.
     fn no_stream(&mut self, error: &Error) {
+        if error.code() != Some(ErrorCode::UnreleasedInstanceId) {
+            // The next coordinator begins the wait for the holder's lease again.
+            self.unreleased = None;
+        }
         self.shared.set_join_error(Some(error.clone()));
         self.warn_of_pause();
         let now = Instant::now();
@@ -228,7 +233,9 @@ impl Session {
         let inner = &self.client.inner;
         let timeout = self.lease.last_contact().map_or(JOIN_TIMEOUT, |_| LOOKUP_TIMEOUT);
         let found = inner.coordinator_channel(&self.membership.group, timeout);
-        let (address, channel) = found.await.map_err(broken_or_fatal)?;
+        let (address, _) = found.await.map_err(broken_or_fatal)?;
+        let channel = inner.connections.in_lane(Lane::Sessions, &address);
+        let channel = channel.map_err(broken_or_fatal)?;
         // The join gives up every partition that it does not list, so none may be added meanwhile.
         self.directives
             .send_if_modified(|directive| directive.target.take().is_some());

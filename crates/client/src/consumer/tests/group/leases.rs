@@ -78,3 +78,17 @@ async fn assignment_of_a_broken_stream_adds_no_partition() {
     cluster.event("assigned t-2").await;
     assert!(!cluster.events().contains(&"assigned t-1".to_owned()));
 }
+
+#[tokio::test]
+async fn outage_restarts_the_wait_for_an_instance_id() {
+    let mut cluster = cluster(1).await;
+    let (_consumer, session) = cluster.member_with(&[0], |usual| usual.instance_id("one")).await;
+    session.end(ErrorCode::UnknownMemberId);
+    cluster.session().await.end(ErrorCode::UnreleasedInstanceId);
+    let _silent = cluster.session().await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(16)).await;
+    tokio::time::resume();
+    cluster.session().await.end(ErrorCode::UnreleasedInstanceId);
+    cluster.admit(&[0]).await;
+}
