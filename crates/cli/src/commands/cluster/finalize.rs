@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use tidelog_cluster::FeatureLevel;
 
 use crate::args::ConnectFlags;
 
@@ -16,5 +17,13 @@ pub(crate) struct Flags {
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let level = flags.connect.admin().await?.update_features().await?;
     crate::report!("the cluster is at feature level {level}; brokers of older versions cannot join it");
+    // An older broker knows no higher level, and so reports success.
+    if level < FeatureLevel::NEWEST.0 {
+        crate::report!(
+            "tidelog: warning: level {} needs this version on every broker; find the older ones with \
+             `tidelog cluster status`, upgrade them, and finalize again",
+            FeatureLevel::NEWEST
+        );
+    }
     Ok(())
 }
