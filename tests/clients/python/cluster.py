@@ -77,6 +77,8 @@ class Cluster:
     def channel(self, address: str) -> grpc.Channel:
         if address not in self.channels:
             self.channels[address] = connect(address)
+            # Without a watcher, grpcio may take a minute to notice that a broker is back.
+            self.channels[address].subscribe(lambda _: None)
         return self.channels[address]
 
     def admin(self):

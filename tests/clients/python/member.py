@@ -13,6 +13,7 @@ A thread keeps the session, so that heartbeats never wait for the application.
 import collections
 import contextlib
 import itertools
+import logging
 import queue
 import threading
 import time
@@ -33,6 +34,10 @@ from tidelog.v1 import (
 
 # UNKNOWN_MEMBER_ID and FENCED_MEMBER_EPOCH
 REMOVED = {25, 110}
+OFFSET_OUT_OF_RANGE = 1
+# The next assignment takes the partitions of such a topic away.
+UNKNOWN_TOPIC_ID = 100
+PASSING = RETRIABLE | REMOVED | {UNKNOWN_TOPIC_ID}
 # Time after which a broker counts as silent.
 PATIENCE_S = 2
 PAUSE_S = 0.1
@@ -48,7 +53,7 @@ class Retry(Exception):
 
 def check(error: Any) -> None:
     if error.code:
-        raise (Retry if error.code in RETRIABLE | REMOVED else Refusal)(error.message)
+        raise (Retry if error.code in PASSING else Refusal)(error.message)
 
 
 class Member:
@@ -79,12 +84,14 @@ class Member:
         if not owned or not self.has_lease():
             time.sleep(PAUSE_S)
             return
-        for partition, offset in list(owned.items()):
-            for record in self.fetch(partition, offset):
+        for partition in owned:
+            records, next_offset = self.fetch(partition, owned[partition])
+            for record in records:
                 if not self.has_lease() or owned is not self.owned:
                     return
                 yield partition, record
                 owned[partition] = record.offset + 1
+            owned[partition] = next_offset
 
     def has_lease(self) -> bool:
         return time.monotonic() < self.lease_end
@@ -97,7 +104,8 @@ class Member:
             if offsets:
                 response = self.send_commit(offsets, epoch)
                 for part in [response, *response.failures]:
-                    check(part.error)
+                    if part.error.code != UNKNOWN_TOPIC_ID:
+                        check(part.error)
             return True
         return False
 
@@ -159,7 +167,7 @@ class Member:
             )
             self.send(join=join)
         self.stream = stream = groups.Session(iter(self.requests.get, None))
-        ended, interval_s = threading.Event(), 1.0
+        ended, interval_s = threading.Event(), PAUSE_S
 
         def beat() -> None:
             while not ended.wait(interval_s):
@@ -245,7 +253,8 @@ class Member:
             if one.topic == self.topic
         }
 
-    def fetch(self, partition: int, offset: int) -> list[Any]:
+    def fetch(self, partition: int, offset: int) -> tuple[list[Any], int]:
+        """Returns records, and the offset at which to go on after them."""
         request = log_pb2.FetchRequest(max_wait_ms=100, min_bytes=1, plain_records=True)
         request.partitions.add(
             topic=self.topic,
@@ -255,14 +264,27 @@ class Member:
         )
         try:
             log = log_pb2_grpc.LogStub(self.cluster.channel(self.leader(partition)))
-            fetched = log.Fetch(request, timeout=PATIENCE_S).partitions
-            for one in fetched:
+            for one in log.Fetch(request, timeout=PATIENCE_S).partitions:
+                if one.error.code == OFFSET_OUT_OF_RANGE:
+                    return [], self.log_start(log, partition)
                 check(one.error)
-            return [record for one in fetched for record in one.records]
+                return list(one.records), max(offset, one.next_offset)
         except (grpc.RpcError, Retry):
             self.leaders.pop(partition, None)
             time.sleep(PAUSE_S)
-            return []
+        return [], offset
+
+    def log_start(self, log: Any, partition: int) -> int:
+        request = log_pb2.ListOffsetsRequest()
+        request.partitions.add(
+            topic=self.topic, topic_id=self.topic_id, partition=partition, earliest=True
+        )
+        found = log.ListOffsets(request, timeout=PATIENCE_S).partitions[0]
+        check(found.error)
+        logging.getLogger(__name__).warning(
+            "%s-%d starts at %d", self.topic, partition, found.offset
+        )
+        return int(found.offset)
 
     def leader(self, partition: int) -> str:
         if partition not in self.leaders:
