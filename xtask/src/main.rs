@@ -80,9 +80,9 @@ enum Command {
     FullYear(run::FullYearArgs),
     /// Run the clients of Kafka, RabbitMQ and SQS, and their own tests, against three brokers
     Judges(proving::JudgesArgs),
-    /// Upgrade three brokers from a program of an earlier feature level under load, back and forth
+    /// Upgrade three brokers from an earlier release under load, back and forth
     Upgrade(proving::UpgradeArgs),
-    /// Store a small cluster of a release in tests/data/releases, for the tests to open
+    /// Store a release's small cluster and its interfaces in tests/data/releases, for the tests
     Pin(releases::PinArgs),
 }
 

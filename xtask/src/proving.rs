@@ -55,7 +55,7 @@ pub(crate) struct JudgesArgs {
 
 #[derive(Args, Default)]
 pub(crate) struct UpgradeArgs {
-    /// The `tidelog` program of an earlier feature level; by default the newest release, which is
+    /// The `tidelog` program of an earlier release; by default the newest release, which is
     /// built from this repository's history
     #[arg(long, value_name = "PROGRAM", value_parser = absolute)]
     from: Option<PathBuf>,

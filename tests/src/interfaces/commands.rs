@@ -87,7 +87,7 @@ fn add_command(path: &str, lines: &mut Lines) -> Result<()> {
             }
             _ => continue,
         }
-        let text = Vec::from_iter(text.split_whitespace()).join(" ");
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         for start in ["[env: ", "[alias: ", "[aliases: "] {
             let list = text
                 .split_once(start)

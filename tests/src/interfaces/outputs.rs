@@ -56,7 +56,7 @@ impl Outputs {
         let client = outputs.stored.start().await?;
         let program = outputs.stored.program();
         program.ok(&["cluster", "health", "--wait", "2m"])?;
-        outputs.token = program.ok(&["token", "create", ADMIN])?.trim().to_owned();
+        outputs.token = program.ok(&["token", "create", ADMIN])?.trim().into();
         let mut member = client.group("billing").topics(["orders"]).build().await?;
         timeout(READY, member.recv()).await??;
         outputs.clients = Some((member, outputs.use_listeners().await?));
@@ -157,7 +157,7 @@ impl Outputs {
             let mut command = self
                 .stored
                 .program()
-                .command(&Vec::from_iter(words.map(filled)))?;
+                .command(&words.map(filled).collect::<Vec<_>>())?;
             let output = command.current_dir(self.stored.cluster.folder()).output()?;
             ensure!(output.status.success(), "tidelog {line}: {}", stderr(&output));
             for value in Deserializer::from_slice(&output.stdout).into_iter() {
