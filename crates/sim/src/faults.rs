@@ -220,11 +220,10 @@ impl Nemesis {
             | Kind::AlterScratch
             | Kind::PurgeScratch
             | Kind::ElectUncleanly => config.bucket.is_some(),
-            Kind::CutClient
-            | Kind::CutMember
-            | Kind::StallMember
-            | Kind::DeleteTopic
-            | Kind::AddPartition => config.amqp.is_none(),
+            Kind::CutMember => config.amqp.is_none() && !config.is_directed,
+            Kind::CutClient | Kind::StallMember | Kind::DeleteTopic | Kind::AddPartition => {
+                config.amqp.is_none()
+            }
             _ => true,
         };
         let mut kinds = Vec::new();

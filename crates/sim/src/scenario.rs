@@ -174,8 +174,7 @@ impl Scenario {
             sends: BTreeMap::new(),
             has_ended: false,
         };
-        // A broker without replicas may register last.
-        cluster.until(|now| now.is_healthy() && now.brokers().into_iter().all(|id| !now.is_fenced(id)));
+        cluster.until(Cluster::is_healthy);
         cluster
     }
 }

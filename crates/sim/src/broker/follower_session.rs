@@ -207,7 +207,8 @@ impl Process {
     }
 
     fn read_for_follower(&self, id: TopicIdPartition, range: LogRange, context: &mut Context) -> Vec<Batch> {
-        let max = context.random.between(1, 12) as usize;
+        // No batch is smaller than a byte.
+        let max = (context.random.between(1, 12) as usize).min(context.config.feed.partition_bytes);
         let mut batches = self.disk.read(id, range.from, range.until, max);
         if let Some(first) = batches.first_mut()
             && first.is_emptied()
