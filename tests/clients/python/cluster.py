@@ -67,6 +67,18 @@ def connect(address: str) -> grpc.Channel:
     return grpc.secure_channel(address, grpc.composite_channel_credentials(tls, login))
 
 
+def watch(channel: grpc.Channel) -> None:
+    """Makes grpcio notice at once that a broker is back. That may otherwise take a minute."""
+
+    def ignore(_state: grpc.ChannelConnectivity) -> None:
+        pass
+
+    channel.subscribe(ignore)
+    # A channel that is still watched would block the program's exit.
+    atexit.register(channel.close)
+    atexit.register(channel.unsubscribe, ignore)
+
+
 class Cluster:
     """Channels to brokers, and who leads what."""
 
@@ -77,8 +89,7 @@ class Cluster:
     def channel(self, address: str) -> grpc.Channel:
         if address not in self.channels:
             self.channels[address] = connect(address)
-            # Without a watcher, grpcio may take a minute to notice that a broker is back.
-            self.channels[address].subscribe(lambda _: None)
+            watch(self.channels[address])
         return self.channels[address]
 
     def admin(self):
