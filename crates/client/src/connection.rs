@@ -41,16 +41,16 @@ const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// stall.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
-/// The largest HTTP/2 frame that a broker may send, in bytes. With the default of 16 KiB, a fetch
-/// would cost one write and one read per frame.
-const MAX_FRAME_BYTES: u32 = 1024 * 1024;
+/// The largest HTTP/2 frame that a broker may send, in bytes. Each frame costs a write and a read.
+/// But only a whole frame shows that the broker lives, so it must arrive within [`KEEP_ALIVE`].
+const MAX_FRAME_BYTES: u32 = 64 * 1024;
 
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Lane {
     Calls,
-    /// The streams of group members. On a slow link, a lease would end while its renewal waits
-    /// behind megabytes of records.
+    /// The streams and commits of group members. On a slow link, a lease would end while its
+    /// renewal waits behind megabytes of records.
     Sessions,
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::client::Inner;
-use crate::connection::Channel;
+use crate::connection::{Channel, Lane};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::LeaderHint;
 use crate::wire::RefusalWithHint;
@@ -33,6 +33,35 @@ impl Inner {
         };
         let channel = self.connections.to(&address)?;
         Ok((address, channel))
+    }
+
+    /// Like [`Self::coordinator_channel`], but no records travel on this channel.
+    pub(crate) async fn member_channel(&self, group: &str, timeout: Duration) -> Result<(String, Channel)> {
+        let (address, _) = self.coordinator_channel(group, timeout).await?;
+        let channel = self.connections.in_lane(Lane::Sessions, &address)?;
+        Ok((address, channel))
+    }
+
+    /// True if the broker at `address` responds in time to a call that waits for no write.
+    pub(crate) async fn has_fast_link(&self, group: &str, address: &str) -> bool {
+        let Ok(channel) = self.connections.in_lane(Lane::Sessions, address) else {
+            return false;
+        };
+        let found = find_coordinator(channel, group, LOOKUP_TIMEOUT).await;
+        !found.is_err_and(|refusal| refusal.error.is_lost_connection())
+    }
+
+    /// Returns once the link to the coordinator at `address` is fast, or it has a successor.
+    pub(crate) async fn until_fast_link(&self, group: &str, address: &str) {
+        let recovery = async {
+            while !self.has_fast_link(group, address).await {
+                tokio::time::sleep(LOOKUP_TIMEOUT).await;
+            }
+        };
+        tokio::select! {
+            () = recovery => {}
+            _ = self.until_coordinator_moved(group, address) => {}
+        }
     }
 
     /// Looks up the coordinator at any broker, bypassing the cache.

@@ -1,14 +1,17 @@
 //! Proxies in front of a second client listener of each broker. A test can cut the clients of that
-//! listener off from one broker, while all other links keep working.
+//! listener off from one broker, while all other links keep working, or slow their links down.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::RUNTIME;
@@ -26,9 +29,21 @@ pub enum Outage {
 
 type Cut = Option<(u32, Outage)>;
 
+/// A link holds this many reads of this many bytes.
+const CHUNKS: usize = 64;
+const CHUNK_BYTES: usize = 16 * 1024;
+
+/// The speed of each connection from a broker to a client.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Speed {
+    pub delay: Duration,
+    pub bytes_per_second: Option<u32>,
+}
+
 #[derive(Default)]
 pub struct ClientLinks {
     cut: watch::Sender<Cut>,
+    speed: watch::Sender<Speed>,
     proxies: BTreeMap<u32, Proxy>,
 }
 
@@ -52,11 +67,12 @@ impl ClientLinks {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let (id, to, cut) = (broker.id, target.get(), self.cut.subscribe());
+        let speed = self.speed.subscribe();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(forward(client, id, to, cut.clone()));
+                connections.spawn(forward(client, id, to, cut.clone(), speed.clone()));
             }
         });
         self.proxies.insert(
@@ -82,17 +98,31 @@ impl ClientLinks {
         self.cut.send_replace(Some((broker, outage)));
     }
 
+    pub fn set_speed(&self, speed: Speed) {
+        self.speed.send_replace(speed);
+    }
+
     pub fn heal(&self) {
         self.cut.send_replace(None);
     }
 }
 
-async fn forward(mut client: TcpStream, broker: u32, port: u16, mut cut: watch::Receiver<Cut>) -> Result<()> {
+async fn forward(
+    mut client: TcpStream,
+    broker: u32,
+    port: u16,
+    mut cut: watch::Receiver<Cut>,
+    speed: watch::Receiver<Speed>,
+) -> Result<()> {
     let copying = async {
         let mut target = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
         client.set_nodelay(true)?;
         target.set_nodelay(true)?;
-        copy_bidirectional(&mut client, &mut target).await
+        let ((from_client, to_client), (from_broker, to_broker)) = (client.split(), target.split());
+        tokio::try_join!(
+            carry(from_client, to_broker, Speed::default),
+            carry(from_broker, to_client, || *speed.borrow())
+        )
     };
     tokio::select! {
         biased;
@@ -102,4 +132,32 @@ async fn forward(mut client: TcpStream, broker: u32, port: u16, mut cut: watch::
     cut.wait_for(|cut| *cut != Some((broker, Outage::Silence)))
         .await?;
     Ok(())
+}
+
+async fn carry(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, speed: impl Fn() -> Speed) -> Result<()> {
+    let (sender, mut chunks) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS);
+    let reading = async move {
+        loop {
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+            if from.read_buf(&mut chunk).await? == 0 {
+                return anyhow::Ok(());
+            }
+            sender.send((Instant::now(), chunk)).await?;
+        }
+    };
+    let writing = async {
+        while let Some((read_at, chunk)) = chunks.recv().await {
+            let speed = speed();
+            let mut wait = speed.delay.saturating_sub(read_at.elapsed());
+            if let Some(rate) = speed.bytes_per_second {
+                wait += Duration::from_secs(chunk.len() as u64) / rate;
+            }
+            if !wait.is_zero() {
+                tokio::time::sleep(wait).await;
+            }
+            to.write_all(&chunk).await?;
+        }
+        Ok(to.shutdown().await?)
+    };
+    tokio::try_join!(reading, writing).map(drop)
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::pace::Pace;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::fetch::{FetchRequest, FetchResponse, fetch_stream};
 
 /// Time allowed for a response beyond the fetch's `max_wait`. Corresponds to Kafka's
-/// request.timeout.
+/// request.timeout. A response that waits behind others gets this time once more for each.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of fetches queued for the connection.
 const MAX_UNSENT: usize = 32;
@@ -63,6 +64,13 @@ impl BrokerStream {
     }
 }
 
+/// A fetch that awaits its response.
+struct OpenFetch {
+    sent_at: Instant,
+    max_wait: Duration,
+    deadline: Instant,
+}
+
 async fn run(
     stream: u64,
     channel: Channel,
@@ -78,20 +86,30 @@ async fn run(
     let mut answers = tokio::time::timeout(RESPONSE_TIMEOUT, opening)
         .await
         .map_err(|_| silent())??;
-    let mut due: BTreeMap<u64, Instant> = BTreeMap::new();
+    let (mut open, mut pace) = (BTreeMap::<u64, OpenFetch>::new(), Pace::default());
     loop {
-        let deadline = due.values().min().copied();
+        let deadline = open.values().map(|fetch| fetch.deadline).min();
         tokio::select! {
             request = receiver.recv() => {
-                let Some(request) = request else { return Ok(()) };
-                due.insert(request.id, Instant::now() + request.max_wait + RESPONSE_TIMEOUT);
+                let Some(mut request) = request else { return Ok(()) };
+                let limit = pace.max_bytes().max(request.min_bytes.saturating_mul(2));
+                request.max_bytes = request.max_bytes.min(limit);
+                let (sent_at, max_wait) = (Instant::now(), request.max_wait);
+                let deadline = sent_at + max_wait + RESPONSE_TIMEOUT;
+                open.insert(request.id, OpenFetch { sent_at, max_wait, deadline });
                 if to_broker.send(request).await.is_err() {
                     return Err(ended());
                 }
             }
             answer = answers.next() => {
                 let answer = answer?.ok_or_else(ended)?;
-                due.remove(&answer.id);
+                if let Some(fetch) = open.remove(&answer.id) {
+                    let now = Instant::now();
+                    pace.note(answer.batch_bytes(), now - fetch.sent_at, fetch.max_wait);
+                    for (_, later) in open.range_mut(answer.id..) {
+                        later.deadline = later.deadline.max(now + RESPONSE_TIMEOUT);
+                    }
+                }
                 if events.send(StreamEvent::Response { stream, answer }).await.is_err() {
                     return Ok(());
                 }

@@ -221,11 +221,7 @@ impl Fetcher {
 
     fn on_response(&mut self, answer: FetchResponse, pending: InFlightFetch) {
         let id = answer.id;
-        if answer
-            .partitions
-            .iter()
-            .any(|(_, outcome)| outcome.as_ref().is_ok_and(|found| !found.batches.is_empty()))
-        {
+        if answer.batch_bytes() > 0 {
             self.active_at = Instant::now();
         }
         // Checksums are computed before the lock is taken.

@@ -24,6 +24,7 @@ mod marks;
 mod membership;
 mod offset;
 mod options;
+mod pace;
 mod plan;
 mod shared;
 mod slot;

@@ -44,6 +44,13 @@ pub(crate) struct FetchResponse {
     pub(crate) partitions: Vec<(TopicPartition, Result<FetchedBatches, RefusalWithHint>)>,
 }
 
+impl FetchResponse {
+    pub(crate) fn batch_bytes(&self) -> usize {
+        let found = self.partitions.iter().flat_map(|(_, outcome)| outcome);
+        found.flat_map(|found| &found.batches).map(Bytes::len).sum()
+    }
+}
+
 /// The batches of a partition that a leader returned.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FetchedBatches {

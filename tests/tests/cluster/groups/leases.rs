@@ -1,11 +1,13 @@
 //! One owner at a time as the application sees it, and a quick hand-over from a dead member.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use futures::FutureExt as _;
 use rustix::process::Signal;
-use tidelog_client::{Client, Consumer, NewTopic, OffsetReset, Record};
+use tidelog_client::{Client, Compression, Consumer, NewTopic, OffsetReset, Record};
 use tidelog_tests::cluster::{Cluster, Layout};
-use tidelog_tests::links::{ClientLinks, Outage};
+use tidelog_tests::links::{ClientLinks, Outage, Speed};
 use tidelog_tests::scenario::in_sync;
 use tokio::time::timeout;
 
@@ -106,6 +108,40 @@ async fn living_member_keeps_its_place_when_its_coordinator_dies() -> Result<()>
         })
         .await?;
         assert_eq!(next(&mut scene.owner).await?, 1);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_whose_leases_arrive_too_late_makes_way_and_returns() -> Result<()> {
+    let mut scene = Scene::start(1).await?;
+    scene.links.set_speed(Speed {
+        delay: Duration::from_millis(2750),
+        ..Speed::default()
+    });
+    assert_eq!(next(&mut scene.standby).await?, 0);
+    scene.standby.close(TIMEOUT).await?;
+    scene.links.set_speed(Speed::default());
+    assert_eq!(next(&mut scene.owner).await?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_arrives_although_it_takes_longer_than_a_ping_may() -> Result<()> {
+    let mut scene = Scene::start(1).await?;
+    scene.links.set_speed(Speed {
+        bytes_per_second: Some(100_000),
+        ..Speed::default()
+    });
+    let producer = scene
+        .client
+        .producer()
+        .compression(Compression::None)
+        .build()
+        .await?;
+    producer.send(Record::to(TOPIC).value(vec![0; 900_000])).await?;
+    for offset in 1..=3 {
+        assert_eq!(next(&mut scene.owner).await?, offset);
     }
     Ok(())
 }

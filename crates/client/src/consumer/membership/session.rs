@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use super::stream::{Heartbeat, JOIN_TIMEOUT, MemberStream};
 use super::{Command, Directive, Membership};
 use crate::client::Client;
-use crate::connection::Lane;
 use crate::consumer::broker_stream::sleep_until;
 use crate::consumer::shared::Shared;
 use crate::coordinators::LOOKUP_TIMEOUT;
@@ -32,6 +31,9 @@ const RESPONSE_TIMEOUT_DIVISOR: u32 = 3;
 const OVERDUE: Duration = Duration::from_millis(500);
 /// A member has only seconds to resume, so its pauses between attempts are divided by this number.
 const RESUME_PAUSE_DIVISOR: u32 = 4;
+/// Time after which a member leaves if each lease has ended before it arrives. Its heartbeats would
+/// otherwise keep partitions that it cannot read.
+const LATE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The reason why the stream to the coordinator ended. In some of these cases, the member also
 /// loses its partitions and must join again.
@@ -46,6 +48,8 @@ enum StreamEnd {
     Lost(Error),
     /// The member left because the application did not poll within `max_poll_interval`.
     Idle,
+    /// The member left because its link to the coordinator at this address is too slow for a lease.
+    SlowLink(String),
     /// A permanent error. The consumer must end, because joining again would fail too.
     Fatal(Error),
 }
@@ -122,6 +126,7 @@ impl Session {
                     );
                     self.wait_for_poll().await;
                 }
+                StreamEnd::SlowLink(address) => self.wait_for_fast_link(&address).await,
             }
             // The consumer is closing and is not a member of the group, so there is no need to send
             // Leave.
@@ -196,6 +201,14 @@ impl Session {
         let (inner, group) = (Arc::clone(&self.client.inner), Arc::clone(&self.membership.group));
         let mut succession = std::pin::pin!(inner.until_coordinator_moved(&group, &address));
         loop {
+            if stream.late.take_if(|late| late.end - late.start >= LATE_LIMIT).is_some()
+                // If the coordinator's writes are slow, no other member could read either.
+                && !inner.has_fast_link(&group, &address).await
+            {
+                self.stop_reading();
+                stream.leave().await;
+                return StreamEnd::SlowLink(address.clone());
+            }
             let timeout =
                 (self.lease.last_contact()).map_or(JOIN_TIMEOUT, |_| self.timeout / RESPONSE_TIMEOUT_DIVISOR);
             let unanswered_since = self.lease.unanswered_since();
@@ -232,10 +245,8 @@ impl Session {
     async fn open(&mut self) -> Result<MemberStream, StreamEnd> {
         let inner = &self.client.inner;
         let timeout = self.lease.last_contact().map_or(JOIN_TIMEOUT, |_| LOOKUP_TIMEOUT);
-        let found = inner.coordinator_channel(&self.membership.group, timeout);
-        let (address, _) = found.await.map_err(broken_or_fatal)?;
-        let channel = inner.connections.in_lane(Lane::Sessions, &address);
-        let channel = channel.map_err(broken_or_fatal)?;
+        let found = inner.member_channel(&self.membership.group, timeout);
+        let (address, channel) = found.await.map_err(broken_or_fatal)?;
         // The join gives up every partition that it does not list, so none may be added meanwhile.
         self.directives
             .send_if_modified(|directive| directive.target.take().is_some());
@@ -303,7 +314,7 @@ impl Session {
                 lease,
             } => {
                 self.timeout = session_timeout;
-                self.answered(lease);
+                self.answered(lease, stream);
                 self.unreleased = None;
                 self.outage = None;
                 self.shared.set_join_error(None);
@@ -334,7 +345,7 @@ impl Session {
                 self.publish_assignment(version, partitions);
             }
             CoordinatorEvent::Heartbeat { epoch, lease } => {
-                self.answered(lease);
+                self.answered(lease, stream);
                 self.raise_epoch(epoch);
             }
             CoordinatorEvent::Ended(refusal) => return ControlFlow::Break(self.ended(refusal, stream)),
@@ -343,10 +354,13 @@ impl Session {
     }
 
     /// Renews the lease after a response.
-    fn answered(&mut self, term: Option<Duration>) {
+    fn answered(&mut self, term: Option<Duration>, stream: &mut MemberStream) {
         self.lease.renew(term.unwrap_or(lease::TERM.min(self.timeout)));
         self.shared.deliver_until(self.lease.end());
-        if self.lease.holds(Instant::now()) && std::mem::take(&mut self.is_paused) {
+        let (now, earlier) = (Instant::now(), stream.late.take());
+        if !self.lease.holds(now) {
+            stream.late = Some(earlier.map_or(now, |late| late.start)..now);
+        } else if std::mem::take(&mut self.is_paused) {
             tracing::info!(group = %self.membership.group, "the consumer still owns its partitions, and continues");
         }
     }
@@ -499,20 +513,40 @@ impl Session {
 
     /// Waits until the application polls for a record or closes the consumer.
     async fn wait_for_poll(&mut self) {
-        loop {
-            let shared = Arc::clone(&self.shared);
-            let progress = shared.progress();
-            if shared.idle_since().is_none() {
-                return;
-            }
-            tokio::select! {
-                () = progress => {}
-                command = self.commands.recv() => {
-                    if matches!(command, None | Some(Command::Leave)) {
-                        self.leaving = true;
-                        return;
-                    }
+        let shared = Arc::clone(&self.shared);
+        self.unless_closed(async {
+            loop {
+                let progress = shared.progress();
+                if shared.idle_since().is_none() {
+                    return;
                 }
+                progress.await;
+            }
+        })
+        .await;
+    }
+
+    /// Stays out of the group for as long as the member could not hold a lease.
+    async fn wait_for_fast_link(&mut self, address: &str) {
+        let message = format!(
+            "responses of the group coordinator at {address} arrive too late to renew a lease of {} s; check \
+             the network",
+            lease::TERM.as_secs()
+        );
+        let error = Error::new(ErrorKind::TimedOut, message);
+        self.lose(&error, "will rejoin the group once its connection is faster");
+        self.shared.set_join_error(Some(error));
+        let (inner, group) = (Arc::clone(&self.client.inner), Arc::clone(&self.membership.group));
+        self.unless_closed(inner.until_fast_link(&group, address)).await;
+    }
+
+    /// Waits for `event`, or until the application closes the consumer.
+    async fn unless_closed(&mut self, event: impl Future<Output = ()>) {
+        let mut event = std::pin::pin!(event);
+        while !self.leaving {
+            tokio::select! {
+                () = &mut event => return,
+                command = self.commands.recv() => self.leaving = matches!(command, None | Some(Command::Leave)),
             }
         }
     }
