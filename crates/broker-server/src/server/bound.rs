@@ -160,10 +160,15 @@ impl ListenerHints {
         } else {
             (" in plain text (no TLS), not", " in plain text")
         };
-        let client = clients.first().map_or("none", |clients| clients.address.as_str());
-        let kafka = kafka.first().map_or_else(
+        // The reader may be inside or outside a network of containers.
+        let addresses = |listeners: &[BoundClients]| {
+            let each = listeners.iter().map(|listener| listener.address.clone());
+            each.reduce(|earlier, next| format!("{earlier} or {next}"))
+        };
+        let client = addresses(clients).unwrap_or_else(|| "none".to_owned());
+        let kafka = addresses(kafka).map_or_else(
             || "there is no Kafka listener (--kafka-listen)".to_owned(),
-            |kafka| format!("Kafka clients use {}", kafka.address),
+            |kafka| format!("Kafka clients use {kafka}"),
         );
         let browsers = for_browsers(http);
         let others =
