@@ -45,8 +45,8 @@ impl Idle {
         if !consumer.assignment().is_empty() {
             if !has_read {
                 report!(
-                    "tidelog: waiting for records; group {group} resumes at its committed offsets, \
-                     regardless of --from"
+                    "tidelog: waiting for records; --from applies only to partitions for which group \
+                     {group} has committed no offset"
                 );
             }
             return;
