@@ -97,6 +97,8 @@ services:
   balancer:
     <<: *broker
     entrypoint: ["haproxy", "-W", "-db", "-f", "/etc/haproxy/tidelog.cfg"]
+    # Otherwise each start would leave an empty volume for the image's data directory.
+    tmpfs: ["/tmp", "/var/lib/tidelog"]
     mem_limit: 256m
     ports: ["127.0.0.1:19624:9324", "127.0.0.1:15973:5672"]
 

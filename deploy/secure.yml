@@ -181,6 +181,8 @@ services:
   balancer:
     <<: *server
     entrypoint: ["haproxy", "-W", "-db", "-f", "/etc/haproxy/tidelog.cfg"]
+    # Otherwise each start would leave an empty volume for the image's data directory.
+    tmpfs: ["/tmp", "/var/lib/tidelog"]
     mem_limit: 256m
     environment:
       TIDELOG_BALANCER_TLS: "true"
