@@ -3,6 +3,7 @@
 //! and records that were read stay readable (C9).
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -28,9 +29,16 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Returns an incompressible value that depends only on the record's number.
 fn value(number: u64) -> Bytes {
-    let mut bytes = vec![0; VALUE_BYTES];
-    StdRng::seed_from_u64(number).fill_bytes(&mut bytes);
-    bytes.into()
+    // A prime, so that each record starts at another place. An unoptimised generator is too slow
+    // to fill a disk.
+    const PLACES: usize = 16_777_213;
+    static NOISE: LazyLock<Bytes> = LazyLock::new(|| {
+        let mut bytes = vec![0; PLACES + VALUE_BYTES];
+        StdRng::seed_from_u64(0).fill_bytes(&mut bytes);
+        bytes.into()
+    });
+    let start = number as usize * VALUE_BYTES % PLACES;
+    NOISE.slice(start..start + VALUE_BYTES)
 }
 
 /// The number of every acknowledged record, by topic, partition and offset.
