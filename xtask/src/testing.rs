@@ -158,8 +158,12 @@ fn ordinary_tests(members: &Members, selection: &Selection, slow: &SlowTests) ->
         }
     }
     let mut tests = build_together(words)?;
-    if selection.is_whole() && selection.has_rest() {
-        slow.check_known(&tests)?;
+    if selection.is_whole() {
+        let listed = SlowTests::read()?;
+        listed.make_long(&mut tests);
+        if selection.has_rest() {
+            listed.check_known(&tests)?;
+        }
     }
     tests.retain(|test| selection.runs(test) && !slow.has(test));
     Ok(tests)

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 
 use super::programs::Test;
+use super::tiers::Tier;
 use crate::tools;
 
 pub(super) const LIST: &str = "xtask/slow-tests.txt";
@@ -38,6 +39,13 @@ impl SlowTests {
         self.lines.contains(&line_of(test))
     }
 
+    /// Moves the listed tests out of a plain run.
+    pub(super) fn make_long(&self, tests: &mut [Test]) {
+        for test in tests.iter_mut().filter(|test| self.has(test)) {
+            test.tier = test.tier.min(Tier::Long);
+        }
+    }
+
     /// Fails if a line names a test that is not among `all`.
     pub(super) fn check_known(&self, all: &[Test]) -> Result<()> {
         let known: Vec<String> = all.iter().map(line_of).collect();
@@ -62,22 +70,23 @@ fn line_of(test: &Test) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tiers::Tier;
     use super::*;
 
     #[test]
     fn line_names_one_suite_or_one_existing_test() {
         let slow = SlowTests::parse("# A reason.\n\nseeds\ncluster a::b\n");
-        let tests =
+        let mut tests =
             [("cluster", "a::b"), ("cluster", "a::bc"), ("kafka", "a::b")].map(|(program, name)| Test {
                 program: program.into(),
                 folder: "tests".into(),
                 target: format!("--test={program}"),
                 name: name.into(),
-                tier: Tier::Long,
+                tier: Tier::Basic,
             });
         assert_eq!(tests.each_ref().map(|test| slow.has(test)), [true, false, false]);
         assert!(slow.has_suite("seeds") && !slow.has_suite("cluster"));
+        slow.make_long(&mut tests);
+        assert_eq!((tests[0].tier, tests[1].tier), (Tier::Long, Tier::Basic));
         slow.check_known(&tests).unwrap();
         let error = slow.check_known(&tests[1..]).unwrap_err();
         assert!(error.to_string().contains("cluster a::b"), "{error}");

@@ -2,7 +2,7 @@
 
 /// The tests that only `--all` and `--rest` run, for the last line of any other run.
 pub(super) const REST: &str = "most cluster tests, those that need other languages, a browser, root or Docker, \
-    the simulation's seeds, crash points, doc tests and the tests of proving/";
+    slow unit tests, the simulation's seeds, crash points, doc tests and the tests of proving/";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tier {
