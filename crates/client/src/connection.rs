@@ -37,6 +37,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// therefore detects a frozen broker within six seconds, the same time after which the cluster
 /// fences it.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// Timeout of a ping on [`Lane::Sessions`]. A member watches its coordinator itself, and would lose
+/// its partitions if it closed a connection that is only slow.
+const SESSION_PING_TIMEOUT: Duration = Duration::from_secs(7);
 /// HTTP/2 window sizes in bytes. They allow several default-sized fetches in flight without a
 /// stall.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
@@ -121,7 +124,7 @@ impl Connections {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let (endpoint, security_failure) = (self.endpoint(address)?, SecurityFailure::default());
+        let (endpoint, security_failure) = (self.endpoint(lane, address)?, SecurityFailure::default());
         let inner = match &self.credentials {
             Credentials {
                 certs: None,
@@ -164,7 +167,7 @@ impl Connections {
     /// Builds the endpoint for `address`. An invalid address must have come from a broker, since
     /// bootstrap addresses were validated earlier. The error is retriable, because another broker
     /// may know the right address.
-    fn endpoint(&self, address: &str) -> Result<Endpoint> {
+    fn endpoint(&self, lane: Lane, address: &str) -> Result<Endpoint> {
         let bad = |fact: String| {
             let cause = Explanation::new(fact, "correct the broker's configuration");
             let now = Instant::now();
@@ -185,7 +188,10 @@ impl Connections {
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(match lane {
+                Lane::Calls => KEEP_ALIVE,
+                Lane::Sessions => SESSION_PING_TIMEOUT,
+            })
             .keep_alive_while_idle(true)
             .max_frame_size(MAX_FRAME_BYTES)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -10,7 +10,7 @@ use crate::wire::RefusalWithHint;
 use crate::wire::groups::find_coordinator;
 
 /// Time after which a member that is about to lose its partitions asks the next broker.
-pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(1500);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two lookups while a coordinator is silent.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -12,7 +12,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::wire::fetch::{FetchRequest, FetchResponse, fetch_stream};
 
 /// Time allowed for a response beyond the fetch's `max_wait`. Corresponds to Kafka's
-/// request.timeout. A response that waits behind others gets this time once more for each.
+/// request.timeout. It starts again after a slow response, because others may wait behind that.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of fetches queued for the connection.
 const MAX_UNSENT: usize = 32;
@@ -21,7 +21,11 @@ const MAX_UNSENT: usize = 32;
 #[derive(Debug)]
 pub(super) enum StreamEvent {
     /// A fetch response arrived.
-    Response { stream: u64, answer: FetchResponse },
+    Response {
+        stream: u64,
+        answer: FetchResponse,
+        is_slow: bool,
+    },
     /// The stream ended. Its in-flight fetches will get no response.
     Broken { stream: u64, error: Error },
 }
@@ -30,6 +34,8 @@ pub(super) enum StreamEvent {
 #[derive(Debug)]
 pub(super) struct BrokerStream {
     pub(super) number: u64,
+    /// True if the last response took too long for the stream's [`Pace`].
+    pub(super) is_slow: bool,
     sender: mpsc::UnboundedSender<FetchRequest>,
 }
 
@@ -55,7 +61,11 @@ impl BrokerStream {
                     .await;
             }
         });
-        Self { number, sender }
+        Self {
+            number,
+            is_slow: false,
+            sender,
+        }
     }
 
     /// Sends a fetch. If the stream has ended, a `Broken` event reports that.
@@ -103,14 +113,15 @@ async fn run(
             }
             answer = answers.next() => {
                 let answer = answer?.ok_or_else(ended)?;
-                if let Some(fetch) = open.remove(&answer.id) {
-                    let now = Instant::now();
-                    pace.note(answer.batch_bytes(), now - fetch.sent_at, fetch.max_wait);
-                    for (_, later) in open.range_mut(answer.id..) {
-                        later.deadline = later.deadline.max(now + RESPONSE_TIMEOUT);
+                let is_slow = open.remove(&answer.id).is_some_and(|fetch| {
+                    pace.note(answer.batch_bytes(), fetch.sent_at.elapsed(), fetch.max_wait)
+                });
+                if is_slow {
+                    for other in open.values_mut() {
+                        other.deadline = other.deadline.max(Instant::now() + RESPONSE_TIMEOUT);
                     }
                 }
-                if events.send(StreamEvent::Response { stream, answer }).await.is_err() {
+                if events.send(StreamEvent::Response { stream, answer, is_slow }).await.is_err() {
                     return Ok(());
                 }
             }

@@ -99,11 +99,19 @@ impl Fetcher {
 
     /// Sends all fetches and lookups that are due. Returns the time of the next timed wake-up.
     fn request(&mut self) -> Option<Instant> {
+        // On a narrow link, more records would keep the lease's renewal waiting.
+        if !self.shared.may_deliver() {
+            return self.refresh_if_late();
+        }
         let snapshot = self.client.inner.metadata.snapshot();
         let leader_of = |slot: &Slot| leader(&snapshot, slot);
         let mut out = InFlightCounts::new();
         for pending in self.in_flight.values() {
             *out.entry((pending.address.clone(), pending.kind)).or_default() += 1;
+        }
+        // A slow link gets only the one brief fetch, in which all its partitions take turns.
+        for (address, _) in self.streams.iter().filter(|(_, stream)| stream.is_slow) {
+            out.extend([FetchKind::Busy, FetchKind::Idle].map(|kind| ((address.clone(), kind), usize::MAX)));
         }
         let next = &mut self.next_fetch_id;
         let plan = self
@@ -182,9 +190,16 @@ impl Fetcher {
 
     fn on_event(&mut self, event: StreamEvent) {
         match event {
-            StreamEvent::Response { stream, answer } => {
+            StreamEvent::Response {
+                stream,
+                answer,
+                is_slow,
+            } => {
                 let removed = self.in_flight.remove(&answer.id);
                 if let Some(pending) = removed.filter(|pending| pending.stream == stream) {
+                    if let Some(stream) = self.streams.get_mut(&pending.address) {
+                        stream.is_slow = is_slow;
+                    }
                     self.on_response(answer, pending);
                 }
             }

@@ -22,18 +22,21 @@ impl Pace {
 
     /// Notes a response that came `elapsed` after its fetch. The broker may have spent up to
     /// `max_wait` of that time waiting for records, so the response only gives bounds on the speed.
-    pub(super) fn note(&mut self, bytes: usize, elapsed: Duration, max_wait: Duration) {
+    /// Returns true if it was slow.
+    pub(super) fn note(&mut self, bytes: usize, elapsed: Duration, max_wait: Duration) -> bool {
         let within_target = |transit: Duration| {
             let scaled = bytes as u128 * TARGET.as_micros() / transit.as_micros().max(1);
             u32::try_from(scaled).unwrap_or(u32::MAX)
         };
         let shortest_transit = elapsed.saturating_sub(max_wait);
-        if shortest_transit > TARGET {
+        let is_slow = shortest_transit > TARGET;
+        if is_slow {
             self.bytes = within_target(shortest_transit);
         } else if bytes >= self.max_bytes() as usize / 4 {
             // Even a slow link may pass a small response at once.
             self.bytes = self.bytes.max(within_target(elapsed));
         }
+        is_slow
     }
 }
 

@@ -131,6 +131,16 @@ impl Shared {
         let end = end.unwrap_or(now);
         self.state.lock().lease_end = Some((end, wall + end.saturating_duration_since(now)));
         self.ready.notify_one();
+        self.work.notify_one();
+    }
+
+    /// False while a member has no lease.
+    pub(super) fn may_deliver(&self) -> bool {
+        self.state.lock().may_deliver(Instant::now())
+    }
+
+    pub(super) fn has_open_fetch(&self) -> bool {
+        self.state.lock().slots.reserved_bytes > 0
     }
 
     /// Ends the consumer: every later poll gets this error. If called again, the first error is

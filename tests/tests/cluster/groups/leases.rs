@@ -115,33 +115,48 @@ async fn living_member_keeps_its_place_when_its_coordinator_dies() -> Result<()>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_whose_leases_arrive_too_late_makes_way_and_returns() -> Result<()> {
     let mut scene = Scene::start(1).await?;
+    let record = timeout(TIMEOUT, scene.owner.recv()).await??;
+    scene
+        .owner
+        .commit_offsets([(record.topic_partition(), 1)])
+        .await?;
+    scene.owner.mark(&record);
     scene.links.set_speed(Speed {
         delay: Duration::from_millis(2750),
         ..Speed::default()
     });
-    assert_eq!(next(&mut scene.standby).await?, 0);
+    assert_eq!(next(&mut scene.standby).await?, 2);
     scene.standby.close(TIMEOUT).await?;
     scene.links.set_speed(Speed::default());
-    assert_eq!(next(&mut scene.owner).await?, 0);
+    assert_eq!(next(&mut scene.owner).await?, 2);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batch_arrives_although_it_takes_longer_than_a_ping_may() -> Result<()> {
-    let mut scene = Scene::start(1).await?;
-    scene.links.set_speed(Speed {
-        bytes_per_second: Some(100_000),
-        ..Speed::default()
-    });
+async fn partitions_take_turns_on_a_link_that_needs_seconds_for_a_batch() -> Result<()> {
+    const PARTITIONS: u32 = 4;
+    let scene = Scene::start(1).await?;
+    let topic = NewTopic::new("backlog").partitions(PARTITIONS);
+    scene.client.admin().create_topic(topic).await?;
     let producer = scene
         .client
         .producer()
         .compression(Compression::None)
         .build()
         .await?;
-    producer.send(Record::to(TOPIC).value(vec![0; 900_000])).await?;
-    for offset in 1..=3 {
-        assert_eq!(next(&mut scene.owner).await?, offset);
+    for number in 0..4 * PARTITIONS {
+        let record = Record::to("backlog").partition(number % PARTITIONS);
+        producer.send(record.value(vec![0; 900_000])).await?;
+    }
+    scene.links.set_speed(Speed {
+        bytes_per_second: Some(125_000),
+        ..Speed::default()
+    });
+    let client = Client::builder(scene.links.bootstrap()).connect().await?;
+    let group = client.group("far").topics(["backlog"]);
+    let mut member = group.auto_offset_reset(OffsetReset::Earliest).build().await?;
+    for _ in 0..PARTITIONS {
+        assert_eq!(next(&mut member).await?, 0);
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use super::stream::{Heartbeat, JOIN_TIMEOUT, MemberStream};
 use super::{Command, Directive, Membership};
 use crate::client::Client;
 use crate::consumer::broker_stream::sleep_until;
+use crate::consumer::committer::Committer;
 use crate::consumer::shared::Shared;
 use crate::coordinators::LOOKUP_TIMEOUT;
 use crate::error::{Error, ErrorKind, Result};
@@ -201,12 +202,7 @@ impl Session {
         let (inner, group) = (Arc::clone(&self.client.inner), Arc::clone(&self.membership.group));
         let mut succession = std::pin::pin!(inner.until_coordinator_moved(&group, &address));
         loop {
-            if stream.late.take_if(|late| late.end - late.start >= LATE_LIMIT).is_some()
-                // If the coordinator's writes are slow, no other member could read either.
-                && !inner.has_fast_link(&group, &address).await
-            {
-                self.stop_reading();
-                stream.leave().await;
+            if self.leave_if_link_is_slow(stream).await {
                 return StreamEnd::SlowLink(address.clone());
             }
             let timeout =
@@ -463,6 +459,24 @@ impl Session {
         self.stop_reading();
         stream.leave().await;
         ControlFlow::Break(StreamEnd::Idle)
+    }
+
+    /// Commits and leaves if leases keep arriving too late. Returns true if it did.
+    ///
+    /// The member stays if its own fetches fill the link, or if the coordinator's writes are slow.
+    async fn leave_if_link_is_slow(&self, stream: &mut MemberStream) -> bool {
+        let (shared, group) = (&self.shared, &self.membership.group);
+        let late =
+            (stream.late).take_if(|late| late.end - late.start >= LATE_LIMIT && !shared.has_open_fetch());
+        if late.is_none() || self.client.inner.has_fast_link(group, &stream.address).await {
+            return false;
+        }
+        let committer = Committer::new(self.client.clone(), group, Arc::clone(shared));
+        // Without this commit, the next owner only repeats more records.
+        let _ = tokio::time::timeout(LATE_LIMIT, committer.commit()).await;
+        self.stop_reading();
+        stream.leave().await;
+        true
     }
 
     /// Gives up all partitions without committing, because they may already belong to other
