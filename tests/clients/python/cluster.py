@@ -19,6 +19,7 @@ except ImportError as missing:
 # Error codes whose request may succeed when it is sent again, perhaps to another broker.
 RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 74, 75, 78, 113}
 DEADLINE_S = 30
+OPTIONS = [("grpc.max_receive_message_length", 64 << 20)]
 
 
 def arguments(description: str) -> argparse.Namespace:
@@ -53,7 +54,7 @@ def connect(address: str) -> grpc.Channel:
     TIDELOG_PASSWORD, or else the folder's tls.crt and tls.key.
     """
     if not os.environ.get("TIDELOG_CERTS"):
-        return grpc.insecure_channel(address)
+        return grpc.insecure_channel(address, OPTIONS)
     ca, key, certificate = (Path(os.environ["TIDELOG_CERTS"], name) for name in ("ca.crt", "tls.key", "tls.crt"))
     own = [key.read_bytes(), certificate.read_bytes()] if key.exists() else []
     tls = grpc.ssl_channel_credentials(ca.read_bytes(), *own)
@@ -62,9 +63,9 @@ def connect(address: str) -> grpc.Channel:
     elif password := os.environ.get("TIDELOG_PASSWORD"):
         header = "Basic " + base64.b64encode(f"{os.environ['TIDELOG_USER']}:{password}".encode()).decode()
     else:
-        return grpc.secure_channel(address, tls)
+        return grpc.secure_channel(address, tls, OPTIONS)
     login = grpc.metadata_call_credentials(lambda _, reply: reply([("authorization", header)], None))
-    return grpc.secure_channel(address, grpc.composite_channel_credentials(tls, login))
+    return grpc.secure_channel(address, grpc.composite_channel_credentials(tls, login), OPTIONS)
 
 
 def watch(channel: grpc.Channel) -> None:

@@ -18,7 +18,7 @@ import queue
 import threading
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import grpc
@@ -37,10 +37,13 @@ REMOVED = {25, 110}
 OFFSET_OUT_OF_RANGE = 1
 # The next assignment takes the partitions of such a topic away.
 UNKNOWN_TOPIC_ID = 100
-PASSING = RETRIABLE | REMOVED | {UNKNOWN_TOPIC_ID}
+UNSTABLE_OFFSET_COMMIT = 88
+PASSING = RETRIABLE | REMOVED | {UNKNOWN_TOPIC_ID, UNSTABLE_OFFSET_COMMIT}
 # Time after which a broker counts as silent.
 PATIENCE_S = 2
 PAUSE_S = 0.1
+MAX_FETCH_S = 64
+LOG = logging.getLogger(__name__)
 
 
 class Refusal(Exception):
@@ -64,6 +67,8 @@ class Member:
         self.brokers = itertools.cycle([broker.address for broker in brokers])
         self.member_id = str(uuid.uuid4())
         self.leaders: dict[int, str] = {}
+        # Each partition's timeout follows its last fetch, because the link may be narrow.
+        self.fetch_s: dict[int, float] = {}
         # Guards the fields below. It is never held during a call.
         self.lock = threading.Lock()
         self.epoch, self.lease_end, self.topic_id = 0, 0.0, b""
@@ -126,7 +131,7 @@ class Member:
         if assignment is None or not self.commit():
             return
         with contextlib.suppress(grpc.RpcError, Retry):
-            offsets = self.committed()
+            offsets = self.committed(assignment.partitions)
             with self.lock:
                 if assignment is not self.assignment:
                     return
@@ -243,8 +248,10 @@ class Member:
             )
         return self.coordinator.Commit(request, timeout=PATIENCE_S)
 
-    def committed(self) -> dict[int, int]:
-        request = groups_pb2.OffsetsRequest(group_id=self.group)
+    def committed(self, partitions: Iterable[Any] = ()) -> dict[int, int]:
+        request = groups_pb2.OffsetsRequest(
+            group_id=self.group, partitions=partitions, stable=bool(partitions)
+        )
         response = self.coordinator.Offsets(request, timeout=PATIENCE_S)
         check(response.error)
         return {
@@ -262,16 +269,21 @@ class Member:
             partition=partition,
             fetch_offset=offset,
         )
+        began, timeout = time.monotonic(), self.fetch_s.get(partition, PATIENCE_S)
         try:
             log = log_pb2_grpc.LogStub(self.cluster.channel(self.leader(partition)))
-            for one in log.Fetch(request, timeout=PATIENCE_S).partitions:
+            for one in log.Fetch(request, timeout=timeout).partitions:
                 if one.error.code == OFFSET_OUT_OF_RANGE:
                     return [], self.log_start(log, partition)
                 check(one.error)
                 return list(one.records), max(offset, one.next_offset)
-        except (grpc.RpcError, Retry):
+        except (grpc.RpcError, Retry) as error:
+            LOG.warning("cannot fetch %s-%d: %s", self.topic, partition, error)
             self.leaders.pop(partition, None)
             time.sleep(PAUSE_S)
+        finally:
+            took = time.monotonic() - began
+            self.fetch_s[partition] = min(PATIENCE_S + 2 * took, MAX_FETCH_S)
         return [], offset
 
     def log_start(self, log: Any, partition: int) -> int:
@@ -281,9 +293,7 @@ class Member:
         )
         found = log.ListOffsets(request, timeout=PATIENCE_S).partitions[0]
         check(found.error)
-        logging.getLogger(__name__).warning(
-            "%s-%d starts at %d", self.topic, partition, found.offset
-        )
+        LOG.warning("%s-%d starts at %d", self.topic, partition, found.offset)
         return int(found.offset)
 
     def leader(self, partition: int) -> str:
